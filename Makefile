@@ -22,8 +22,8 @@ SEED ?=
 
 # For `make test`, such as PYTEST_FLAGS="-k reseed -x".
 PYTEST_FLAGS ?=
-# So many tests at once: most wait for real processes most of the time.
-TEST_JOBS ?= 7
+# Tests that run at once; `auto` follows from the cores and the memory.
+TEST_JOBS ?= auto
 
 # For `make quick`: the core, the scripts, some seeds, a cluster that loses a member.
 QUICK := tests/charts tests/runtime tests/cluster/test_scripts.py tests/executor/test_stories.py \

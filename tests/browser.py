@@ -11,13 +11,13 @@ from contextlib import closing, contextmanager
 
 import pytest
 
+from tests.waiting import LIMIT, TimedOut
+
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
 DRIVER = shutil.which("chromedriver")
 needs_browser = pytest.mark.skipif(
     not (CHROMIUM and DRIVER), reason="needs chromium and chromedriver (Debian: chromium-driver)"
 )
-LIMIT = 60.0
-"""Seconds that a page may take on a busy machine."""
 ARGUMENTS = [
     "--headless=new",
     "--disable-gpu",
@@ -107,7 +107,8 @@ class Browser:
             to.request(method, path, None if told is None else json.dumps(told))
             answer = json.load(to.getresponse())["value"]
         if isinstance(answer, dict) and "error" in answer:
-            raise AssertionError(f"{path}: {answer['message']}")
+            failure = TimedOut if "timeout" in answer["error"] else AssertionError
+            raise failure(f"{path}: {answer['message']}")
         return answer
 
 

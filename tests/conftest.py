@@ -20,6 +20,8 @@ from hypothesis import HealthCheck, Phase, settings
 
 from tests import parallel
 
+pytest_plugins = ["tests.flaky"]
+
 # A slow or shared machine is no finding: no deadline per example, and none for drawing them.
 settings.register_profile(
     "dev",
@@ -57,6 +59,10 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "dev"))
 @pytest.hookimpl(trylast=True)
 def pytest_configure(config: pytest.Config) -> None:
     parallel.register(config)
+
+
+def pytest_xdist_auto_num_workers() -> int:
+    return parallel.workers_for(*parallel.machine())
 
 
 @pytest.hookimpl(wrapper=True)

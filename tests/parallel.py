@@ -3,11 +3,15 @@
 Stories in end_to_end/ wait for real processes most of the time, so each is handed to a worker on
 its own; the tests of any other file stay together, and so do those that share what a file started.
 `run_times.json` knows what takes long: `make test PYTEST_FLAGS=--record-times` writes it again.
+The number of workers follows from the machine, and about half of them run whole clusters.
 """
 
 from __future__ import annotations
 
+import contextlib
 import json
+import math
+import os
 import sys
 import time
 from collections import Counter
@@ -25,6 +29,29 @@ PAUSE = 20.0
 """Seconds between two lines where there is no terminal."""
 TOO_EARLY = 0.05
 """Part of the work before whose end nobody can say how long the rest will take."""
+CLUSTERS = ("tests/end_to_end/", "tests/chaos/test_driver.py")
+"""Tests that start Mesos, schedulers, executors and etcd together."""
+MOST_WORKERS = 15
+"""With more, the longest unit sets the pace, and `free_ports.py` runs out of blocks."""
+BYTES_PER_WORKER = 2**30
+
+
+def machine(cgroup=Path("/sys/fs/cgroup")):
+    """The cores and the bytes of memory that this process may use, also inside a container."""
+    cores = len(os.sched_getaffinity(0))
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    # Without a limit, these files are missing or say "max".
+    with contextlib.suppress(OSError, ValueError):
+        quota, period = map(int, (cgroup / "cpu.max").read_text().split())
+        cores = min(cores, math.ceil(quota / period))
+    with contextlib.suppress(OSError, ValueError):
+        memory = min(memory, int((cgroup / "memory.max").read_text()))
+    return cores, memory
+
+
+def workers_for(cores, memory):
+    """More than there are cores, because tests often wait for real processes."""
+    return max(1, min(2 * cores + 1, memory // BYTES_PER_WORKER, MOST_WORKERS))
 
 
 @cache
@@ -48,10 +75,26 @@ def run_times() -> dict[str, float]:
 
 
 class Units(LoadScopeScheduling):
-    """Hands out units in the order in which they were collected."""
+    """Hands out units in the order in which they were collected.  Clusters come first for the
+    workers that may run them, so that they are spread over the whole run."""
 
     def _split_scope(self, nodeid):
         return unit(nodeid)
+
+    def _assign_work_unit(self, node):
+        clusters = [one for one in self.workqueue if one.startswith(CLUSTERS)]
+        others = [one for one in self.workqueue if not one.startswith(CLUSTERS)]
+        busy = sum(self._has_a_cluster(other) for other in self.nodes if other is not node)
+        allowed = clusters + others if busy < math.ceil(self.numnodes / 2) else others
+        if allowed:
+            self.workqueue.move_to_end(allowed[0], last=False)
+            super()._assign_work_unit(node)
+        else:
+            node.shutdown()
+
+    def _has_a_cluster(self, node):
+        units = self.assigned_work[node].items()
+        return any(one.startswith(CLUSTERS) and not all(done.values()) for one, done in units)
 
     def _reschedule(self, node):
         # A worker begins a test once it knows the next one.  More would only wait behind it.

@@ -11,26 +11,29 @@ import os
 import shutil
 import signal
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.etcd.members import MemberHealth
 from tests.free_ports import free_port
+from tests.waiting import LIMIT, TimedOut, until
 
 VERSIONS = ("3.4.23", "3.5.30")
 _ROOT = Path(__file__).resolve().parent.parent
 PATIENCE = 30.0
 """Seconds that one answer may take, where its time is not the question."""
-LIMIT = 90.0
-"""Seconds that anything may take on a busy machine.  Long: it costs nothing when all is well."""
-PATIENT = (f"--dial-timeout={PATIENCE:g}s", f"--command-timeout={PATIENCE:g}s")
-"""Flags for etcdctl, which else gives up after 5 s."""
+
+
+def timeouts(seconds: float) -> tuple[str, str]:
+    """Flags that make etcdctl give up after `seconds`, instead of 2 s and 5 s."""
+    return f"--dial-timeout={seconds:g}s", f"--command-timeout={seconds:g}s"
+
+
+PATIENT = timeouts(PATIENCE)
 
 
 def binary(version: str, name: str = "etcd") -> Path:
@@ -53,7 +56,8 @@ def etcdctl(version: str, endpoints: str, *arguments: str, user: str = "") -> st
         timeout=LIMIT,
     )
     if ended.returncode:
-        pytest.fail(f"etcdctl {arguments[0]}: {ended.stderr}")
+        failure = TimedOut if "context deadline exceeded" in ended.stderr else pytest.fail.Exception
+        raise failure(f"etcdctl {arguments[0]}: {ended.stderr}")
     return ended.stdout
 
 
@@ -64,16 +68,6 @@ def enable_users(version: str, endpoints: str, root: str, *flags: str) -> None:
     for words in (f"user add {root}", f"role add {name}", f"user grant-role {name} {name}"):
         etcdctl(version, endpoints, *flags, *words.split())
     etcdctl(version, endpoints, *flags, "auth", "enable")
-
-
-def until(condition: Callable[[], Any], what: str = "") -> Any:
-    """The first true value of `condition()`; fails the test after LIMIT."""
-    deadline = time.monotonic() + LIMIT
-    while not (value := condition()):
-        if time.monotonic() > deadline:
-            pytest.fail(f"not within {LIMIT:g} s: {what or condition}")
-        time.sleep(0.02)
-    return value
 
 
 class EtcdProcess:

@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from tests.free_ports import free_port
-from tests.real_etcd import until
+from tests.waiting import until
 
 _ROOT = Path(__file__).resolve().parent.parent
 

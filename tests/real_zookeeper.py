@@ -28,7 +28,7 @@ import kazoo.retry
 import pytest
 
 from tests.free_ports import free_port
-from tests.real_etcd import until
+from tests.waiting import LIMIT, until
 
 # kazoo's threads draw from `random` while they wait, which hypothesis takes for a fault of whatever
 # test it happens to run: they get a generator of their own.
@@ -106,7 +106,8 @@ class ZooKeeperServer:
         self.process.send_signal(signal.SIGCONT)
 
     def say(self, word: str) -> str:
-        """Its answer to one of ZooKeeper's four-letter words, "" if it gives none."""
+        """Its answer to one of ZooKeeper's four-letter words, "" if it gives none within a second.
+        For `until`: a server that is starting may never answer."""
         try:
             with socket.create_connection(("127.0.0.1", self.port), timeout=1.0) as connection:
                 connection.sendall(word.encode())
@@ -161,7 +162,8 @@ class ZooKeeperServers:
         return f"zk://{','.join(server.address for server in self.servers)}{path}"
 
     def leader(self) -> ZooKeeperServer:
-        return next(server for server in self.servers if server.mode in ("leader", "standalone"))
+        leading = ("leader", "standalone")
+        return until(lambda: [one for one in self.servers if one.mode in leading], "a leader")[0]
 
     def close(self) -> None:
         """Kill all and remove the data."""
@@ -288,7 +290,7 @@ class Line:
             client.close()
             return
         try:
-            server = socket.create_connection(self._targets[listener], timeout=1.0)
+            server = socket.create_connection(self._targets[listener], timeout=LIMIT)
         except OSError:
             client.close()
             return

@@ -23,8 +23,8 @@ from tests.embedded.scheduler import (
     get_json,
     request,
 )
-from tests.real_etcd import until
 from tests.real_mesos import mesos, needed
+from tests.waiting import until
 
 pytestmark = [pytest.mark.real, needed]
 

@@ -4,7 +4,6 @@ import os
 import re
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -14,6 +13,7 @@ from hypothesis.strategies import just
 
 from etcdmesos.statemachine.step import Step
 from etcdmesos.statemachine.testing import Broken, faulty_world
+from tests.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs" / "statemachine.md"
@@ -107,13 +107,6 @@ def test_the_example_goes_on_after_kill_9(tmp_path):
     process.terminate()
     assert process.wait(60) == 0
     assert "ipmitool" not in done.read_text()
-
-
-def until(holds):
-    deadline = time.monotonic() + 60
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
 
 
 FAILURES = "[command_failed, command_unknown]"

@@ -12,8 +12,8 @@ from typing import Any
 
 from etcdmesos.embedded import running
 from tests.embedded.scheduler import get_json
-from tests.real_etcd import until
 from tests.real_mesos import mesos
+from tests.waiting import until
 
 _ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(-[SO]?\d+)?")
 

@@ -41,6 +41,7 @@ from etcdmesos.statemachine.step import Command, Event
 from tests.contract.scripted_executor import ScriptedExecutor
 from tests.embedded.scheduler import TINY_EXECUTOR, control, post_json, request
 from tests.real_mesos import mesos
+from tests.waiting import TimedOut
 
 E = TypeVar("E", bound=Event)
 
@@ -164,7 +165,8 @@ class Session:
                     return True
             return False
 
-        assert self._stand.pass_time(look, seconds), f"no {kind.__name__} in {self._seen}"
+        if not self._stand.pass_time(look, seconds):
+            raise TimedOut(f"no {kind.__name__} in {self._seen}")
         return found[0]
 
     def has(self, kind: type[Event]) -> bool:

@@ -15,7 +15,7 @@ from etcdmesos.mesos import json_text
 from tests.contract.changes import LEFT_OUT, Change, changed, named
 from tests.contract.side_by_side import Compare, Side
 from tests.embedded.scheduler import Scheduler, custom_task, executor_info, get_json, request
-from tests.real_etcd import until
+from tests.waiting import until
 
 Json = dict[str, Any]
 

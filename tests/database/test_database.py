@@ -1,7 +1,6 @@
 """A controller of some size, written with docs/statemachine.md alone, and the same with threads."""
 
 import threading
-import time
 
 import pytest
 
@@ -11,6 +10,7 @@ from etcdmesos.statemachine.testing import faulty_world
 from etcdmesos.statemachine.threads import Functions
 from tests.database import controller, with_threads
 from tests.database.controller import Check, Fence, Follow, PositionRead, Promote, ReadPosition
+from tests.waiting import until
 
 TestDatabase = faulty_world(
     controller.controller,
@@ -97,13 +97,6 @@ def servers(monkeypatch):
 
 def roles(servers):
     return {name: server.role for name, server in servers.items()}
-
-
-def until(holds):
-    deadline = time.monotonic() + 60
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 @pytest.mark.parametrize("make", [Charted, threaded])

@@ -15,6 +15,7 @@ from types import TracebackType
 from typing import Any
 
 from etcdmesos.mesos import json_text
+from tests.waiting import TimedOut
 
 Json = dict[str, Any]
 
@@ -205,7 +206,8 @@ class Scheduler:
                 left = deadline - time.monotonic()
                 if left <= 0 or (self.ended and position >= len(self.events)):
                     kinds = [one["type"] for one in self.events[since:]]
-                    raise AssertionError(f"no such event; there were {kinds}, {self.ended}")
+                    failure = AssertionError if self.ended else TimedOut
+                    raise failure(f"no such event; there were {kinds}, {self.ended}")
                 self._changed.wait(left)
 
     def wait_end(self) -> str:

@@ -30,6 +30,7 @@ from tests.embedded.scheduler import (
 )
 from tests.embedded.test_lifecycle import alive, log, sandbox, until
 from tests.free_ports import free_port
+from tests.waiting import LIMIT
 
 Json = dict[str, Any]
 
@@ -373,7 +374,7 @@ def test_a_connection_ends_with_its_listener(turns: int) -> None:
     async def meet() -> None:
         listener = Listener("127.0.0.1", 0, Endpoints("/"))
         await listener.open()
-        with socket.create_connection(("127.0.0.1", listener.port), timeout=5) as client:
+        with socket.create_connection(("127.0.0.1", listener.port), timeout=LIMIT) as client:
             for _ in range(turns):
                 await asyncio.sleep(0)
             await listener.kill()

@@ -14,6 +14,7 @@ import pytest
 from etcdmesos.embedded.containerizer import Fetcher
 from etcdmesos.embedded.fetching import FetchError
 from tests.quiet_server import QuietServer
+from tests.waiting import LIMIT
 
 CONTENT = b"x" * 100_000
 
@@ -67,7 +68,7 @@ def server() -> Iterator[Server]:
 
 @pytest.fixture
 def fetcher(tmp_path: Path) -> Iterator[Fetcher]:
-    fetcher = Fetcher(tmp_path / "cache", timeout_seconds=10)
+    fetcher = Fetcher(tmp_path / "cache", timeout_seconds=LIMIT)
     yield fetcher
     fetcher.stop()
 
@@ -91,7 +92,7 @@ def test_the_second_task_of_an_agent_asks_for_nothing(
     """It gets a copy of its own: what it does to that, the third does not see."""
     for name in ("first", "second", "third"):
         box = sandbox(name)
-        fetcher.fetch(wanted(server), box).result(10)
+        fetcher.fetch(wanted(server), box).result(LIMIT)
         assert (box / "etcd").read_bytes() == CONTENT
         assert (box / "etcd").stat().st_mode & 0o777 == 0o755
         (box / "etcd").write_bytes(b"spoilt")
@@ -122,7 +123,7 @@ def test_what_cannot_be_cached_is_fetched_all_the_same(
         server.statuses["HEAD"] = 405
     for name in ("first", "second"):
         box = sandbox(name)
-        fetcher.fetch(wanted(server), box).result(10)
+        fetcher.fetch(wanted(server), box).result(LIMIT)
         assert (box / "etcd").read_bytes() == CONTENT
         assert "Reverting to fetching directly into the sandbox" in (box / "stderr").read_text()
     assert server.asked == ["HEAD", "GET"] * 2
@@ -134,7 +135,7 @@ def test_what_is_not_there_fails(
     """Through the cache and past it; the next task may find it again."""
     server.statuses = {"HEAD": 404, "GET": 404}
     with pytest.raises(FetchError, match="404"):
-        fetcher.fetch(wanted(server), sandbox("first")).result(10)
+        fetcher.fetch(wanted(server), sandbox("first")).result(LIMIT)
     server.statuses = {}
-    fetcher.fetch(wanted(server), sandbox("second")).result(10)
+    fetcher.fetch(wanted(server), sandbox("second")).result(LIMIT)
     assert server.asked == ["HEAD", "GET", "HEAD", "GET"]

@@ -8,7 +8,6 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any
@@ -25,17 +24,11 @@ from tests.embedded.scheduler import (
     get_json,
 )
 from tests.quiet_server import QuietServer
+from tests.waiting import until
+
+pytestmark = pytest.mark.real
 
 Json = dict[str, Any]
-
-
-def until(condition: Callable[[], Any], what: str, seconds: float = 60) -> Any:
-    """Wait for something that no event tells."""
-    deadline = time.monotonic() + seconds
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(0.005)
-    return value
 
 
 def alive(pid: int) -> bool:

@@ -15,7 +15,7 @@ from typing import Any
 
 from attrs import field, frozen
 
-from tests.end_to_end.stand import LIMIT
+from tests.waiting import LIMIT
 
 PREFIX = "acknowledged/"
 

@@ -1,4 +1,4 @@
-"""What outlives a test that fails is told with its failure."""
+"""Every test here starts real processes.  A failure shows what the daemons said."""
 
 from __future__ import annotations
 
@@ -8,6 +8,10 @@ import pytest
 
 from tests.end_to_end import diagnosis
 from tests.end_to_end.stand import Daemon
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    item.add_marker(pytest.mark.real)
 
 
 @pytest.hookimpl(wrapper=True)

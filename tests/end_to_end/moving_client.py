@@ -9,7 +9,8 @@ from itertools import pairwise
 from typing import Any, Self
 
 from etcdmesos.adapters.etcd.client import client_of
-from tests.end_to_end.stand import LIMIT, until
+from tests.end_to_end.stand import until
+from tests.waiting import LIMIT
 
 WRITERS = 4
 RATE = 100.0

@@ -15,8 +15,9 @@ from typing import Any
 
 from tests.end_to_end.proxies import Proxy
 from tests.end_to_end.schedulers import VERSION, Scheduler
-from tests.end_to_end.stand import BIN, LIMIT, etcd_binary, get
+from tests.end_to_end.stand import BIN, etcd_binary, get
 from tests.end_to_end.steady_client import PAUSE, SteadyClient
+from tests.waiting import LIMIT
 
 ELECTION = 10.0
 """Seconds that a client may wait for a leader on a busy machine; an outage would be far longer."""

@@ -11,9 +11,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.end_to_end.stand import LIMIT, Daemon, etcd_binary
+from tests.end_to_end.stand import Daemon, etcd_binary
 from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE
+from tests.real_etcd import PATIENCE, timeouts
+from tests.waiting import LIMIT, TimedOut
 
 
 class Proxy:
@@ -32,8 +33,7 @@ class Proxy:
 
     def command(self, *arguments: str, seconds: float = PATIENCE) -> list[str]:
         """A command line for etcdctl, which gives up after `seconds`."""
-        limits = (f"--dial-timeout={seconds:g}s", f"--command-timeout={seconds:g}s")
-        return [self._etcdctl, f"--endpoints={self.address}", *limits, *arguments]
+        return [self._etcdctl, f"--endpoints={self.address}", *timeouts(seconds), *arguments]
 
     def etcdctl(
         self, *arguments: str, seconds: float = PATIENCE
@@ -61,7 +61,8 @@ class Proxy:
         """Each try is short, so that the total shows how long the proxy did not serve."""
         began = time.monotonic()
         while (done := self.etcdctl(*arguments, seconds=1)).returncode != 0:
-            assert time.monotonic() - began < LIMIT, f"{done.stderr}\n{self.said()}"
+            if time.monotonic() - began > LIMIT:
+                raise TimedOut(f"{done.stderr}\n{self.said()}")
         return done.stdout
 
     def said(self) -> str:

@@ -16,7 +16,6 @@ from attrs import define, field
 from tests.end_to_end import diagnosis
 from tests.end_to_end.stand import (
     BIN,
-    LIMIT,
     Daemon,
     destroy,
     etcd_binary,
@@ -28,6 +27,7 @@ from tests.end_to_end.stand import (
 )
 from tests.free_ports import free_port
 from tests.real_etcd import PATIENT
+from tests.waiting import LIMIT
 
 VERSION = "3.5.30"
 SESSION = 10.0

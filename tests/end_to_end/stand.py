@@ -17,9 +17,10 @@ from typing import Any
 
 import pytest
 
-from tests import real_mesos
+from tests import real_mesos, waiting
 from tests.end_to_end import diagnosis
 from tests.free_ports import block_of_ports
+from tests.waiting import LIMIT, TimedOut
 
 PROJECT = Path(__file__).resolve().parent.parent.parent
 BIN = PROJECT / "bin"
@@ -32,8 +33,6 @@ on_each_etcd = pytest.mark.parametrize(
     "version", ["3.5.30", pytest.param("3.4.23", marks=pytest.mark.long)]
 )
 """`make test` has the story with one, `make test-long` with the other."""
-LIMIT = 90.0
-"""Seconds anything here may take on a busy machine before the test fails."""
 
 
 def etcd_binary(version: str, name: str = "etcd") -> Path:
@@ -102,9 +101,7 @@ class Daemon:
             try:
                 line = self._queue.get(timeout=max(0.0, deadline - time.monotonic()))
             except queue.Empty:
-                raise AssertionError(
-                    f"still runs after {LIMIT:g} s, and said {self.lines}"
-                ) from None
+                raise TimedOut(f"still runs after {LIMIT:g} s, and said {self.lines}") from None
             if line is None:
                 return
             self.lines.append(line)
@@ -165,16 +162,8 @@ def until(condition: Any, what: str, pause: float = 0.1) -> Any:
 
     No answer is none: who does not listen yet, or is too busy to answer, is asked again.
     """
-    deadline = time.monotonic() + LIMIT
-    while True:
-        said = ""
-        try:
-            if value := condition():
-                return value
-        except (OSError, http.client.HTTPException, json.JSONDecodeError) as error:
-            said = f": {error!r}"
-        assert time.monotonic() < deadline, f"{what}: not within {LIMIT:g} s{said}"
-        time.sleep(pause)
+    unanswered = (OSError, http.client.HTTPException, json.JSONDecodeError)
+    return waiting.until(condition, what, pause, ignoring=unanswered)
 
 
 def processes_below(folder: Path) -> list[str]:

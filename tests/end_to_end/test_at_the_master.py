@@ -11,10 +11,11 @@ import pytest
 
 from etcdmesos import discovery
 from tests.end_to_end.schedulers import Scheduler, healthy, on
-from tests.end_to_end.stand import BIN, LIMIT, PROJECT, get, until
+from tests.end_to_end.stand import BIN, PROJECT, get, until
 from tests.real_mesos import mesos, needed
+from tests.waiting import LIMIT
 
-pytestmark = [pytest.mark.real, needed]
+pytestmark = needed
 
 GANG = ("etcd-1", "etcd-2", "etcd-3")
 

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.stand import BIN, LIMIT, Daemon, etcd_binary, processes_below
+from tests.end_to_end.stand import BIN, Daemon, etcd_binary, processes_below
 from tests.free_ports import free_port
 from tests.real_mesos import needed
+from tests.waiting import LIMIT
 
 GOOD = {
     "master": "127.0.0.1:1",

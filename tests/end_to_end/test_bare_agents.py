@@ -25,7 +25,6 @@ from tests.real_etcd import PATIENT
 
 pytestmark = [
     real_mesos.needed,
-    pytest.mark.real,
     pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a task another /"),
 ]
 

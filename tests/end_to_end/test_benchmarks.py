@@ -7,9 +7,10 @@ import pytest
 
 from tests import real_mesos
 from tests.docs.test_links import ROOT
-from tests.real_etcd import LIMIT, VERSIONS, binary
+from tests.real_etcd import VERSIONS, binary
+from tests.waiting import LIMIT
 
-pytestmark = [real_mesos.needed, pytest.mark.real]
+pytestmark = real_mesos.needed
 BENCH = ROOT / "bench"
 SHORTEST = {
     "backup": ["-mebibytes=8", "-runs=1", "ETCD"],

@@ -13,6 +13,8 @@ from etcdmesos.adapters.etcd.client import client_of
 from tests.end_to_end.schedulers import stand
 from tests.end_to_end.stand import until
 from tests.end_to_end.test_to_tls import Operator
+from tests.real_etcd import PATIENCE
+from tests.waiting import LIMIT
 
 SHORTEST = ("-certificate-lifetime=2m", "-failover-timeout-seconds=1")
 """What a takeover may take comes on top: they are good for 140 s, and renewed after 47."""
@@ -28,10 +30,10 @@ class Writer:
         self._thread.start()
 
     def _write(self) -> None:
-        with client_of(self._urls, 10.0, who=self._who) as steady:
+        with client_of(self._urls, PATIENCE, who=self._who) as steady:
             while not self._over.is_set():
                 try:
-                    with client_of(self._urls, 10.0, who=self._who) as another:
+                    with client_of(self._urls, PATIENCE, who=self._who) as another:
                         another.put(f"another/{self.connections}", "x")
                     self.connections += 1
                     second = time.monotonic() + 1.0
@@ -81,5 +83,5 @@ def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> 
 
 def _serial(place: tuple[str, int]) -> int:
     """Of the certificate that is shown there."""
-    pem = ssl.get_server_certificate(place, timeout=20.0)
+    pem = ssl.get_server_certificate(place, timeout=LIMIT)
     return x509.load_pem_x509_certificate(pem.encode()).serial_number

@@ -23,9 +23,8 @@ from tests.cluster import make
 from tests.end_to_end.stand import etcd_binary, get, local
 from tests.free_ports import free_port
 from tests.mesos_dns import DnsServer, srv_records, target
-from tests.real_etcd import PATIENCE, PATIENT, binary, until
-
-pytestmark = pytest.mark.real
+from tests.real_etcd import PATIENCE, PATIENT, binary
+from tests.waiting import until
 
 RESOLVER = "127.0.0.153"
 

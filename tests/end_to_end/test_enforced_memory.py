@@ -12,9 +12,8 @@ import pytest
 from etcdmesos.adapters.etcd.client import CHANNEL_OPTIONS, etcd3, grpc
 from etcdmesos.adapters.processes.etcd import enforced_memory
 from tests.end_to_end.schedulers import healthy, stand
-from tests.end_to_end.stand import BIN, LIMIT, etcd_process, until
-
-pytestmark = pytest.mark.real
+from tests.end_to_end.stand import BIN, etcd_process, until
+from tests.waiting import LIMIT
 
 MIB = 1024 * 1024
 LIMIT_BYTES = 400 * MIB

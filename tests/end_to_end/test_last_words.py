@@ -7,13 +7,12 @@ import os
 import signal
 import subprocess
 
-import pytest
-
 from tests import real_mesos
 from tests.end_to_end.schedulers import healthy, names, on
-from tests.end_to_end.stand import BIN, LIMIT, Daemon, executor_process, until
+from tests.end_to_end.stand import BIN, Daemon, executor_process, until
+from tests.waiting import LIMIT
 
-pytestmark = [real_mesos.needed, pytest.mark.real]
+pytestmark = real_mesos.needed
 
 
 def test_what_an_executor_wrote_last_says_why_no_member_starts(tmp_path):

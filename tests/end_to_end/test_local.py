@@ -18,7 +18,6 @@ from tests.end_to_end.acknowledged import keys, put
 from tests.end_to_end.stand import (
     BIN,
     BOTH,
-    LIMIT,
     Daemon,
     etcd_binary,
     etcd_process,
@@ -29,8 +28,7 @@ from tests.end_to_end.stand import (
     until,
 )
 from tests.real_zookeeper import shared
-
-pytestmark = pytest.mark.real
+from tests.waiting import LIMIT
 
 
 def mesos_of(daemon: Daemon) -> tuple[str, str]:

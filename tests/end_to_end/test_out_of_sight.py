@@ -15,7 +15,7 @@ from tests.end_to_end.schedulers import Scheduler, Stand, healthy, on
 from tests.end_to_end.stand import BIN, until
 from tests.real_mesos import mesos, needed
 
-pytestmark = [pytest.mark.real, needed]
+pytestmark = needed
 
 GANG = ("etcd-1", "etcd-2", "etcd-3")
 TIMEOUT = 5

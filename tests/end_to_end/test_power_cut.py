@@ -19,11 +19,12 @@ from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.apache_mesos import ApacheMesos
 from tests.end_to_end.acknowledged import Writer, loss
 from tests.end_to_end.schedulers import Stand, healthy, on
-from tests.end_to_end.stand import LIMIT, executor_process, get, until
+from tests.end_to_end.stand import executor_process, get, until
 from tests.real_mesos import mesos, needed
 from tests.real_zookeeper import line, zookeeper
+from tests.waiting import LIMIT
 
-pytestmark = [pytest.mark.real, needed]
+pytestmark = needed
 
 GANG = ("etcd-1", "etcd-2", "etcd-3")
 REMEMBERS = {"registry": "replicated_log"}

@@ -75,7 +75,6 @@ def test_a_released_executor_passes_over_an_order_that_it_does_not_know(tmp_path
         assert "ignored a message" in (tmp_path / "executor.log").read_text()
 
 
-@pytest.mark.real
 @needed
 @pytest.mark.long
 def test_a_released_cluster_is_moved_to_volumes(tmp_path: Path) -> None:

@@ -25,7 +25,8 @@ from tests.end_to_end.reseeds import (
     stopped,
 )
 from tests.end_to_end.schedulers import healthy, listed, seen
-from tests.end_to_end.stand import BIN, LIMIT, get, processes_below, until
+from tests.end_to_end.stand import BIN, get, processes_below, until
+from tests.waiting import LIMIT
 
 
 @pytest.mark.parametrize("version", ["3.4.23", pytest.param("3.5.30", marks=pytest.mark.long)])

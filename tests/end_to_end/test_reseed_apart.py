@@ -24,9 +24,9 @@ from tests.end_to_end.reseeds import (
 )
 from tests.end_to_end.schedulers import healthy
 from tests.end_to_end.stand import etcd_binary, until
-from tests.real_etcd import PATIENCE
+from tests.real_etcd import PATIENCE, timeouts
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.long
 
 PARTED = ("etcd-1", "etcd-2")
 
@@ -84,7 +84,7 @@ def put_elsewhere(
     endpoints = ",".join(here.urls[name] for name in PARTED)
     done = subprocess.run(
         [
-            *(*elsewhere, etcdctl, f"--endpoints={endpoints}", f"--command-timeout={seconds:g}s"),
+            *(*elsewhere, etcdctl, f"--endpoints={endpoints}", *timeouts(seconds)),
             *("put", key, key, "-w=json"),
         ],
         capture_output=True,

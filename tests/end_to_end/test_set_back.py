@@ -13,7 +13,8 @@ from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.keys import Keys
 from etcdmesos.backups.keys import Difference, Entry
 from tests.end_to_end.proxies import Proxy, proxy
-from tests.end_to_end.stand import BIN, LIMIT, etcd_binary, local, stats, until
+from tests.end_to_end.stand import BIN, etcd_binary, local, stats, until
+from tests.waiting import LIMIT
 
 VERSION = "3.5.30"
 COUNT, AT_ONCE = 10_000, 100

@@ -17,7 +17,7 @@ from tests.end_to_end.stand import get, until
 from tests.free_ports import block_of_ports
 from tests.real_mesos import mesos, needed
 
-pytestmark = [pytest.mark.real, needed]
+pytestmark = needed
 
 SMALL = ("-sandbox-cpu-limit=0.5", "-sandbox-mem-limit=256", "-sandbox-disk-limit=512")
 

@@ -17,11 +17,12 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.certificates.contents import members_name
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.schedulers import VERSION, Scheduler, Stand, healthy, stand
-from tests.end_to_end.stand import BIN, LIMIT, etcd_binary, get, until
+from tests.end_to_end.stand import BIN, etcd_binary, get, until
 from tests.end_to_end.test_released import RELEASED
 from tests.end_to_end.test_tls import run
 from tests.end_to_end.test_volumes import FLAGS as ON_VOLUMES
 from tests.real_etcd import PATIENCE, enable_users
+from tests.waiting import LIMIT
 
 TOKEN = "0123456789abcdef"
 OLD = "3.4.23"

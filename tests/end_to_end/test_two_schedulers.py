@@ -158,7 +158,6 @@ AWAY = 60.0
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 def test_zookeeper_is_away_for_a_minute(tmp_path: Path) -> None:
     """Longer than the session: the scheduler ends, and those that its supervisor starts wait; etcd
     serves, nothing is changed; and then the dead member is replaced."""

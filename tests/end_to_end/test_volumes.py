@@ -15,11 +15,12 @@ import pytest
 from etcdmesos.apache_mesos import ApacheMesos
 from tests.end_to_end.operators import drain, post
 from tests.end_to_end.schedulers import Stand, healthy, names, on
-from tests.end_to_end.stand import BIN, LIMIT, PROJECT, executor_process, get, until
+from tests.end_to_end.stand import BIN, PROJECT, executor_process, get, until
 from tests.free_ports import block_of_ports
 from tests.real_mesos import mesos, needed
+from tests.waiting import LIMIT
 
-pytestmark = [pytest.mark.real, needed]
+pytestmark = needed
 
 FLAGS = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB")
 

@@ -26,8 +26,7 @@ from tests.end_to_end.stand import (
     until,
 )
 from tests.free_ports import free_port
-
-pytestmark = pytest.mark.real
+from tests.waiting import LIMIT
 
 
 def test_a_scheduler_finds_master_and_record_in_zookeeper(tmp_path: Path) -> None:
@@ -140,7 +139,7 @@ def leading(url: str, *, other_than: str) -> str | None:
     session = ZooKeeperSession(ZooKeeperUrl.parse(url))
     detector = ZooKeeperMaster(session, ZooKeeperUrl.parse(url).path)
     detector.start()
-    found = detector.wait(10.0)
+    found = detector.wait(LIMIT)
     detector.close()
     session.close()
     return found if found != other_than else None

@@ -18,6 +18,7 @@ from typing import Any
 
 from tests.free_ports import free_port
 from tests.quiet_server import QuietServer
+from tests.waiting import TimedOut
 
 Json = dict[str, Any]
 
@@ -214,4 +215,4 @@ def _next(
             break
         if fits(seen[-1]):
             return seen[-1]
-    raise AssertionError(f"no {what} within {seconds:g} s; there were {seen}")
+    raise TimedOut(f"no {what} within {seconds:g} s; there were {seen}")

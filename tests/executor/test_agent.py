@@ -19,7 +19,7 @@ from etcdmesos.executor.commands import SendMessage, SendUpdate, Subscribe
 from etcdmesos.executor.model import Update
 from etcdmesos.statemachine.step import Event
 from tests.executor.scripted_agent import ScriptedAgent
-from tests.real_etcd import until
+from tests.waiting import until
 
 E = TypeVar("E", bound=Event)
 

@@ -22,8 +22,9 @@ from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import MemberSpec
 from tests.executor.scripted_agent import ScriptedAgent
 from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, VERSIONS, binary, until
+from tests.real_etcd import PATIENCE, VERSIONS, binary
 from tests.tls_front import tls_front
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 

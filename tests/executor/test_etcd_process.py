@@ -37,7 +37,8 @@ from tests.executor.test_daemon import gone
 from tests.executor.test_own_data import serves
 from tests.executor.world import SPEC
 from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster, until
+from tests.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 

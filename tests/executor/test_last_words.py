@@ -11,7 +11,8 @@ import pytest
 from etcdmesos.etcd.errors import LONGEST, last_words
 from etcdmesos.executor.observe import how_it_ended
 from tests.free_ports import free_port
-from tests.real_etcd import LIMIT, VERSIONS, binary
+from tests.real_etcd import VERSIONS, binary
+from tests.waiting import LIMIT
 
 
 def ended(version: str, folder: Path, *options: str) -> str:

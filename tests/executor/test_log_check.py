@@ -15,7 +15,8 @@ from etcdmesos.protocol.orders import CheckLog, LogReport
 from tests.adapters.etcd.peers import post
 from tests.executor.test_agent import Posted
 from tests.executor.world import TASK, World, launched
-from tests.real_etcd import VERSIONS, binary, etcd_cluster, until
+from tests.real_etcd import VERSIONS, binary, etcd_cluster
+from tests.waiting import until
 
 
 def test_a_serving_member_answers() -> None:

@@ -21,8 +21,9 @@ from etcdmesos.apache_mesos import ApacheMesos
 from etcdmesos.protocol.orders import Hold, Order, Seed, TakeSnapshot, Tool, encode
 from tests.embedded.scheduler import Json, Scheduler, get_json
 from tests.executor.test_on_mesos import TASK, etcd_pid, launch, update
-from tests.real_etcd import PATIENCE, VERSIONS, binary, until
+from tests.real_etcd import PATIENCE, VERSIONS, binary
 from tests.real_mesos import mesos, needed
+from tests.waiting import until
 
 pytestmark = [pytest.mark.real, needed]
 

@@ -23,9 +23,10 @@ from tests.embedded.conftest import QUICK
 from tests.embedded.scheduler import Json, Scheduler, control
 from tests.executor.test_daemon import gone
 from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, VERSIONS, binary, until
+from tests.real_etcd import PATIENCE, VERSIONS, binary
 from tests.real_mesos import mesos as apache_mesos
 from tests.real_mesos import needed
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -29,7 +29,8 @@ from etcdmesos.protocol.member_spec import MemberSpec
 from tests.executor.test_agent import Posted
 from tests.executor.world import SPEC
 from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, VERSIONS, binary, etcdctl, until
+from tests.real_etcd import PATIENCE, VERSIONS, binary, etcdctl
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -16,7 +16,8 @@ from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.protocol.orders import CheckLog, Hold, Order, Seed, TakeSnapshot, Tool, encode
 from tests.executor.test_daemon import TASK, Daemon, gone
 from tests.quiet_server import QuietServer
-from tests.real_etcd import PATIENCE, VERSIONS, binary, until
+from tests.real_etcd import PATIENCE, VERSIONS, binary
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 

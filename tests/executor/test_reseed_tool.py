@@ -18,7 +18,7 @@ from etcdmesos.adapters.sandbox.files import NotInSandbox
 from etcdmesos.protocol.orders import Tool
 from tests.free_ports import free_port
 from tests.quiet_server import QuietServer
-from tests.real_etcd import until
+from tests.waiting import until
 
 CONTENT = b"#!/bin/sh\n" + b"x" * 100_000
 

@@ -41,14 +41,16 @@ from tests.executor.test_agent import Posted
 from tests.free_ports import free_port
 from tests.real_etcd import (
     PATIENCE,
+    PATIENT,
     VERSIONS,
     EtcdCluster,
     EtcdProcess,
     binary,
     enable_users,
     etcd_cluster,
-    until,
+    timeouts,
 )
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 
@@ -81,12 +83,11 @@ def found(etcd: EtcdCluster) -> Cluster:
 
 
 def etcdctl(
-    version: str, address: str, *arguments: str, seconds: int = 30, value: bytes = b""
+    version: str, address: str, *arguments: str, seconds: float = PATIENCE, value: bytes = b""
 ) -> bool:
     """Whether it succeeds.  `value` is what `put` reads when it is given none."""
-    limits = (f"--dial-timeout={seconds}s", f"--command-timeout={seconds}s")
     done = subprocess.run(
-        [str(binary(version, "etcdctl")), f"--endpoints={address}", *limits, *arguments],
+        [str(binary(version, "etcdctl")), f"--endpoints={address}", *timeouts(seconds), *arguments],
         capture_output=True,
         input=value,
         env={**os.environ, "ETCDCTL_API": "3"},
@@ -280,23 +281,29 @@ def test_watches_of_users_see_all_however_late_they_begin(
         process.submit(StartFront(run=1, arguments=front.arguments(found(etcd))))
         posted.next(FrontStarted)
         until(lambda: etcdctl(version, front.listen, root, "get", "key"), "the front serves")
-        watchers, logs = [], [tmp_path / name for name in ("first", "second")]
+        watchers, logs = {}, [tmp_path / name for name in ("first", "second")]
+
+        def watches(log: Path) -> bool:
+            """On a slow machine its own token expires before its watch begins, and etcdctl ends."""
+            if log not in watchers or watchers[log].poll() is not None:
+                with open(log, "wb") as seen:
+                    watchers[log] = _watcher(version, front, seen, root)
+            return _told(version, front.listen, log, log.name.encode(), root)
+
         try:
             for log in logs:
-                with open(log, "wb") as seen:
-                    watchers.append(_watcher(version, front, seen, root))
-                until(partial(_told, version, front.listen, log, log.name.encode(), root), log.name)
+                until(partial(watches, log), log.name)
                 time.sleep(3.0)  # who asks whether a token has ended prolongs it
             for log in logs:
                 until(partial(_told, version, front.listen, log, b"later", root), log.name)
         finally:
-            for watcher in watchers:
+            for watcher in watchers.values():
                 watcher.kill()
                 watcher.wait()
 
 
 def _watcher(version: str, front: Front, seen: IO[bytes], *flags: str) -> subprocess.Popen[bytes]:
-    program = [str(binary(version, "etcdctl")), f"--endpoints={front.listen}", *flags]
+    program = [str(binary(version, "etcdctl")), f"--endpoints={front.listen}", *PATIENT, *flags]
     return subprocess.Popen([*program, "watch", "key"], stdout=seen, env={"ETCDCTL_API": "3"})
 
 

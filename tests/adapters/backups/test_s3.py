@@ -23,6 +23,8 @@ from tests.adapters.backups.s3_front import NO_CHECKSUM, S3Front, s3_front
 from tests.adapters.restore.lending import Backups
 from tests.real_swift import BUCKET, KEY, SECRET
 
+pytestmark = pytest.mark.real
+
 ROOT = Path(__file__).resolve().parents[3]
 PART = 5 * 1024 * 1024
 """The least that S3 takes, but for the last one."""

@@ -23,6 +23,8 @@ from tests.adapters.restore.lending import Backups, fetch_of, fetched, scheduler
 from tests.free_ports import free_port
 from tests.real_swift import BUCKET, KEY
 
+pytestmark = pytest.mark.real
+
 ORIGIN = origin_of("framework")
 NOW = 1_795_000_000.0
 

@@ -32,7 +32,10 @@ from etcdmesos.cluster.state.events import (
 from etcdmesos.etcd.members import Alarm
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, VERSIONS, EtcdCluster, EtcdProcess, etcd_cluster, until
+from tests.real_etcd import PATIENCE, VERSIONS, EtcdCluster, EtcdProcess, etcd_cluster
+from tests.waiting import until
+
+pytestmark = pytest.mark.real
 
 HASTE = 4.0
 """The time-outs where it is the question: an answer that is no failure took less."""

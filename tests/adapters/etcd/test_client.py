@@ -28,8 +28,8 @@ from tests.real_etcd import (
     enable_users,
     etcd_cluster,
     etcdctl,
-    until,
 )
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 

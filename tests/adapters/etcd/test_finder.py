@@ -7,7 +7,8 @@ import pytest
 from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.gateway import GatewayError
 from tests.free_ports import free_port
-from tests.real_etcd import VERSIONS, EtcdProcess, etcd_cluster, until
+from tests.real_etcd import VERSIONS, EtcdProcess, etcd_cluster
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -19,7 +19,10 @@ from etcdmesos.etcd.errors import refuses
 from etcdmesos.etcd.members import Alarm, MemberHealth
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, PATIENT, VERSIONS, EtcdCluster, binary, etcd_cluster, until
+from tests.real_etcd import PATIENCE, PATIENT, VERSIONS, EtcdCluster, binary, etcd_cluster
+from tests.waiting import until
+
+pytestmark = pytest.mark.real
 
 
 def refusal(call: Callable[[], object]) -> GatewayError:

@@ -26,6 +26,8 @@ from etcdmesos.cluster.controller import Controller
 from tests.cluster import make
 from tests.real_etcd import VERSIONS, etcd_cluster, etcdctl
 
+pytestmark = pytest.mark.real
+
 BUCKETS = 'etcd_disk_backend_commit_duration_seconds_bucket{le="%s"} %d\n'
 
 

@@ -17,7 +17,8 @@ from etcdmesos.adapters.etcd.snapshot import HASH_BYTES, LiveSnapshot, SnapshotF
 from tests.adapters.etcd.grpc_peer import Answer, framed, serving
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.free_ports import free_port
-from tests.real_etcd import VERSIONS, binary, etcd_cluster, until
+from tests.real_etcd import VERSIONS, binary, etcd_cluster
+from tests.waiting import until
 
 DATABASE = bytes(range(256)) * 1024
 DIGEST = hashlib.sha256(DATABASE).digest()

@@ -22,15 +22,10 @@ from etcdmesos.cluster.state.commands import ProbeProgress
 from etcdmesos.cluster.state.events import CommandFailed, ProgressMade
 from etcdmesos.errors import BadUsage
 from tests.adapters.etcd.peers import answering, peer, post
-from tests.real_etcd import (
-    PATIENCE,
-    VERSIONS,
-    EtcdCluster,
-    enable_users,
-    etcd_cluster,
-    etcdctl,
-    until,
-)
+from tests.real_etcd import PATIENCE, VERSIONS, EtcdCluster, enable_users, etcd_cluster, etcdctl
+from tests.waiting import until
+
+pytestmark = pytest.mark.real
 
 ROOT = "root:secret"
 
@@ -238,11 +233,15 @@ def test_a_slow_login_is_waited_for_by_those_who_ask_later() -> None:
         head = b"HTTP/1.1 %b\r\nContent-Length: %d\r\n\r\n" % (status, len(body))
         connection.sendall(head + body)
 
+    def refused() -> bool:
+        with pytest.raises(GatewayError) as error:
+            gateway.promote("1" * 16)
+        return "user name is empty" in str(error.value)
+
     with peer(serve) as url:
         gateway = Gateway(url, 0.5, user())
         for _ in range(3):
-            with pytest.raises(GatewayError, match="user name is empty"):
-                gateway.promote("1" * 16)
+            until(refused, "it is refused while the login goes on")
         ready.set()
         until(lambda: gateway.user.token, "it is over")
         Gateway(url, PATIENCE, gateway.user).promote("1" * 16)

@@ -18,15 +18,9 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 from tests import real_zookeeper
 from tests.adapters.finding.servers import Server, id_of, master, scheduler, url_of
 from tests.free_ports import free_port
-from tests.real_etcd import (
-    VERSIONS,
-    EtcdCluster,
-    EtcdProcess,
-    enable_users,
-    etcd_cluster,
-    until,
-)
+from tests.real_etcd import VERSIONS, EtcdCluster, EtcdProcess, enable_users, etcd_cluster
 from tests.tls_front import TlsFront, tls_front
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -20,6 +20,8 @@ from tests.adapters.http.test_metrics import START, scraped
 from tests.cluster import backed_up, make
 from tests.real_etcd import etcd_cluster
 
+pytestmark = pytest.mark.real
+
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 RULES = yaml.safe_load((DOCS / "alerts.yaml").read_text())["groups"][0]["rules"]
 

@@ -17,6 +17,8 @@ from tests.browser import browser, needs_browser
 from tests.cluster.stage import Stage
 from tests.free_ports import free_port
 
+pytestmark = pytest.mark.real
+
 UNASKED = "given launched reseed_timeout=10\nstarting etcd-1 etcd-2 etcd-3\ntick 70"
 """A scheduler has yet to hear of what runs."""
 SHOWN = "document.getElementById('{}').innerText.includes(arguments[0])"

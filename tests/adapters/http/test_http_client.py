@@ -21,7 +21,7 @@ from etcdmesos.adapters.http.client import (
 from tests.adapters.etcd.peers import answering, peer
 from tests.free_ports import free_port
 from tests.name_servers import name_servers
-from tests.real_etcd import until
+from tests.waiting import until
 
 PATIENT = Limits(total=60.0)
 CERTIFICATE = Path(__file__).parents[1] / "backups" / "localhost.pem"

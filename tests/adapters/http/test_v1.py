@@ -11,7 +11,7 @@ from etcdmesos.cluster.state.events import Disconnected
 from etcdmesos.cluster.status import v1 as v1_bodies
 from tests.admin_stand import HOLDER, TOKEN, scheduler
 from tests.cluster.test_report import staged
-from tests.real_etcd import until
+from tests.waiting import until
 
 
 @pytest.fixture(scope="module")

@@ -17,6 +17,7 @@ from etcdmesos.adapters.mesos.scheduler import MesosScheduler
 from etcdmesos.cluster.state.commands import Subscribe
 from etcdmesos.cluster.state.events import Event, Subscribed
 from tests.adapters.mesos.scripted_master import ScriptedMaster
+from tests.waiting import TimedOut
 
 E = TypeVar("E", bound=Event)
 
@@ -41,7 +42,7 @@ class Posted:
         try:
             event = self._queue.get(timeout=seconds)
         except queue.Empty:
-            raise AssertionError(f"no {kind.__name__} within {seconds} s: {self.all}") from None
+            raise TimedOut(f"no {kind.__name__} within {seconds} s: {self.all}") from None
         assert isinstance(event, kind), event
         return event
 

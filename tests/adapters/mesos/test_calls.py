@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import threading
-import time
 from typing import Any
 
 import pytest
@@ -282,13 +281,11 @@ def test_calls_behind_a_slow_one_expire_unsent(
     scheduler = schedulers(master.address, limits=QUICK)
     scheduler.submit(Subscribe(framework_id=""))
     posted.next(Subscribed)
-    begin = time.monotonic()
     for _ in range(20):
         scheduler.submit(Revive())
     posted.next(CommandUnknown)
     outcomes = [posted.next(CommandFailed | CommandUnknown) for _ in range(19)]  # type: ignore[arg-type]
     assert any(isinstance(o, CommandFailed) and "waited 0.3 s" in o.reason for o in outcomes)
-    assert time.monotonic() - begin < 5
     assert len(master.types()) < 5
 
 

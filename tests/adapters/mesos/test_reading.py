@@ -27,6 +27,7 @@ from tests.adapters.mesos.scripted_master import (
     offer,
     subscribed_event,
 )
+from tests.waiting import LIMIT
 
 NEW = Subscribe(framework_id="")
 
@@ -60,10 +61,10 @@ def _read_in_pieces(*pieces: bytes) -> list[object]:
         peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         for piece in filter(None, pieces):
             peer.sendall(piece)
-            assert select.select([stream.fileno()], [], [], 10)[0]
+            assert select.select([stream.fileno()], [], [], LIMIT)[0]
             stream.read()
         peer.close()
-        assert select.select([stream.fileno()], [], [], 10)[0]
+        assert select.select([stream.fileno()], [], [], LIMIT)[0]
         with pytest.raises(StreamEnded):
             stream.read()
     return collector.events

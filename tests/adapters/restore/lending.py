@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import queue
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -144,10 +143,3 @@ class Backups:
         )
         self.library.count(made, seconds=10.0)
         return made
-
-
-def later(condition: Callable[[], bool], seconds: float = 60.0) -> None:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)

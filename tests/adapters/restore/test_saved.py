@@ -19,6 +19,7 @@ from tests.adapters.backups.places import CLUSTER
 from tests.adapters.etcd.peers import post
 from tests.adapters.restore.lending import Backups, Scheduler, fetch_of, fetched, scheduler
 from tests.real_etcd import PATIENT, VERSIONS, EtcdProcess, binary, etcd_cluster
+from tests.waiting import LIMIT
 
 pytestmark = pytest.mark.real
 
@@ -54,7 +55,7 @@ def snapshot_of(member: EtcdProcess, file: Path) -> None:
     tool = binary(member.version, "etcdctl")
     command = [str(tool), f"--endpoints={member.client_url}", *PATIENT]
     command += ["snapshot", "save", str(file)]
-    subprocess.run(command, capture_output=True, timeout=30, check=True)
+    subprocess.run(command, capture_output=True, timeout=LIMIT, check=True)
 
 
 def test_a_snapshot_file_and_a_data_directory(

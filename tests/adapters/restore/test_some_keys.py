@@ -13,6 +13,8 @@ from etcdmesos.backups import keys as backup_keys
 from etcdmesos.backups.keys import Difference, Entry, Kind, Wanted
 from tests.real_etcd import PATIENCE, enable_users, etcd_cluster, etcdctl
 
+pytestmark = pytest.mark.real
+
 VERSION = "3.5.30"
 
 

@@ -13,6 +13,8 @@ from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.errors import StoreUnavailable
 from tests import real_zookeeper
 
+pytestmark = pytest.mark.real
+
 
 @pytest.fixture(params=["file", "zookeeper"])
 def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[HistoryStore]:

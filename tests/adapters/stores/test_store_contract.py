@@ -17,7 +17,9 @@ from etcdmesos.cluster.state.record import Record, encode
 from etcdmesos.errors import RecordTooNew, RecordUnreadable, SaveConflict, StoreUnavailable
 from etcdmesos.statemachine.ports import RecordStore
 from tests.adapters.stores.places import PLACES, Place, Sessions
-from tests.real_etcd import until
+from tests.waiting import until
+
+pytestmark = pytest.mark.real
 
 RECORD = Record(cluster_name="test", framework_name="etcd-test", target_size=3)
 NEXT = evolve(RECORD, epoch=1)

@@ -17,7 +17,7 @@ from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import BadUsage, SaveConflict, SaveUnknown, StoreUnavailable
 from tests import real_zookeeper
-from tests.real_etcd import until
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 
@@ -206,7 +206,7 @@ def test_a_session_that_expired_is_followed_by_another(one: Scheduler) -> None:
     server = real_zookeeper.shared(1).servers[0]
     assert before is not None
     known = f"{before & 2**64 - 1:x}"
-    until(lambda: known not in server.say("dump"), "the session expires")
+    until(lambda: (dump := server.say("dump")) and known not in dump, "the session expires")
     one.line.mend()
     until(lambda: one.session.connected and one.session.session_id != before)
     assert one.store.load() == RECORD

@@ -24,14 +24,13 @@ from etcdmesos.cluster.state.events import (
     LeadershipSuspended,
 )
 from tests import real_zookeeper
-from tests.real_etcd import until
+from tests.waiting import LIMIT, TimedOut, until
 
 pytestmark = pytest.mark.real
 
 TIMEOUT = 3.0
 LONG = 10.0
 """Where what is tested comes long before the session's end, or is to."""
-LIMIT = 60.0
 """Seconds that an event may take on a busy machine."""
 
 HOLDER = """
@@ -84,7 +83,7 @@ class Scheduler:
         try:
             return self.events.get(timeout=LIMIT)
         except queue.Empty:
-            pytest.fail(f"no event within {LIMIT:g} s")
+            raise TimedOut(f"no event within {LIMIT:g} s") from None
 
     def close(self) -> None:
         if self.closed:

@@ -22,7 +22,7 @@ from etcdmesos.cluster.state.events import Disconnected, Event, OffersReceived, 
 from etcdmesos.embedded import running
 from tests import real_zookeeper
 from tests.embedded.scheduler import get_json
-from tests.real_etcd import until
+from tests.waiting import TimedOut, until
 
 pytestmark = pytest.mark.real
 
@@ -128,7 +128,7 @@ def wait_for(events: queue.SimpleQueue[Event], kind: type[Event]) -> None:
         try:
             seen.append(events.get(timeout=60.0))
         except queue.Empty:
-            raise AssertionError(f"no {kind.__name__}, only {seen}") from None
+            raise TimedOut(f"no {kind.__name__}, only {seen}") from None
 
 
 def test_a_killed_master_stays_in_zookeeper_until_its_session_expires(tmp_path: Path) -> None:

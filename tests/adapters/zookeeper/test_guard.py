@@ -18,7 +18,7 @@ from etcdmesos.cluster.state.events import LeadershipGained, RecordExposed
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import StoreForbidden
 from tests import real_zookeeper
-from tests.real_etcd import until
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 

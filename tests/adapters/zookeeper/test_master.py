@@ -13,7 +13,7 @@ from etcdmesos.adapters.mesos.framework import ZooKeeperMaster, address_in
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.errors import BadUsage
 from tests import real_zookeeper
-from tests.real_etcd import until
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 

@@ -23,8 +23,10 @@ from etcdmesos.adapters.zookeeper.client import (
 )
 from tests import real_zookeeper
 from tests.name_servers import name_servers
-from tests.real_etcd import until
 from tests.tls_front import tls_front
+from tests.waiting import LIMIT, until
+
+pytestmark = pytest.mark.real
 
 LIMITS = Limits(total=60.0)
 
@@ -138,9 +140,13 @@ def test_servers_that_were_wiped_are_connected_to_again(tmp_path) -> None:
         try:
             until(lambda: not asked_in_vain(session, 60.0))
             before = session.session_id
+            # Holds the client until the server serves: one that is starting refuses it, too.
+            restarted = threading.Event()
+            session.listen(lambda _state: restarted.wait(LIMIT))
             server.kill()
             shutil.rmtree(server.folder / "data" / "version-2")
-            server.start()
+            servers.start()
+            restarted.set()
             until(lambda: session.connected and session.session_id != before, "connected anew")
             assert "has seen zxid" in server.log()
         finally:

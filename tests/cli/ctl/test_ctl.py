@@ -19,8 +19,8 @@ from etcdmesos.cluster.state.events import Disconnected
 from etcdmesos.errors import BadUsage
 from tests.adapters.etcd.peers import peer
 from tests.admin_stand import HOLDER, TOKEN, Scheduler, scheduler
-from tests.real_etcd import until
 from tests.tls_front import tls_front
+from tests.waiting import until
 
 NOBODY = "127.0.0.1:1"
 

@@ -13,7 +13,8 @@ from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.backup import elsewhere
 from etcdmesos.cli.ctl.client import AdminClient
 from tests.adapters.finding.servers import Server
-from tests.real_etcd import PATIENCE, EtcdProcess, etcdctl, until
+from tests.real_etcd import PATIENCE, EtcdProcess, etcdctl
+from tests.waiting import until
 
 
 @pytest.mark.real

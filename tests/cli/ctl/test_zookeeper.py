@@ -13,9 +13,9 @@ from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.client import NoAnswer
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from tests.admin_stand import scheduler
-from tests.real_etcd import until
 from tests.real_zookeeper import shared
 from tests.tls_front import tls_front
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 

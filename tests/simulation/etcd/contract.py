@@ -11,6 +11,7 @@ from typing import Protocol
 
 from etcdmesos.adapters.etcd.gateway import GatewayError, ListedMember, MemberList, Outcome
 from etcdmesos.etcd.members import MemberHealth
+from tests.waiting import TimedOut
 
 TOKEN = "etcd-cluster"
 HEARTBEAT, ELECTION = 40, 400
@@ -60,7 +61,7 @@ class Cluster(Protocol):
     def peer_url(self, number: int) -> str: ...
     def wait(self, seconds: float) -> None: ...
 
-    def status(self, number: int, timeout: float = 1.0) -> MemberHealth | GatewayError: ...
+    def status(self, number: int, timeout: float = PATIENCE) -> MemberHealth | GatewayError: ...
     def put(self, number: int, key: str, size: int = 1) -> int | GatewayError: ...
     def get(self, number: int, key: str, *, serializable: bool) -> int | GatewayError: ...
     def progress(self, number: int) -> GatewayError | None: ...
@@ -96,11 +97,11 @@ def until(cluster: Cluster, condition: Callable[[], object], seconds: float = 60
         if condition():
             return
         cluster.wait(0.03)
-    raise AssertionError(f"not within {seconds:g} s")
+    raise TimedOut(f"not within {seconds:g} s")
 
 
 def health(cluster: Cluster, number: int) -> MemberHealth:
-    answer = cluster.status(number, PATIENCE)
+    answer = cluster.status(number)
     assert isinstance(answer, MemberHealth), answer
     return answer
 
@@ -118,7 +119,8 @@ def silent(cluster: Cluster, number: int) -> bool:
 
 
 def serves(cluster: Cluster, number: int) -> bool:
-    answer = cluster.status(number)
+    """For `until`: a member that is starting may leave a request unanswered."""
+    answer = cluster.status(number, 1.0)
     return isinstance(answer, MemberHealth) and answer.leader != ""
 
 

@@ -15,8 +15,9 @@ from typing import Any, TypeVar
 from etcdmesos.adapters.etcd.client import prove_progress
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, ListedMember, MemberList
 from etcdmesos.etcd.members import MemberHealth
-from tests.real_etcd import EtcdProcess, binary, enable_users, etcdctl, until
+from tests.real_etcd import EtcdProcess, binary, enable_users, etcdctl
 from tests.simulation.etcd.contract import ELECTION, HEARTBEAT, PATIENCE, TOKEN
+from tests.waiting import LIMIT, until
 
 T = TypeVar("T")
 ROOT = "root:secret"
@@ -91,7 +92,7 @@ class Real:
     def _gateway(self, number: int, timeout: float | None = None) -> Gateway:
         return Gateway(self._process(number).client_url, timeout or self.timeout)
 
-    def status(self, number: int, timeout: float = 1.0) -> MemberHealth | GatewayError:
+    def status(self, number: int, timeout: float = PATIENCE) -> MemberHealth | GatewayError:
         return _outcome(lambda: self._gateway(number, timeout).status())
 
     def put(self, number: int, key: str, size: int = 1) -> int | GatewayError:
@@ -161,7 +162,7 @@ class Real:
             env=environment,
             check=True,
             capture_output=True,
-            timeout=20,
+            timeout=LIMIT,
         )
 
     def snapshot(self, number: int) -> object:

@@ -76,7 +76,7 @@ class Simulated:
             lambda *rest, **named: getattr(client, call)(url, *rest, **named), *arguments, **more
         )
 
-    def status(self, number: int, timeout: float = 1.0) -> MemberHealth | GatewayError:
+    def status(self, number: int, timeout: float = PATIENCE) -> MemberHealth | GatewayError:
         return self._ask(number, "status", timeout=timeout)  # type: ignore[no-any-return]
 
     def put(self, number: int, key: str, size: int = 1) -> int | GatewayError:
