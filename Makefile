@@ -39,8 +39,6 @@ unexport PYTHONDONTWRITEBYTECODE
 .SUFFIXES:
 MAKEFLAGS += --no-builtin-rules
 
-EXECUTABLES := bin/etcd-mesos-scheduler bin/etcd-mesos-executor bin/etcd-mesos-local bin/etcd-mesos-sim \
-	bin/etcd-mesos-ctl bin/etcd-mesos-proxy
 # -L: etcdmesos/cli and etcdmesos/statecharts are links.
 SOURCES := $(shell find -L etcdmesos compat -name '*.egg-info' -prune -o -type f -name '*.py' -print \
 	-o -type f -path 'etcdmesos/*' ! -name '*.pyc' -print)
@@ -51,12 +49,16 @@ COMPILED := .cache/tests-compiled
 VENV_SOURCES := pyproject.toml requirements.lock packaging/build.lock packaging/install_venv.py \
 	packaging/steps.py compat/http-parser/pyproject.toml
 
-.PHONY: all
-all: $(EXECUTABLES) ## bin/: the executables (the default)
+# The script decides what is out of date, because make would miss an upgraded system library.
+BUILD := .venv/bin/python packaging/build_bin.py --if-changed
 
-BUILDERS := $(addprefix packaging/,build_bin.py byte_code.py executable_start.py own_python.py)
-$(EXECUTABLES): bin/%: $(SOURCES) $(BUILDERS) $(VENV)
-	@.venv/bin/python packaging/build_bin.py $*
+.PHONY: all
+all: $(VENV) ## bin/: the executables (the default)
+	@$(BUILD)
+
+.PHONY: FORCE
+bin/etcd-mesos-%: $(VENV) FORCE
+	@$(BUILD) $(@F)
 
 .PHONY: deb
 deb: all ## dist/: a package for Debian and Ubuntu, with units for systemd

@@ -30,13 +30,14 @@ from dataclasses import dataclass
 from importlib.metadata import Distribution
 from pathlib import Path, PurePosixPath
 
+import bundled
 import byte_code
 import own_python
 import yaml
 from executable_start import PREPARED, PREPARED_LIBRARY, PREPARED_METHODS
 from packaging.requirements import Requirement
 
-from steps import INTERRUPTED, ROOT, Refused, one_at_a_time, say
+from steps import CACHE, INTERRUPTED, ROOT, Refused, one_at_a_time, say
 
 OURS = "etcdmesos"
 BIN = ROOT / "bin"
@@ -99,20 +100,35 @@ def main() -> int:
     parser = argparse.ArgumentParser(description="build the executables in bin/")
     parser.add_argument("names", nargs="*", metavar="NAME", help="default: all of them")
     parser.add_argument("--into", type=Path, default=BIN, metavar="FOLDER")
+    parser.add_argument("--if-changed", action="store_true", help="skip what is up to date")
     arguments = parser.parse_args()
     for name in arguments.names:
         if name not in EXECUTABLES:
             parser.error(f"no executable {name!r}: there are {', '.join(EXECUTABLES)}")
     try:
         with one_at_a_time("bin"):
-            for name in arguments.names or EXECUTABLES:
-                build(name, EXECUTABLES[name], arguments.into)
+            names = arguments.names or EXECUTABLES
+            if arguments.if_changed:
+                build_if_changed(names, arguments.into)
+            else:
+                for name in names:
+                    build(name, EXECUTABLES[name], arguments.into)
     except Refused as refused:
         say(f"make: {refused}")
         return 1
     except KeyboardInterrupt:
         return INTERRUPTED
     return 0
+
+
+def build_if_changed(names: Iterable[str], folder: Path) -> None:
+    # Taken before the build, so that the next run sees a change made during this one.
+    inputs = bundled.fingerprint(bundled.inputs())
+    for name in names:
+        stamp = CACHE / f"{name}.built"
+        if not stamp.exists() or stamp.read_text() != inputs + bundled.fingerprint([folder / name]):
+            build(name, EXECUTABLES[name], folder)
+            stamp.write_text(inputs + bundled.fingerprint([folder / name]))
 
 
 def build(name: str, executable: Executable, folder: Path) -> None:

@@ -103,7 +103,7 @@ def before_the_zip(library: "Library", compiled: Iterable[Path]) -> bytes:
 
 def packed(loader: Path, library: "Library", compiled: Iterable[Path]) -> bytes:
     """A tar archive, not compressed: it is unpacked while a member waits for it."""
-    libraries = dict(needed_by(loader, [INTERPRETER, *library.compiled, *compiled]))
+    libraries = needed_by(loader, [INTERPRETER, *library.compiled, *compiled])
     folder = f"{sys.platlibdir}/{NAME}"
     files = {
         OWN_PYTHON: wrapper(loader.name).encode(),
@@ -116,7 +116,8 @@ def packed(loader: Path, library: "Library", compiled: Iterable[Path]) -> bytes:
     files |= {f"lib/{name}": trimmed(path.read_bytes()) for name, path in libraries.items()}
     for path in library.compiled:
         files[f"{folder}/lib-dynload/{path.name}"] = trimmed(path.read_bytes())
-    files |= licences_of([INTERPRETER, loader, *libraries.values()])
+    for name, path in licences_of([INTERPRETER, loader, *libraries.values()]).items():
+        files[f"licences/{name}"] = path.read_bytes()
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.USTAR_FORMAT) as archive:
         for name, content in sorted(files.items()):
@@ -124,6 +125,14 @@ def packed(loader: Path, library: "Library", compiled: Iterable[Path]) -> bytes:
             member.size, member.mode = len(content), 0o755
             archive.addfile(member, io.BytesIO(content))
     return out.getvalue()
+
+
+def system_files(compiled: Iterable[Path]) -> list[Path]:
+    """The interpreter, loader, C libraries and licences that go with these compiled modules."""
+    loader = loader_of(INTERPRETER)
+    found = {path for file in (INTERPRETER, *compiled) for _, path in linked_to(loader, file)}
+    programs = [INTERPRETER, loader, *filter(None, found)]
+    return [*programs, *licences_of(programs).values()]
 
 
 def wrapper(loader: str) -> str:
@@ -233,17 +242,23 @@ def loader_of(program: Path) -> Path:
     raise Refused(f"{program} is linked statically: build with another Python")
 
 
-def needed_by(loader: Path, files: Iterable[Path]) -> Iterator[tuple[str, Path]]:
+def needed_by(loader: Path, files: Iterable[Path]) -> dict[str, Path]:
     """The libraries that the loader finds for them, by the names that they are asked for."""
+    libraries = {}
     for file in files:
-        for line in said(str(loader), "--list", str(file)):
-            name, arrow, path = (*line.split()[:3], "", "")[:3]
-            if arrow != "=>":
-                continue
-            if path == "not":  # found
+        for name, path in linked_to(loader, file):
+            if path is None:
                 raise Refused(f"{file} needs {name}, which is not on this machine")
-            if name != loader.name:
-                yield name, Path(path)
+            libraries[name] = path
+    return libraries
+
+
+def linked_to(loader: Path, file: Path) -> Iterator[tuple[str, Path | None]]:
+    """The name and path of each library that `file` needs.  The path is None if it is missing."""
+    for line in said(str(loader), "--list", str(file)):
+        name, arrow, path = (*line.split()[:3], "", "")[:3]
+        if arrow == "=>" and name != loader.name:
+            yield name, None if path == "not" else Path(path)  # "not found"
 
 
 def trimmed(image: bytes) -> bytes:
@@ -258,7 +273,7 @@ def trimmed(image: bytes) -> bytes:
 # --- licences
 
 
-def licences_of(files: Iterable[Path]) -> dict[str, bytes]:
+def licences_of(files: Iterable[Path]) -> dict[str, Path]:
     """Those of the packages that the files came with, as far as the system knows."""
     found: list[tuple[str, Path]] = []
     if (own := STANDARD_LIBRARY / "LICENSE.txt").exists():
@@ -273,7 +288,7 @@ def licences_of(files: Iterable[Path]) -> dict[str, bytes]:
     elif shutil.which("rpm"):
         for line in said("rpm", "--query", "--licensefiles", "--file", *sorted(names)):
             found.append((f"{Path(line).parent.name}-{Path(line).name}", Path(line)))
-    return {f"licences/{name}": path.read_bytes() for name, path in found if path.is_file()}
+    return {name: path for name, path in found if path.is_file()}
 
 
 def said(*command: str) -> list[str]:
