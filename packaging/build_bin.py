@@ -15,6 +15,7 @@ times and order, and byte code that does not depend on the run that compiled it.
 
 import argparse
 import ast
+import functools
 import importlib.metadata
 import io
 import json
@@ -194,6 +195,7 @@ def reached_from(entry: str) -> dict[str, Path]:
     return reached
 
 
+@functools.cache
 def file_of(module: str) -> Path | None:
     base = ROOT.joinpath(*module.split("."))
     candidates = (base / "__init__.py", base.with_suffix(".py"))
@@ -204,7 +206,13 @@ def is_ours(module: str) -> bool:
     return module == OURS or module.startswith(OURS + ".")
 
 
-def imports(module: str, path: Path) -> Iterator[str]:
+@functools.cache
+def imports(module: str, path: Path) -> tuple[str, ...]:
+    """`find_imports`, once per module for all executables."""
+    return tuple(find_imports(module, path))
+
+
+def find_imports(module: str, path: Path) -> Iterator[str]:
     """Every name a module may import, those within functions too.
 
     A string that is the name of one of our modules counts: that is how packages of data and
@@ -253,6 +261,7 @@ def data_beside(package: str, folder: Path) -> dict[str, bytes]:
     }
 
 
+@functools.cache
 def as_json(path: Path) -> bytes:
     """The same data, still YAML, and quicker to read: that is a fifth of an executor's start."""
     return json.dumps(yaml.safe_load(path.read_bytes())).encode()  # noqa: TID251

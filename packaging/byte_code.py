@@ -7,6 +7,7 @@ Another file holds the methods that attrs writes for our classes, and would comp
 All of it must be the same bytes whoever builds, because an executor is known by its hash.
 """
 
+import functools
 import json
 import marshal
 import os
@@ -25,7 +26,8 @@ HASH_NOT_CHECKED = 0b01
 
 # Version 2 of marshal writes values only; later ones also write which objects happened to be shared
 # in memory, which may differ from run to run.  But Python 3.14 has code that takes version 5.
-MARSHAL_VERSION = 2 if sys.version_info < (3, 14) else 5
+VALUES_ONLY = 2
+MARSHAL_VERSION = VALUES_ONLY if sys.version_info < (3, 14) else 5
 
 WITHOUT_DOCSTRINGS = 2
 """For the standard library, whose texts nobody asks for; `optimize` as `compile` has it."""
@@ -79,7 +81,7 @@ def prepared(modules: Iterable[str], content: Mapping[str, bytes], optimize: int
                 found[module] = (name, code_of(content[name], name, optimize))
                 break
     return Prepared(
-        file=MAGIC_NUMBER + marshal.dumps(found, MARSHAL_VERSION),
+        file=MAGIC_NUMBER + marshal.dumps(found, VALUES_ONLY),
         sources=frozenset(name for name, _ in found.values()),
     )
 
@@ -117,6 +119,7 @@ def _said_by(program: str, *arguments: str, options: Iterable[str] = ()) -> str:
     return done.stdout
 
 
+@functools.cache  # Executables have most of their modules in common.
 def code_of(source: bytes, name: str, optimize: int) -> bytes:
     code = compile(source, name, "exec", dont_inherit=True, optimize=optimize)
     return marshal.dumps(code, MARSHAL_VERSION)

@@ -161,7 +161,6 @@ class Library:
     def needed_by(cls, content: Mapping[str, bytes], more: Iterable[str]) -> Self:
         """By the modules that are in `content`, and with those named as `more`."""
         sources: dict[str, bytes] = {}
-        compiled: set[Path] = set()
         waiting, seen = {*more, *ALWAYS}, set[str]()
         for name, source in content.items():
             if name.endswith(".py"):
@@ -172,7 +171,6 @@ class Library:
                 continue
             seen.add(module)
             base = STANDARD_LIBRARY.joinpath(*module.split("."))
-            compiled |= set(EXTENSIONS.glob(f"{module}.*.so"))
             for path in (base / "__init__.py", base.with_suffix(".py")):
                 if module.partition(".")[0] in sys.stdlib_module_names and path.exists():
                     source = path.read_bytes()
@@ -183,6 +181,7 @@ class Library:
                     if module == "encodings":
                         waiting |= {f"encodings.{one.stem}" for one in base.glob("*.py")}
                     break
+        compiled = (one for one in EXTENSIONS.glob("*.*.so") if one.name.partition(".")[0] in seen)
         return cls(sources=dict(sorted(sources.items())), compiled=tuple(sorted(compiled)))
 
     def byte_code(self) -> bytes:
