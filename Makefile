@@ -42,6 +42,9 @@ MAKEFLAGS += --no-builtin-rules
 # -L: etcdmesos/cli and etcdmesos/statecharts are links.
 SOURCES := $(shell find -L etcdmesos compat -name '*.egg-info' -prune -o -type f -name '*.py' -print \
 	-o -type f -path 'etcdmesos/*' ! -name '*.pyc' -print)
+# The three stages of packaging/install_venv.py.
+VENV_PIP := .venv/.pip-installed
+VENV_RUNTIME := .venv/.runtime-installed
 VENV := .venv/.installed
 # The tests' byte code, in which pytest has written their asserts anew.
 COMPILED := .cache/tests-compiled
@@ -69,11 +72,27 @@ dist: $(VENV) ## dist/: the wheel and the sdist, for `pip install`
 	@.venv/bin/python packaging/build_dist.py
 
 .PHONY: run
-run: all ## Mesos and an etcd cluster here and now; CLUSTER_SIZE= AGENTS= ETCD_VERSION= RUN_FLAGS=
-	@.venv/bin/python packaging/fetch_mesos.py >/dev/null || true
-	@etcd=$$($(PYTHON) packaging/fetch_etcd.py $(ETCD_VERSION)) && exec bin/etcd-mesos-local \
+run: ## Mesos and an etcd cluster here and now; CLUSTER_SIZE= AGENTS= ETCD_VERSION= RUN_FLAGS=
+	@$(MAKE) --no-print-directory -j3 run-executables run-etcd run-mesos
+	@etcd=$$(cat $(RUN_ETCD)) && exec bin/etcd-mesos-local \
 		-agents=$(AGENTS) -cluster-size=$(CLUSTER_SIZE) -cluster-name=$(CLUSTER_NAME) \
 		-work-dir=$(WORK_DIR) -etcd-bin=$$etcd/etcd $(RUN_FLAGS)
+
+# What `make run` prepares in parallel.  The downloads wait for $(VENV_PIP): they use its pip, and on a
+# bare Debian it runs the system's apt, whose lists then name the mirror.
+.PHONY: run-executables run-etcd run-mesos
+run-executables: $(VENV_RUNTIME)
+	@$(BUILD) $(addprefix etcd-mesos-,executor scheduler local ctl)
+
+# Names the folder that has this version of etcd, or its substitute.
+RUN_ETCD := .cache/etcd-$(ETCD_VERSION).folder
+run-etcd: $(VENV_PIP)
+	@mkdir -p .cache
+	@$(PYTHON) packaging/fetch_etcd.py $(ETCD_VERSION) >$(RUN_ETCD)
+
+# Without Apache Mesos, the cluster runs on the embedded one.
+run-mesos: $(VENV_PIP)
+	@.venv/bin/python packaging/fetch_mesos.py >/dev/null || true
 
 .PHONY: test
 test: programs all etcd mesos released roots swift zookeeper $(COMPILED) ## all tests; PYTEST_FLAGS= for some of them
@@ -130,8 +149,16 @@ etcd-messages: $(VENV) ## write the messages of etcd's API again, after a change
 .PHONY: venv
 venv: $(VENV) ## .venv: everything locked, and the project itself, editable
 
-$(VENV): $(VENV_SOURCES)
-	@$(PYTHON) packaging/install_venv.py
+$(VENV_PIP): $(VENV_SOURCES)
+	@$(PYTHON) packaging/install_venv.py --stage=pip
+	@touch $@
+
+$(VENV_RUNTIME): $(VENV_PIP)
+	@$(PYTHON) packaging/install_venv.py --stage=runtime
+	@touch $@
+
+$(VENV): $(VENV_RUNTIME)
+	@$(PYTHON) packaging/install_venv.py --stage=tools
 	@touch $@
 
 .PHONY: etcd

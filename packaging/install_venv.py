@@ -3,13 +3,21 @@
 
 Runs on a bare python3 (>= 3.11), so it may import nothing but the standard library.  It is safe to
 run twice or from two shells at once; what is there already stays.
+
+It works in three stages, so that `make run` can start its other work early and skip the last one:
+
+    pip        .venv itself
+    runtime    the project, and the packages that its executables are built from
+    tools      the rest of the lock, for tests and checks
 """
 
+import argparse
 import importlib.util
 import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import debian
@@ -29,6 +37,8 @@ PYTHON = VENV / "bin" / "python"
 LOCK = ROOT / "requirements.lock"
 BUILD_LOCK = ROOT / "packaging" / "build.lock"
 OURS = ["compat/http-parser", "."]
+RUNTIME = {"etcd-mesos (pyproject.toml)", "packaging", "pymesos"}
+"""The runtime stage installs these and their dependencies.  The lock's comments use these names."""
 FETCHES = ("Collecting ", "Processing ")
 """How pip begins a line about a package that is not there yet."""
 INSTALLS = ("Building ", "Installing ")
@@ -36,13 +46,14 @@ INSTALLS = ("Building ", "Installing ")
 
 
 def main() -> int:
-    if len(sys.argv) != 1:
-        say(f"usage: {sys.argv[0]}   (no arguments)")
-        return 2
+    stages = {"pip": make_venv, "runtime": install_runtime, "tools": install_tools}
+    parser = argparse.ArgumentParser(description="install the project into .venv")
+    parser.add_argument("--stage", choices=stages, help="default: all of them")
+    only = parser.parse_args().stage
     try:
         with one_at_a_time("venv"):
-            make_venv()
-            install()
+            for name in [only] if only else stages:
+                stages[name]()
     except Refused as refused:
         say(f"make venv: {refused}")
         return 1
@@ -88,27 +99,53 @@ def ensure_ensurepip() -> None:
     debian.install(package)
 
 
-def install() -> None:
-    locked = locked_names(BUILD_LOCK) | locked_names(LOCK)
-    say(f"venv: {len(locked)} locked packages, which takes a minute or two the first time")
-    pip_install("--require-hashes", "--requirement", str(BUILD_LOCK))
-    # Without isolation the sdists (etcd3, pymesos) are built by the locked setuptools, and not by
-    # whatever the registry has today.
-    pip_install(
-        "--no-build-isolation", "--use-pep517", "--require-hashes", "--requirement", str(LOCK)
-    )
-    for folder in OURS:
-        pip_install("--no-build-isolation", "--editable", str(ROOT / folder))
-    remove_what_is_no_longer_locked(locked)
+def install_runtime() -> None:
+    entries = runtime_entries(LOCK.read_text())
+    say(f"venv: installing {len(entries)} packages for the executables")
+    install_locked(BUILD_LOCK)
+    with tempfile.NamedTemporaryFile("w", suffix=".lock") as part:
+        part.writelines(entries)
+        part.flush()
+        install_locked(Path(part.name))
+    pip_install(*(f"--editable={ROOT / folder}" for folder in OURS))
+    remove_what_is_no_longer_locked(locked_names(BUILD_LOCK) | locked_names(LOCK))
     # Where the scheduler of .venv looks for what agents fetch: beside itself, as in a wheel's.
     executor = PYTHON.with_name("etcd-mesos-executor")
     executor.unlink(missing_ok=True)
     executor.symlink_to(ROOT / "bin" / executor.name)
 
 
+def install_tools() -> None:
+    say("venv: installing the tools for tests and checks")
+    install_locked(LOCK)
+    # On all processors; pip would use one.  A file that does not compile fails when it is imported.
+    subprocess.run([PYTHON, "-W", "ignore", "-m", "compileall", "-qq", "-j0", VENV / "lib"])
+
+
+def runtime_entries(lock: str) -> list[str]:
+    """The entries of RUNTIME and its dependencies.  "# via" in an entry says what depends on it."""
+    entries = {
+        entry[1]: entry[0] for entry in re.finditer(r"^([a-z0-9-]+)==.*\n( .*\n)*", lock, re.M)
+    }
+    wanted = set(RUNTIME)
+    while more := {
+        name
+        for name, entry in entries.items()
+        if name not in wanted and wanted.intersection(re.findall(r"# (?:via |  )(.+)", entry))
+    }:
+        wanted |= more
+    return [entry for name, entry in entries.items() if name in wanted]
+
+
+def install_locked(lock: Path) -> None:
+    pip_install("--use-pep517", "--require-hashes", "--requirement", str(lock))
+
+
 def pip_install(*arguments: str) -> None:
     pip = [str(PYTHON), "-m", "pip", "install", "--disable-pip-version-check", "--no-deps"]
-    command = [*pip, "--progress-bar=off", *arguments]
+    # Without isolation the sdists (etcd3, pymesos) are built by the locked setuptools, and not by
+    # whatever the registry has today.
+    command = [*pip, "--no-build-isolation", "--no-compile", "--progress-bar=off", *arguments]
     said: list[str] = []
 
     def at() -> str:

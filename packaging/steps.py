@@ -60,8 +60,10 @@ def run(command: Sequence[str], env: dict[str, str] | None = None, cwd: Path = R
 @contextlib.contextmanager
 def progress(at: Callable[[], str]) -> Iterator[None]:
     """While this lasts, say what `at` says: on a terminal in one line that changes, elsewhere now
-    and then."""
-    terminal, over, began = sys.stderr.isatty(), threading.Event(), time.monotonic()
+    and then.  Jobs of a parallel make print whole lines, or they would overwrite each other."""
+    parallel = any(flag.startswith("-j") for flag in os.environ.get("MAKEFLAGS", "").split())
+    terminal = sys.stderr.isatty() and not parallel
+    over, began = threading.Event(), time.monotonic()
 
     def tell() -> None:
         while not over.wait(1.0 if terminal else 10.0):

@@ -177,6 +177,19 @@ def test_the_same_content_gives_the_same_bytes(tmp_path: Path) -> None:
     assert again.read_bytes() == executable("etcd-mesos-executor").read_bytes()
 
 
+@pytest.mark.parametrize("name", NAMES)
+def test_make_run_installs_every_package_that_it_bundles(name: str) -> None:
+    """`make run` installs only a part of the lock."""
+    program = "from install_venv import *; print(*runtime_entries(LOCK.read_text()), sep='')"
+    entries = subprocess.check_output([sys.executable, "-c", program], cwd=BUILD.parent, text=True)
+    installed = set(re.findall(r"^([a-z0-9-]+)==", entries, re.MULTILINE))
+    with zipfile.ZipFile(executable(name)) as archive:
+        found = re.findall(r"^(\w+)-[^/]*\.dist-info/", "\n".join(archive.namelist()), re.MULTILINE)
+    assert found
+    assert {package.lower().replace("_", "-") for package in found} <= installed
+    assert installed.isdisjoint({"mypy", "pytest", "ruff"})
+
+
 def test_an_unknown_executable_is_bad_usage() -> None:
     answer = subprocess.run([sys.executable, BUILD, "etcdctl"], capture_output=True, text=True)
     assert answer.returncode == 2
