@@ -28,7 +28,14 @@ from attrs import evolve
 from etcdmesos import apache_mesos, embedded
 from etcdmesos.adapters.http.server import listen
 from etcdmesos.apache_mesos.control import VERSION, LocalMesos
-from etcdmesos.cli import flags, master_flags, programs, scheduler_flags, scheduler_settings
+from etcdmesos.cli import (
+    flags,
+    master_flags,
+    programs,
+    scheduler_flags,
+    scheduler_settings,
+    tls_flags,
+)
 from etcdmesos.embedded import EmbeddedMesos
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
@@ -76,7 +83,7 @@ OWN_FLAGS = f.group(
 NOT_PASSED_ON = (
     *("master", "log_dir", "address", "admin-tls"),
     *("advertise-address", "advertise-admin-port", "advertise-artifact-port"),
-    *(flag.name for flag in (*master_flags.MESOS, *master_flags.ZOOKEEPER)),
+    *(flag.name for flag in (*tls_flags.MESOS, *tls_flags.ZOOKEEPER)),
 )
 MADE_HERE = {"zk-framework-persist": "in -work-dir", "admin-token-file": "a new one"}
 PASSED_ON = tuple(

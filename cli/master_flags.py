@@ -16,26 +16,6 @@ from etcdmesos.cli import flags as f
 from etcdmesos.cli.secret_file import read_secret_of, read_user
 from etcdmesos.errors import BadUsage
 
-# Flags for the certificate files that connections to Mesos and ZooKeeper need with TLS.
-
-
-MESOS = (
-    f.Flag(
-        "mesos-ca-file",
-        f.text,
-        "",
-        "authority of the masters' certificates; with it, HTTPS is used",
-        unset="for https://, the authorities that this machine trusts",
-    ),
-    f.Flag("mesos-cert-file", f.text, "", "client certificate, if the masters ask for one"),
-    f.Flag("mesos-key-file", f.text, "", "its private key"),
-)
-ZOOKEEPER = (
-    f.Flag("zk-ca-file", f.text, "", "authority of ZooKeeper's certificates; with it, TLS is used"),
-    f.Flag("zk-cert-file", f.text, "", "client certificate, if ZooKeeper asks for one"),
-    f.Flag("zk-key-file", f.text, "", "its private key"),
-)
-
 
 def files_for(values: Mapping[str, Any], system: str) -> tuple[str, str, str] | None:
     """Authority, certificate and key for `system`, mesos or zk; None for one without TLS.

@@ -47,7 +47,7 @@ from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Event, Step, TimerFired
 
 from . import flags as f
-from . import master_flags, programs
+from . import master_flags, programs, tls_flags
 from .logs import LOG_DIR, LOG_FORMAT, complain, log_to
 from .master_flags import ZooKeeperSessions
 from .programs import help_of
@@ -91,9 +91,9 @@ FLAGS = (
         "Access to Mesos and ZooKeeper",
         master_flags.PRINCIPAL,
         master_flags.SECRET_FILE,
-        *master_flags.MESOS,
+        *tls_flags.MESOS,
         master_flags.ZK_AUTHENTICATION_FILE,
-        *master_flags.ZOOKEEPER,
+        *tls_flags.ZOOKEEPER,
         f.Flag("zk-session-timeout-seconds", f.duration, 10.0, "how long a server of "
                "ZooKeeper may be silent before the proxy tries another one"),
     ),

@@ -16,7 +16,7 @@ from attrs import fields
 
 from etcdmesos.adapters.stores.file import directory_of
 from etcdmesos.certificates.contents import DAY, LIFETIME, of_member
-from etcdmesos.cli import adoption, backup_flags, master_flags
+from etcdmesos.cli import adoption, backup_flags, master_flags, tls_flags
 from etcdmesos.cluster.membership.departure import LARGEST
 from etcdmesos.cluster.placement import constraints
 from etcdmesos.cluster.state.settings import (
@@ -79,7 +79,7 @@ FLAGS = (
         master_flags.MASTER,
         master_flags.PRINCIPAL,
         master_flags.SECRET_FILE,
-        *master_flags.MESOS,
+        *tls_flags.MESOS,
         f.Flag("mesos-role", _role, "*", "role to receive offers for"),
         f.Flag("mesos-user", f.text, "", "user that members run as", unset="that of this program"),
         f.Flag("mesos-offer-refuse-seconds", f.duration, 15.0, "how long Mesos waits "
@@ -95,7 +95,7 @@ FLAGS = (
                "zk://host:port,host:port/path, or file:///path for one machine", unset="in memory "
                "only"),
         master_flags.ZK_AUTHENTICATION_FILE,
-        *master_flags.ZOOKEEPER,
+        *tls_flags.ZOOKEEPER,
         f.Flag("zk-session-timeout-seconds", f.duration, 10.0, "how long ZooKeeper "
                "waits for a scheduler that has fallen silent, before another one takes over"),
     ),

@@ -141,7 +141,7 @@ _ACTIONS = "|".join(
     re.escape(f"{command.name} {action}")
     for command in ctl.COMMANDS
     if command.words == ("action",)
-    for action in command.offers()
+    for action in command.first_words()
 )
 LITERAL = re.compile(
     rf"""(?<![\w`])                    # a whole word
@@ -172,7 +172,7 @@ def page() -> str:
 
 def flag_names() -> str:
     """`cli/flag_names.py`: what every program knows of the flags of all others."""
-    of_commands = (command.flags for command in ctl.COMMANDS)
+    of_commands = (command.own_flags() for command in ctl.COMMANDS)
     groups = (*(flags for _, _, flags in PROGRAMS), *of_commands)
     names = {flag.name for flags in groups for flag in flags if not flag.without_effect}
     # The token itself may stand in the environment, and nowhere else.
@@ -203,8 +203,8 @@ def _commands() -> list[str]:
     lines += [f"| {_code(c.usage)} | {_text(c.help)} |" for c in ctl.COMMANDS]
     lines += ["", " ".join(ctl.EXIT_STATUSES.split())]
     for command in ctl.COMMANDS:
-        if command.flags:
-            lines += ["", f"### {ctl.PROGRAM} {command.name}", *_table(command.flags)]
+        if command.own_flags():
+            lines += ["", f"### {ctl.PROGRAM} {command.name}", *_table(command.own_flags())]
     return lines
 
 

@@ -420,6 +420,15 @@ NAMES: Mapping[str, Mapping[str, str]] = {
         "znode_path": "etcdmesos.adapters.zookeeper.client:znode_path",
         "ZooKeeperSession": "etcdmesos.adapters.zookeeper.client:ZooKeeperSession",
     },
+    "etcdmesos.cli.ctl.output": {
+        "Command": "etcdmesos.cli.ctl.definition:Command",
+        "FORMS": "etcdmesos.cli.ctl:FORMS",
+    },
+    "etcdmesos.cli.master_flags": {
+        "MESOS": "etcdmesos.cli.tls_flags:MESOS",
+        "ZOOKEEPER": "etcdmesos.cli.tls_flags:ZOOKEEPER",
+    },
+    "etcdmesos.finding.choice": {"admin_of": "etcdmesos.finding.holder:admin_of"},
     "etcdmesos.cluster.backups.observe": {
         "take_way_in": "take_upload_target",
         "take_counted": "take_verified",

@@ -2,6 +2,9 @@
 scheduler.
 
 A thin client of the admin interface, without any policy.  A new command is a new row of COMMANDS.
+
+Imports take most of the time of a command.  So this module imports only what it needs to parse the
+arguments, and each command imports the rest.
 """
 
 from __future__ import annotations
@@ -10,52 +13,17 @@ import difflib
 import os
 import sys
 import textwrap
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Mapping, Sequence
 
-from etcdmesos.adapters.certificates.identity import Who, of_files
-from etcdmesos.backups.source import LATEST
 from etcdmesos.cli import flags as f
-from etcdmesos.cli import master_flags
-from etcdmesos.cli.ctl.output import Command, Values
-from etcdmesos.cli.logs import complain, say
-from etcdmesos.cli.secret_file import checked_token, read_token
+from etcdmesos.cli import tls_flags
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
-from .backup import ACTIONS, backup
-from .backup import FLAGS as FLAGS_OF_BACKUP
-from .certificates import CA_FLAGS, CLIENT_FLAGS, INIT, ca, client_cert
-from .client import NO_TOKEN, AdminClient, Token, addresses
-from .clusters import FLAGS as FLAGS_OF_CLUSTERS
-from .clusters import ZooKeeperSchedulers, clusters
-from .completion import SHELLS, script
-from .explain import explain, names
-from .operations import (
-    HEALTHY,
-    ROLLOUT_ACTIONS,
-    declare_dead,
-    defrag,
-    forget,
-    move_in,
-    move_leader,
-    move_out,
-    pause,
-    replace,
-    reseed,
-    resize,
-    restart,
-    resume,
-    rollout,
-    uninstall,
-    wait,
-)
-from .output import FORMS, Output
-from .restore import FLAGS as FLAGS_OF_RESTORE
-from .restore import restore
-from .status import endpoints, events, logs, members, report, status, volumes
+from .definition import Command
 
 PROGRAM = "etcd-mesos-ctl"
+FORMS = ("table", "json", "yaml")
 WIDTH = 78
 """Columns of what -help prints."""
 TOKEN_VARIABLE = f"{f.ENVIRONMENT_PREFIX}TOKEN"
@@ -69,6 +37,8 @@ Exit status: 0 done; 1 failed, refused, or nobody answered; 2 bad usage;
 
 def _where(text: str) -> str:
     """Addresses of schedulers, or a place in ZooKeeper.  Raises ValueError."""
+    from .client import addresses
+
     found = f.address(text)
     return found if found.startswith("zk://") else addresses(text)
 
@@ -82,35 +52,38 @@ FLAGS = (
            f"itself into {TOKEN_VARIABLE}"),
     f.Flag("admin-ca-file", f.text, "", "the cluster authority's certificate, for schedulers "
            "with -admin-tls"),
-    *master_flags.ZOOKEEPER,
+    *tls_flags.ZOOKEEPER,
     f.Flag("output", f.OneOf(FORMS), "table", "table for people, json or yaml for programs",
            short="o"),
 )  # fmt: skip
-
-
-def completion(_client: AdminClient, values: Values, _output: Output) -> None:
-    """The script for a shell."""
-    for line in script(values["shell"], PROGRAM, FLAGS, COMMANDS).splitlines():
-        say(line)
 
 
 KINDS = tuple(kind.value for kind in HistoryKind)
 
 WAIT = f.Flag("wait", f.boolean, False, "show the progress, and return when it is done")
 
+_BACKUP = "etcdmesos.cli.ctl.backup"
+_CERTIFICATES = "etcdmesos.cli.ctl.certificates"
+_CLUSTERS = "etcdmesos.cli.ctl.clusters"
+_COMPLETION = "etcdmesos.cli.ctl.completion"
+_EXPLAIN = "etcdmesos.cli.ctl.explain"
+_OPERATIONS = "etcdmesos.cli.ctl.operations"
+_RESTORE = "etcdmesos.cli.ctl.restore"
+_STATUS = "etcdmesos.cli.ctl.status"
+
 COMMANDS = (
-    Command("status", status, "show the cluster's state, and what the scheduler is waiting for",
+    Command("status", _STATUS, "show the cluster's state, and what the scheduler is waiting for",
             flags=(f.Flag("watch", f.boolean, False, "show it again whenever it changes; into "
                           "a file or pipe: only what has changed",
                           short="w"),)),
-    Command("clusters", clusters, "list all clusters with their dashboards: those on a Mesos, by "
+    Command("clusters", _CLUSTERS, "list all clusters with their dashboards: those on a Mesos, by "
             "default the one of the scheduler at -admin, or those below the path of a zk:// there",
-            flags=FLAGS_OF_CLUSTERS),
-    Command("members", members, "list the members, with their addresses for clients"),
-    Command("endpoints", endpoints, "print the members' addresses for clients, comma separated: "
+            more_flags=lambda module: module.FLAGS),
+    Command("members", _STATUS, "list the members, with their addresses for clients"),
+    Command("endpoints", _STATUS, "print the members' addresses for clients, comma separated: "
             f"export ETCDCTL_ENDPOINTS=$({PROGRAM} endpoints)"),
-    Command("volumes", volumes, "list the persistent volumes of present and former members"),
-    Command("events", events, "show what happened in the last month, and who ordered what",
+    Command("volumes", _STATUS, "list the persistent volumes of present and former members"),
+    Command("events", _STATUS, "show what happened in the last month, and who ordered what",
             flags=(
                 f.Flag("follow", f.boolean, False, "keep printing new events",
                        short="f"),
@@ -119,32 +92,32 @@ COMMANDS = (
                 f.Flag("type", f.OneOf(KINDS), "", "only events of this type"),
                 f.Flag("member", f.text, "", "only events that name this member"),
             )),
-    Command("logs", logs, "print the end of the logs of a member's executor and etcd",
+    Command("logs", _STATUS, "print the end of the logs of a member's executor and etcd",
             ("name",),
             (
                 f.Flag("follow", f.boolean, False, "keep printing new lines",
                        short="f"),
                 f.Flag("before", f.boolean, False, "the logs of the member's previous task"),
             ), listed_by="members"),
-    Command("report", report, "pack status, events, record, members' logs and versions into one "
+    Command("report", _STATUS, "pack status, events, record, members' logs and versions into one "
             "file without secrets, for a bug report", ("file?",)),
-    Command("explain", explain, "explain a word of status or events, and what to do about "
+    Command("explain", _EXPLAIN, "explain a word of status or events, and what to do about "
             "it, or print a section of the manual; without WORD: explain the cluster's present "
             "state", ("word?",),
-            offers=names),
-    Command("reseed", reseed, "after a majority is lost: start a new cluster from the best "
+            offers=lambda module: module.names()),
+    Command("reseed", _OPERATIONS, "after a majority is lost: start a new cluster from the best "
             "survivor",
             flags=(
                 f.Flag("dry-run", f.boolean, False, "only print the calculation and the steps"),
                 f.Flag("member", f.text, "", "start it from this member and no other"),
                 WAIT,
             )),
-    Command("declare-dead", declare_dead, "tell the scheduler that members are dead, if Mesos "
+    Command("declare-dead", _OPERATIONS, "tell the scheduler that members are dead, if Mesos "
             "can't tell: they are replaced, or the cluster is reseeded or restored",
             ("name...",),
             (f.Flag("dry-run", f.boolean, False, "only print whether it is possible, and what "
                     "would happen"),), listed_by="members"),
-    Command("restore", restore, "after all members are dead: restore a backup; SOURCE is latest, "
+    Command("restore", _RESTORE, "after all members are dead: restore a backup; SOURCE is latest, "
             "the name or address of a backup, or file:///path on the scheduler's host.  With "
             "-prefix: put back some keys of a living cluster",
             ("source?",),
@@ -153,61 +126,65 @@ COMMANDS = (
                 f.Flag("older", f.boolean, False, "if the newest is damaged, use the one before "
                        "it"),
                 WAIT,
-                *FLAGS_OF_RESTORE,
-            ), lambda: (LATEST,), listed_by="backup list"),
-    Command("defrag", defrag, "free space when etcd refuses writes (NOSPACE): compact all history, "
-            "defragment the members one by one, and disarm the alarm",
+            ), more_flags=lambda module: module.FLAGS,
+            offers=lambda module: (module.LATEST,), listed_by="backup list"),
+    Command("defrag", _OPERATIONS, "free space when etcd refuses writes (NOSPACE): compact all "
+            "history, defragment the members one by one, and disarm the alarm",
             flags=(f.Flag("dry-run", f.boolean, False, "only print the steps"),)),
-    Command("pause", pause, "have the scheduler leave the cluster alone for a while, once it has "
-            "finished what is under way; it still watches the members and takes backups",
+    Command("pause", _OPERATIONS, "have the scheduler leave the cluster alone for a while, once "
+            "it has finished what is under way; it still watches the members and takes backups",
             flags=(
                 f.Flag("for", f.duration, 0.0, "how long, such as 2h; 0: until you resume"),
                 f.Flag("reason", f.text, "", "why; status shows it, and a second pause keeps it"),
                 WAIT,
             )),
-    Command("resume", resume, "end the pause"),
-    Command("replace", replace, "add a new member, then remove this one, which may be healthy",
+    Command("resume", _OPERATIONS, "end the pause"),
+    Command("replace", _OPERATIONS, "add a new member, then remove this one, which may be healthy",
             ("name",),
             (f.Flag("undo", f.boolean, False, "keep the member after all"), WAIT),
             listed_by="members"),
-    Command("restart", restart, "restart a member on its data, with the present etcd, executor and "
-            "resources", ("name",), (WAIT,), listed_by="members"),
-    Command("rollout", rollout, "update members that differ from the scheduler's flags, one by "
+    Command("restart", _OPERATIONS, "restart a member on its data, with the present etcd, "
+            "executor and resources", ("name",), (WAIT,), listed_by="members"),
+    Command("rollout", _OPERATIONS, "update members that differ from the scheduler's flags, one by "
             "one: start, pause, resume or stop; undo: change them back; status: show which ones "
             "differ, and how",
             ("action",), (
                 f.Flag("without-backup", f.boolean, False, "go on although backups fail; otherwise "
                        "there is a fresh one before each step"),
                 WAIT,
-            ), lambda: ROLLOUT_ACTIONS),
-    Command("resize", resize, "add or remove members one by one, until there are SIZE",
+            ), offers=lambda module: module.ROLLOUT_ACTIONS),
+    Command("resize", _OPERATIONS, "add or remove members one by one, until there are SIZE",
             ("size",), (WAIT,)),
-    Command("move-leader", move_leader, "make another member the leader of etcd; without NAME, the "
+    Command("move-leader", _OPERATIONS, "make another member the leader of etcd; without NAME, the "
             "one with the newest data", ("name?",), (WAIT,), listed_by="members"),
-    Command("move-in", move_in, "have members here take the place of all that run outside, which "
-            "ends the way of a cluster that was taken in by -adopt, and takes move-out back",
+    Command("move-in", _OPERATIONS, "have members here take the place of all that run outside, "
+            "which ends the way of a cluster that was taken in by -adopt, and takes move-out back",
             flags=(WAIT,)),
-    Command("move-out", move_out, "let the cluster go: print the command that starts a member "
+    Command("move-out", _OPERATIONS, "let the cluster go: print the command that starts a member "
             "outside, MEMBER being NAME=PEER_URL; once it has caught up, one here leaves for it",
             ("member?",),
             (f.Flag("dry-run", f.boolean, False, "only print the steps"),)),
-    Command("wait", wait, "return as soon as the cluster is healthy, and nothing is under way",
+    Command("wait", _OPERATIONS, "return as soon as the cluster is healthy, and nothing "
+            "is under way",
             ("state",),
             (f.Flag("timeout", f.duration, 0.0, "fail after this time; 0: never"),),
-            lambda: (HEALTHY,)),
-    Command("backup", backup, "list: show the backups; now: take one; verify: read one back; "
+            offers=lambda module: (module.HEALTHY,)),
+    Command("backup", _BACKUP, "list: show the backups; now: take one; verify: read one back; "
             "fetch: write one to a file; without NAME: the newest",
-            ("action", "name?"), FLAGS_OF_BACKUP, lambda: ACTIONS),
-    Command("forget", forget, "put aside the record of the cluster of this name, whose framework "
-            "Mesos has removed", ("name",)),
-    Command("uninstall", uninstall, "end the cluster of this name, with its tasks and framework",
+            ("action", "name?"), more_flags=lambda module: module.FLAGS,
+            offers=lambda module: module.ACTIONS),
+    Command("forget", _OPERATIONS, "put aside the record of the cluster of this name, whose "
+            "framework Mesos has removed", ("name",)),
+    Command("uninstall", _OPERATIONS, "end the cluster of this name, with its tasks and framework",
             ("name",), (WAIT,)),
-    Command("ca", ca, "init: make a certificate authority, for clusters with TLS",
-            ("action",), CA_FLAGS, lambda: (INIT,)),
-    Command("client-cert", client_cert, "make a key and a certificate for the application NAME, to "
-            "connect to a cluster with TLS", ("name",), CLIENT_FLAGS),
-    Command("completion", completion, "print the completion script for bash, zsh or fish",
-            ("shell",), offers=lambda: SHELLS),
+    Command("ca", _CERTIFICATES, "init: make a certificate authority, for clusters with TLS",
+            ("action",), more_flags=lambda module: module.CA_FLAGS,
+            offers=lambda module: (module.INIT,)),
+    Command("client-cert", _CERTIFICATES, "make a key and a certificate for the application NAME, "
+            "to connect to a cluster with TLS", ("name",),
+            more_flags=lambda module: module.CLIENT_FLAGS),
+    Command("completion", _COMPLETION, "print the completion script for bash, zsh or fish",
+            ("shell",), offers=lambda module: module.SHELLS),
 )  # fmt: skip
 
 
@@ -215,12 +192,11 @@ def main() -> None:
     """The console script, which ends with one of EXIT_STATUSES."""
     try:
         run(sys.argv[1:], os.environ)
-    except BadUsage as error:
-        complain(f"{PROGRAM}: {error}")
-        sys.exit(2)
     except EtcdMesosError as error:
+        from etcdmesos.cli.logs import complain
+
         complain(f"{PROGRAM}: {error}")
-        sys.exit(1)
+        sys.exit(2 if isinstance(error, BadUsage) else 1)
     except BrokenPipeError:
         # The reader has closed the pipe, as `head` does; Python would write the rest at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
@@ -246,15 +222,16 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
         f"{PROGRAM} {command.name}",
         textwrap.fill(command.help, WIDTH),
         # What is special about this one comes first.
-        (*f.group(f"Flags of {command.name}", *command.flags), *_OF_EVERY_COMMAND),
+        (*f.group(f"Flags of {command.name}", *command.own_flags()), *_OF_EVERY_COMMAND),
         rest,
         environment,
         command.words,
     )
-    with _schedulers(values) as schedulers:
-        token = _token(values, f.variables(environment))
-        client = AdminClient(schedulers, token, _who(values["admin_ca_file"]))
-        command.run(client, values, Output(values["output"], environment))
+    from .connection import admin_client
+    from .output import Output
+
+    with admin_client(values, environment) as client:
+        command.function()(client, values, Output(values["output"], environment))
 
 
 def _unknown(arguments: Sequence[str]) -> str:
@@ -264,17 +241,6 @@ def _unknown(arguments: Sequence[str]) -> str:
         return "a command is missing"
     near = difflib.get_close_matches(word, _BY_NAME, n=1)
     return f"there is no command {word!r}{f'; is {near[0]} meant?' if near else ''}"
-
-
-@contextmanager
-def _schedulers(values: Values) -> Iterator[str | Callable[[], Sequence[str]]]:
-    """What an AdminClient takes.  Raises BadUsage."""
-    where = values["admin"]
-    if not where.startswith("zk://"):
-        yield where
-        return
-    with closing(ZooKeeperSchedulers(where, master_flags.files_for(values, "zk"))) as schedulers:
-        yield schedulers
 
 
 _BY_NAME = {command.name: command for command in COMMANDS}
@@ -289,27 +255,3 @@ def _described() -> str:
             command.help, WIDTH, initial_indent=first, subsequent_indent=" " * len(first)
         )
     return "\n".join([*lines, "", EXIT_STATUSES])
-
-
-def _who(authorities: str) -> Who | None:
-    """A client that trusts `authorities` and has no certificate; None without any.  Raises
-    BadUsage."""
-    try:
-        return of_files(authorities, "", "") if authorities else None
-    except BadUsage as error:
-        raise BadUsage(f"-admin-ca-file={error}") from None
-
-
-def _token(values: Values, variables: Mapping[str, str]) -> Token:
-    """The token, or why there is none.  Raises BadUsage for a bad file on the command line.  The
-    environment's is for all commands, and those that only read need no token."""
-    path = values["token_file"]
-    if not path:
-        told = variables.get(TOKEN_VARIABLE, "")
-        return Token(checked_token(told, TOKEN_VARIABLE), TOKEN_VARIABLE) if told else NO_TOKEN
-    try:
-        return Token(read_token("token-file", path), f"-token-file={path}")
-    except BadUsage as error:
-        if path != variables.get(f.variable("token-file")):
-            raise
-        return Token(missing=str(error))

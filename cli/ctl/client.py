@@ -26,7 +26,7 @@ from etcdmesos.adapters.http.client import (
     request,
 )
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.finding.choice import admin_of
+from etcdmesos.finding.holder import admin_of
 
 SECONDS = 15.0
 """For one answer: a little more than a scheduler may take for a POST."""

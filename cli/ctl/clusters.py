@@ -28,7 +28,7 @@ from etcdmesos.adapters.zookeeper.client import (
     words,
 )
 from etcdmesos.cli import flags as f
-from etcdmesos.cli import master_flags
+from etcdmesos.cli import master_flags, tls_flags
 from etcdmesos.cli.logs import BOLD, GREEN, YELLOW
 from etcdmesos.cluster.tasks.launch import CLUSTER
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -41,7 +41,7 @@ FLAGS: tuple[f.Flag, ...] = (
     master_flags.MASTER,
     master_flags.PRINCIPAL,
     master_flags.SECRET_FILE,
-    *master_flags.MESOS,
+    *tls_flags.MESOS,
 )
 COLUMNS = {
     "NAME": "name",

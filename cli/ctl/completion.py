@@ -10,7 +10,11 @@ import re
 from collections.abc import Iterable, Sequence
 
 from etcdmesos.cli import flags as f
-from etcdmesos.cli.ctl.output import Command
+from etcdmesos.cli.ctl import COMMANDS, FLAGS, PROGRAM
+from etcdmesos.cli.ctl.client import AdminClient
+from etcdmesos.cli.ctl.definition import Command
+from etcdmesos.cli.ctl.output import Output, Values
+from etcdmesos.cli.logs import say
 from etcdmesos.errors import BadUsage
 
 SHELLS = ("bash", "zsh", "fish")
@@ -19,6 +23,12 @@ LISTED_BY = {"member": "members", "backup": "backup list"}
 """The command that lists a flag's values, in its first column."""
 ADMIN = "-admin(-ca-file)?[= ]+[^ ]+"
 """What a line says of the scheduler; the rest is in the environment."""
+
+
+def completion(_client: AdminClient, values: Values, _output: Output) -> None:
+    """Print the script for a shell."""
+    for line in script(values["shell"], PROGRAM, FLAGS, COMMANDS).splitlines():
+        say(line)
 
 
 def script(shell: str, program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
@@ -74,7 +84,9 @@ complete -F {function} {program}
 
 def _bash(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> str:
     by_value: dict[str, list[str]] = {}
-    for flag in dict.fromkeys((*flags, *(flag for command in commands for flag in command.flags))):
+    for flag in dict.fromkeys(
+        (*flags, *(flag for command in commands for flag in command.own_flags()))
+    ):
         if flag.kind is not f.boolean:
             by_value.setdefault(_bash_value(program, flag), []).extend(
                 name for name in flag.written if not name.startswith("--")
@@ -95,7 +107,7 @@ def _bash(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) ->
 
 def _bash_command(program: str, flags: Sequence[f.Flag], command: Command) -> str:
     # A space where there is nothing to offer: the command is known all the same.
-    own, words = _names((*flags, *command.flags)), " ".join(command.offers()) or " "
+    own, words = _names((*flags, *command.own_flags())), " ".join(command.first_words()) or " "
     if command.listed_by:
         words += f" {_bash_names(program, command.listed_by)}"
     return f"""\
@@ -163,8 +175,8 @@ def _zsh(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> 
 
 
 def _zsh_command(program: str, flags: Sequence[f.Flag], command: Command) -> str:
-    told = " ".join(_zsh_flag(program, flag) for flag in (*flags, *command.flags))
-    offers = " ".join(command.offers())
+    told = " ".join(_zsh_flag(program, flag) for flag in (*flags, *command.own_flags()))
+    offers = " ".join(command.first_words())
     words = _quoted(f"1:word:({offers})") if offers else ""
     if command.listed_by:
         words = _quoted(f"*:word:{_zsh_names(program, command.listed_by, offers)}")
@@ -208,12 +220,12 @@ def _fish(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) ->
         first = _quoted(f"not __fish_seen_subcommand_from {named}")
         lines.append(f"complete -c {program} -n {first} -a {command.name} -d {about}")
         then = f"-n '__fish_seen_subcommand_from {command.name}'"
-        offers = " ".join(command.offers())
+        offers = " ".join(command.first_words())
         if command.listed_by:
             offers += f" ({_function(program)}_names {command.listed_by})"
         if offers:
             lines.append(f"complete -c {program} {then} -a {_quoted(offers)}")
-        lines += [f"{_fish_flag(program, flag)} {then}" for flag in command.flags]
+        lines += [f"{_fish_flag(program, flag)} {then}" for flag in command.own_flags()]
     return _FISH.format(
         program=program, function=_function(program), admin=ADMIN, lines="\n".join(lines)
     )

@@ -11,7 +11,6 @@ from urllib.parse import urlencode
 
 from attrs import frozen
 
-from etcdmesos.backups.source import LATEST
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import complain, say, without_seconds
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -99,6 +98,8 @@ def declare_dead(client: AdminClient, values: Values, output: Output) -> None:
 
 def restore(client: AdminClient, values: Values, output: Output) -> None:
     """Restore a cluster from a backup, or show what that would do."""
+    from etcdmesos.backups.source import LATEST  # slow to import for the other commands here
+
     told = {"source": values["source"] or LATEST, "older": values["older"]}
     if values["over_living"]:
         told["over_living"] = True  # schedulers of earlier versions do not know the field

@@ -12,18 +12,16 @@ import shlex
 import shutil
 import sys
 import textwrap
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-import yaml
 from attrs import frozen
 
-from etcdmesos.cli import flags as f
-from etcdmesos.cli.ctl.client import AdminClient
 from etcdmesos.cli.logs import complain, say
 from etcdmesos.foreign_text import cut, printable
 
-FORMS = ("table", "json", "yaml")
+Values = Mapping[str, Any]
+
 HOME, REST_OF_LINE, REST = "\x1b[H", "\x1b[K", "\x1b[J"
 
 
@@ -130,6 +128,8 @@ def say_document(form: str, body: Any) -> None:
     if form == "json":
         print(json.dumps(body, indent=2), flush=True)
     else:
+        import yaml  # slow to import, and rarely needed
+
         text = yaml.safe_dump(body, sort_keys=False, width=100)
         print(text, end="", flush=True)
 
@@ -191,29 +191,3 @@ def _cell(value: Any) -> str:
     if isinstance(value, list):
         value = ", ".join(map(str, value))
     return "-" if value in ("", None) else printable(" ".join(str(value).split()))
-
-
-# What a command of etcd-mesos-ctl consists of.
-
-
-Values = Mapping[str, Any]
-
-
-@frozen
-class Command:
-    """`words` follow the name, `flags` are its own."""
-
-    name: str
-    run: Callable[[AdminClient, Values, Output], None]
-    """Carries it out and prints the answer.  Raises EtcdMesosError."""
-    help: str
-    words: tuple[str, ...] = ()
-    flags: tuple[f.Flag, ...] = ()
-    offers: Callable[[], Iterable[str]] = tuple
-    """The possible first words, for completion, where they are known."""
-    listed_by: str = ""
-    """The command that lists more of them, in its first column."""
-
-    @property
-    def usage(self) -> str:
-        return " ".join([self.name, *map(f.shown, self.words)])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Self
 
@@ -231,13 +230,6 @@ def hints(frameworks: Iterable[ListedFramework], cluster_name: str) -> Hints:
             if labels is not None and task.state is TaskState.RUNNING:
                 client_urls.append(labels.advertised_url)
     return Hints(client_urls=tuple(client_urls), admin_urls=tuple(admin_urls))
-
-
-def admin_of(holder: object) -> str:
-    """The host:port at which the scheduler that acts is asked, from its name as a standby tells it
-    (`holder`); "" if that has none."""
-    found = re.search(r", admin (\S+)$", str(holder))
-    return found[1] if found else ""
 
 
 def announced(stats: Any, cluster_name: str) -> Announced | None:

@@ -12,7 +12,7 @@ KNOWN = {
     "local": local.OWN_FLAGS + local.PASSED_ON,
     "proxy": proxy.FLAGS,
     "sim": sim.FLAGS,
-    "ctl": ctl.FLAGS + tuple(flag for command in ctl.COMMANDS for flag in command.flags),
+    "ctl": ctl.FLAGS + tuple(flag for command in ctl.COMMANDS for flag in command.own_flags()),
 }
 COMMAND = re.compile(rf"etcd-mesos-({'|'.join(KNOWN)})\b((?:(?!, )[^`|#\n])*)")
 FLAG = re.compile(r"(?<=\s)--?([a-z][\w-]*)")

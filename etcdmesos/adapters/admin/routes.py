@@ -35,7 +35,7 @@ from etcdmesos.cluster.status.backups import listed
 from etcdmesos.cluster.status.dry_runs import dry_run_of_reseed
 from etcdmesos.cluster.status.dry_runs import dry_run_of_restore as restore_dry_run
 from etcdmesos.cluster.status.progress import dry_run_of_defrag as defrag_dry_run
-from etcdmesos.finding.choice import admin_of
+from etcdmesos.finding.holder import admin_of
 from etcdmesos.statemachine.definition import AUTOMATIC, read
 
 # The page at `/` of the admin interface: how the cluster stands, at a glance, for a person.

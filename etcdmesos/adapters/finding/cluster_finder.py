@@ -29,13 +29,13 @@ from etcdmesos.finding.choice import (
     Cluster,
     Hints,
     NotFound,
-    admin_of,
     announced,
     choose,
     hints,
     joined,
     present,
 )
+from etcdmesos.finding.holder import admin_of
 from etcdmesos.mesos.master_state import ListedFramework, StateReading, TasksReading
 from etcdmesos.proxy.model import ClusterFound, ClusterNotFound, FindCluster
 from etcdmesos.statemachine.ports import Post

@@ -23,6 +23,7 @@ from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cli import ctl
+from etcdmesos.cli.ctl.client import AdminClient
 from etcdmesos.cli.ctl.operations import NotYet
 from etcdmesos.cli.ctl.output import table
 from etcdmesos.cli.ctl.status import NotServing
@@ -102,7 +103,7 @@ def test_a_command_can_be_pasted_from_a_terminal():
     """A line that was broken would start another etcd than the one that is meant."""
     with admin(MOVES_OUT) as address:
         shown = on_a_terminal(f"-admin={address}", "status", NO_COLOR="1", columns=60)
-        command = ctl.AdminClient(address).get("status")["outside"]["start"]
+        command = AdminClient(address).get("status")["outside"]["start"]
     pasted = shown.partition("start it with:\n")[2].replace("\\\n", "").partition("\n")[0]
     assert shlex.split(pasted) == shlex.split(command)
 
@@ -156,7 +157,7 @@ def test_a_pipe_gets_what_has_changed():
 def test_programs_get_what_the_api_says(capsys, command, path, form, load):
     """-o gives the bodies of /v1."""
     with admin(HEALTHY) as address:
-        client = ctl.AdminClient(address)
+        client = AdminClient(address)
         ctl.run([f"-admin={address}", command, "-o", form], {})
         assert load(capsys.readouterr().out) == client.get(path)
 

@@ -1,0 +1,53 @@
+"""How a command of etcd-mesos-ctl is defined.  Its code is imported only when it is needed."""
+
+from __future__ import annotations
+
+import importlib
+from collections.abc import Callable, Iterable
+from types import ModuleType
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+
+from etcdmesos.cli import flags as f
+
+if TYPE_CHECKING:
+    from .client import AdminClient
+    from .output import Output, Values
+
+
+@frozen
+class Command:
+    """One command; `words` follow its name."""
+
+    name: str
+    module: str
+    """The module with the function that runs the command.  The function has the command's name."""
+    help: str
+    words: tuple[str, ...] = ()
+    flags: tuple[f.Flag, ...] = ()
+    more_flags: Callable[[ModuleType], Iterable[f.Flag]] | None = None
+    """Gets the flags that the module defines."""
+    offers: Callable[[ModuleType], Iterable[str]] | None = None
+    """Gets the possible first words from the module, for completion."""
+    listed_by: str = ""
+    """The command that lists more first words, in its first column."""
+
+    @property
+    def usage(self) -> str:
+        return " ".join([self.name, *map(f.shown, self.words)])
+
+    def own_flags(self) -> tuple[f.Flag, ...]:
+        """Its flags, without those that every command has."""
+        return (*self.flags, *(self.more_flags(self._imported()) if self.more_flags else ()))
+
+    def first_words(self) -> Iterable[str]:
+        """The possible first words that are known without asking a scheduler."""
+        return self.offers(self._imported()) if self.offers else ()
+
+    def function(self) -> Callable[[AdminClient, Values, Output], None]:
+        """The function that runs the command and prints the answer.  It raises EtcdMesosError."""
+        return getattr(self._imported(), self.name.replace("-", "_"))  # type: ignore[no-any-return]
+
+    def _imported(self) -> ModuleType:
+        return importlib.import_module(self.module)

@@ -1,0 +1,52 @@
+"""A command imports only what it needs, because imports take most of its time."""
+
+import subprocess
+import sys
+
+import pytest
+
+from etcdmesos.cli import ctl
+from tests.cli.ctl.test_status import HEALTHY, admin
+
+PROGRAM = """
+import atexit, sys
+atexit.register(lambda: print(*sys.modules, file=sys.stderr))
+from etcdmesos.cli.ctl import main
+main()
+"""
+SLOW = {
+    "cattrs",
+    "cryptography",
+    "etcdmesos.adapters.backups",
+    "etcdmesos.adapters.mesos",
+    "etcdmesos.cluster.state",
+    "kazoo",
+    "transitions",
+    "yaml",
+}
+
+
+def imported_by(*arguments):
+    command = [sys.executable, "-c", PROGRAM, *arguments]
+    done = subprocess.run(command, env={}, capture_output=True, text=True, check=True)
+    modules = set(done.stderr.split())
+    assert "etcdmesos.cli.ctl" in modules
+    return modules
+
+
+@pytest.mark.parametrize("flag", ["-version", "-help"])
+def test_version_and_help_import_no_client(flag):
+    assert not imported_by(flag) & {*SLOW, "etcdmesos.adapters", "http.client", "logging", "ssl"}
+
+
+@pytest.mark.parametrize("command", ["status", "members", "events", "wait healthy"])
+def test_everyday_commands_import_only_the_admin_client(command):
+    with admin(HEALTHY) as address:
+        assert not imported_by(f"-admin={address}", *command.split()) & SLOW
+
+
+@pytest.mark.parametrize("command", ctl.COMMANDS, ids=lambda command: command.name)
+def test_the_module_of_each_command_has_what_the_table_names(command):
+    assert callable(command.function())
+    assert all(flag.name for flag in command.own_flags())
+    assert all(command.first_words())
