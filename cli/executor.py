@@ -111,7 +111,7 @@ def run(arguments: list[str]) -> int:
     member = MemberIdentity(runtime.post, sandbox=sandbox, at_once=values["tls"])
     who, inherited, etcd = member.who, member.inherited, settings.etcd_binary
     for port in (
-        EtcdProcess(runtime.post, sandbox=sandbox, binary=etcd, inherited=inherited),
+        EtcdProcess(runtime.post, sandbox=sandbox, binary=etcd, inherited=inherited, who=who),
         MesosExecutor(runtime.post),
         member,
         MemberProbe(runtime.post, who),

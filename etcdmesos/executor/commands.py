@@ -111,6 +111,15 @@ class Prepare(Command):
 
 
 @frozen(kw_only=True)
+class AwaitedPeer:
+    """A member that should answer on its peer port before this one starts."""
+
+    url: str
+    seconds: float
+    """The longest wait.  After that, etcd is started anyway."""
+
+
+@frozen(kw_only=True)
 class StartEtcd(Command):
     """Start etcd with these arguments.  Only while no etcd of ours runs.
 
@@ -121,6 +130,7 @@ class StartEtcd(Command):
     arguments: tuple[str, ...]
     memory: int = 0
     """Bytes that it should stay below; 0: as many as it likes."""
+    after: AwaitedPeer | None = None
 
 
 @frozen(kw_only=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+from itertools import takewhile
 
 from attrs import evolve
 
@@ -10,6 +11,7 @@ from etcdmesos.etcd.members import secure_options
 from etcdmesos.executor.certificates import AUTHORITIES, CERTIFICATE, lacking
 from etcdmesos.executor.commands import (
     AskPeers,
+    AwaitedPeer,
     FetchTool,
     OwnData,
     Prepare,
@@ -18,6 +20,7 @@ from etcdmesos.executor.commands import (
     StartEtcd,
 )
 from etcdmesos.executor.model import Context, Process
+from etcdmesos.executor.settings import BOOTSTRAP_WAIT
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.statemachine.step import Exit
 
@@ -60,8 +63,24 @@ def plan_start(context: Context) -> Context:
                 *arguments(model.spec, model.data_directory),
             ),
             memory=int(model.memory * ETCD_SHARE),
+            after=_predecessor(model.spec) if run == 1 else None,
         )
     )
+
+
+def _predecessor(spec: MemberSpec) -> AwaitedPeer | None:
+    """The member that is listed before this one, if they bootstrap a cluster together.
+
+    Such an etcd opens its peer port, and asks every other member for up to 1 s before it answers
+    on that port.  Members that start at the same moment would all wait for that timeout, so they
+    start in the order of the list.
+    """
+    if spec.initial_cluster_state != "new" or spec.data_from:
+        return None
+    earlier = [url for _, url in takewhile(lambda one: one[0] != spec.name, _listed(spec))]
+    if not earlier:
+        return None
+    return AwaitedPeer(url=earlier[-1], seconds=BOOTSTRAP_WAIT * len(earlier))
 
 
 def plan_probe(context: Context) -> Context:
@@ -212,5 +231,10 @@ def tls_arguments(spec: MemberSpec, key_file: str, version: str) -> tuple[str, .
 
 def peer_urls(spec: MemberSpec) -> tuple[str, ...]:
     """The other members' peer URLs, as far as they were known at launch."""
-    pairs = (entry.partition("=") for entry in spec.initial_cluster.split(",") if entry)
-    return tuple(url for name, _, url in pairs if name != spec.name)
+    return tuple(url for name, url in _listed(spec) if name != spec.name)
+
+
+def _listed(spec: MemberSpec) -> list[tuple[str, str]]:
+    """The name and peer URL of each entry in `--initial-cluster`."""
+    entries = (entry.partition("=") for entry in spec.initial_cluster.split(",") if entry)
+    return [(name, url) for name, _, url in entries]

@@ -62,6 +62,10 @@ TOOL_AFTER = 5.0
 TOOL_AGAIN = 60.0
 """The pause after the tool could not be fetched."""
 
+BOOTSTRAP_WAIT = 0.5
+"""How long a member of a new cluster waits at most, for each member that is listed before it.  The
+limits differ, so members still start one by one if the first is missing."""
+
 PROBE_PACES = ((1.0, 0.02), (5.0, 0.05), (30.0, 0.25))
 """(age of the process, pause between probes): quick at first, because others wait for RUNNING."""
 

@@ -32,6 +32,7 @@ from etcdmesos.adapters.sandbox.own_data import DataInUse, DataOutOfSight, NoSuc
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import (
     AskPeers,
+    AwaitedPeer,
     OwnData,
     Prepare,
     ProbeMember,
@@ -59,6 +60,7 @@ log = logging.getLogger(__name__)
 
 LOG_FILE = "etcd.log"
 VERSION_WITHIN = 20.0
+ASK_PEER_EVERY = 0.01
 
 _VERSION = re.compile(r"^etcd Version: *(\d+)\.(\d+)\.(\S+)", re.MULTILINE)
 
@@ -66,8 +68,9 @@ _VERSION = re.compile(r"^etcd Version: *(\d+)\.(\d+)\.(\S+)", re.MULTILINE)
 class EtcdProcess(Port):
     """A CommandPort for Prepare, StartEtcd and SignalEtcd.
 
-    SignalEtcd ends at once, StartEtcd within milliseconds, Prepare within `VERSION_WITHIN` seconds:
-    etcd is asked for its version as soon as there is this port.
+    SignalEtcd ends at once, and StartEtcd within milliseconds after its wait for a peer.  Prepare
+    ends within `VERSION_WITHIN` seconds: etcd is asked for its version as soon as there is this
+    port.
     """
 
     carries_out = (Prepare, StartEtcd, SignalEtcd)
@@ -82,14 +85,16 @@ class EtcdProcess(Port):
         sandbox: Path,
         binary: str,
         inherited: Callable[[], Sequence[int]] = tuple,
+        who: Who | None = None,
     ) -> None:
         """`binary` is a path, relative to the sandbox if it is not absolute; `inherited` as in
-        ChildProcess."""
+        ChildProcess.  `who` is for peers with TLS."""
         self._child = ChildProcess(
             "etcd", folder=sandbox, log_file=sandbox / LOG_FILE, inherited=inherited
         )
         super().__init__(post, self._child)
         self._sandbox = sandbox
+        self._who = who
         self._binary = str(sandbox / binary)
         self._version: str | CannotStart = CannotStart(
             "etcd's version could not be read: see the executor's log"
@@ -136,6 +141,8 @@ class EtcdProcess(Port):
         def started(pid: int) -> None:
             self._post(EtcdStarted(run=command.run, pid=pid))
 
+        if command.after is not None:
+            _wait_for(command.after, self._who)
         # etcd's runtime collects garbage more often when it comes near this.
         limit = {"GOMEMLIMIT": str(command.memory)} if command.memory else {}
         ended = self._child.run(command.run, [self._binary, *command.arguments], started, limit)
@@ -145,6 +152,17 @@ class EtcdProcess(Port):
             log_tail=ended.log_tail,
             data_kept=_has_log(self._sandbox, command),
         )
+
+
+def _wait_for(peer: AwaitedPeer, who: Who | None) -> None:
+    """Return when `peer` answers, or when the time is up."""
+    within = Within.of(peer.seconds)
+    while time.monotonic() < within.until:
+        with suppress(EtcdMesosError, ValueError):
+            members_at(peer.url, within, who)
+            return
+        time.sleep(ASK_PEER_EVERY)
+    log.info("starting etcd although a peer does not answer yet", extra={"peer": peer.url})
 
 
 def _kept(sandbox: Path) -> tuple[str, ...]:

@@ -1,0 +1,93 @@
+"""The members of a new cluster start one by one, so that they do not wait for each other."""
+
+from __future__ import annotations
+
+import socket
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.processes.etcd import EtcdProcess
+from etcdmesos.executor import events as ev
+from etcdmesos.executor.commands import AwaitedPeer, Prepare, StartEtcd
+from etcdmesos.executor.settings import BOOTSTRAP_WAIT, RESTART_PAUSE_FIRST
+from etcdmesos.protocol.member_spec import MemberSpec
+from tests.executor.test_agent import Posted
+from tests.executor.world import SPEC, World, launched
+from tests.free_ports import free_port
+from tests.real_etcd import PATIENCE
+
+URLS = {f"etcd-{n}": f"http://127.0.0.1{n}:31000" for n in (1, 2, 3)}
+THIRD = evolve(
+    SPEC,
+    name="etcd-3",
+    host="127.0.0.13",
+    initial_cluster=",".join(f"{name}={url}" for name, url in URLS.items()),
+)
+FOREVER = 3600.0
+
+
+def first_start(world: World, spec: MemberSpec) -> StartEtcd:
+    world.boot()
+    world.feed(launched(spec))
+    world.end(world.of(Prepare)[0])
+    return world.of(StartEtcd)[0]
+
+
+@pytest.mark.parametrize(
+    ("name", "after"),
+    [
+        ("etcd-1", None),
+        ("etcd-2", AwaitedPeer(url=URLS["etcd-1"], seconds=BOOTSTRAP_WAIT)),
+        ("etcd-3", AwaitedPeer(url=URLS["etcd-2"], seconds=2 * BOOTSTRAP_WAIT)),
+    ],
+)
+def test_each_member_waits_for_the_one_before_it(name: str, after: AwaitedPeer | None) -> None:
+    assert first_start(World(), evolve(THIRD, name=name)).after == after
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [evolve(THIRD, initial_cluster_state="existing"), evolve(THIRD, data_from="/earlier")],
+    ids=["joins", "has data"],
+)
+def test_a_member_that_does_not_bootstrap_does_not_wait(spec: MemberSpec) -> None:
+    assert first_start(World(), spec).after is None
+
+
+def test_a_restart_after_a_crash_does_not_wait() -> None:
+    world = World()
+    first_start(world, THIRD)
+    world.settle()
+    world.etcd_exits(1)
+    world.settle()
+    world.pass_time(RESTART_PAUSE_FIRST + 0.1)
+    assert world.of(StartEtcd)[0].after is None
+
+
+def test_etcd_starts_when_the_peer_answers(tmp_path: Path) -> None:
+    posted = Posted()
+    with (
+        socket.create_server(("127.0.0.1", 0)) as peer,
+        closing(EtcdProcess(posted, sandbox=tmp_path, binary="/bin/true")) as process,
+    ):
+        peer.settimeout(PATIENCE)
+        after = AwaitedPeer(url=f"http://127.0.0.1:{peer.getsockname()[1]}", seconds=FOREVER)
+        process.submit(StartEtcd(run=1, arguments=(), after=after))
+        peer.accept()[0].close()  # no answer, so the executor asks again
+        with peer.accept()[0] as connection, connection.makefile("rb") as request:
+            while request.readline().strip():
+                pass
+            assert posted.queue.empty()
+            connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]")
+            posted.next(ev.EtcdStarted)
+
+
+def test_etcd_starts_although_the_peer_never_answers(tmp_path: Path) -> None:
+    posted = Posted()
+    with closing(EtcdProcess(posted, sandbox=tmp_path, binary="/bin/true")) as process:
+        after = AwaitedPeer(url=f"http://127.0.0.1:{free_port()}", seconds=BOOTSTRAP_WAIT)
+        process.submit(StartEtcd(run=1, arguments=(), after=after))
+        posted.next(ev.EtcdStarted)
