@@ -95,7 +95,8 @@ run-mesos: $(VENV_PIP)
 	@.venv/bin/python packaging/fetch_mesos.py >/dev/null || true
 
 .PHONY: test
-test: programs all etcd mesos released roots swift zookeeper $(COMPILED) ## all tests; PYTEST_FLAGS= for some of them
+# `all` comes after the steps that may upgrade a system library.
+test: programs etcd mesos released roots swift zookeeper all $(COMPILED) ## all tests; PYTEST_FLAGS= for some of them
 	@.venv/bin/pytest -n $(TEST_JOBS) $(PYTEST_FLAGS)
 
 # Once, and not by every worker at the same time.
