@@ -28,7 +28,7 @@ import kazoo.retry
 import pytest
 
 from tests.free_ports import free_port
-from tests.waiting import LIMIT, until
+from tests.waiting import until
 
 # kazoo's threads draw from `random` while they wait, which hypothesis takes for a fault of whatever
 # test it happens to run: they get a generator of their own.
@@ -290,7 +290,7 @@ class Line:
             client.close()
             return
         try:
-            server = socket.create_connection(self._targets[listener], timeout=LIMIT)
+            server = socket.create_connection(self._targets[listener], timeout=1.0)
         except OSError:
             client.close()
             return
