@@ -203,8 +203,8 @@ def _commands() -> list[str]:
     lines += [f"| {_code(c.usage)} | {_text(c.help)} |" for c in ctl.COMMANDS]
     lines += ["", " ".join(ctl.EXIT_STATUSES.split())]
     for command in ctl.COMMANDS:
-        if command.own_flags():
-            lines += ["", f"### {ctl.PROGRAM} {command.name}", *_table(command.own_flags())]
+        if own := command.own_flags():
+            lines += ["", f"### {ctl.PROGRAM} {command.name}", *_table(own)]
     return lines
 
 

@@ -31,7 +31,6 @@ pytestmark = pytest.mark.real
 TIMEOUT = 3.0
 LONG = 10.0
 """Where what is tested comes long before the session's end, or is to."""
-"""Seconds that an event may take on a busy machine."""
 
 HOLDER = """
 import sys, threading
