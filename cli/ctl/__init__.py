@@ -132,7 +132,7 @@ COMMANDS = (
             "history, defragment the members one by one, and disarm the alarm",
             flags=(f.Flag("dry-run", f.boolean, False, "only print the steps"),)),
     Command("pause", _OPERATIONS, "have the scheduler leave the cluster alone for a while, once "
-            "it has finished what is under way; it still watches the members and takes backups",
+            "it has finished what is in progress; it still watches the members and takes backups",
             flags=(
                 f.Flag("for", f.duration, 0.0, "how long, such as 2h; 0: until you resume"),
                 f.Flag("reason", f.text, "", "why; status shows it, and a second pause keeps it"),
@@ -165,7 +165,7 @@ COMMANDS = (
             ("member?",),
             (f.Flag("dry-run", f.boolean, False, "only print the steps"),)),
     Command("wait", _OPERATIONS, "return as soon as the cluster is healthy, and nothing "
-            "is under way",
+            "is in progress",
             ("state",),
             (f.Flag("timeout", f.duration, 0.0, "fail after this time; 0: never"),),
             offers=lambda module: (module.HEALTHY,)),
