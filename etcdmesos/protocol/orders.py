@@ -179,6 +179,31 @@ class LogReport:
 
 
 @frozen(kw_only=True)
+class DescribeCopy(Order):
+    """Say in a CopyReport which data is here.  It changes nothing, so an executor answers it
+    whatever its epoch, and does not adopt that epoch."""
+
+
+@frozen(kw_only=True)
+class CopyReport:
+    """The answer to DescribeCopy: the copy of the data that an executor holds."""
+
+    task_id: str
+    epoch: int
+    """The highest it has seen."""
+    generation: int
+    """The highest it has seen, in its task or in an order."""
+    cluster_id: str = ""
+    """Of the data in the member's data directory; "" if there is none, or etcd never told."""
+    revision: int = 0
+    """The newest that etcd has shown on that data, which may have newer ones; 0 if none."""
+    sandbox: str = ""
+    """The sandbox's path on the agent."""
+    disk_full: bool = False
+    """etcd is down for lack of disk space, and is restarted when there is some."""
+
+
+@frozen(kw_only=True)
 class CertificateRequest:
     """An executor asks for a certificate of its member.  What stands in it is the scheduler's."""
 
@@ -349,7 +374,7 @@ class Report:
     """Data directories and snapshots set aside, below the sandbox, oldest first."""
 
 
-Message = Order | Report | BackupReport | LogReport | CertificateRequest
+Message = Order | Report | BackupReport | LogReport | CopyReport | CertificateRequest
 
 KINDS: Mapping[str, type[Message]] = {
     "snapshot": TakeSnapshot,
@@ -366,6 +391,8 @@ KINDS: Mapping[str, type[Message]] = {
     "backup_report": BackupReport,
     "check_log": CheckLog,
     "log_report": LogReport,
+    "describe_copy": DescribeCopy,
+    "copy_report": CopyReport,
     "certificate": NewCertificate,
     "certificate_request": CertificateRequest,
 }
