@@ -48,6 +48,7 @@ events:
   backup_moved: A part of a backup was sent.
   backup_sent: The whole backup was sent to its target.
   log_searched: Whether etcd 3.7 could go on from the log.
+  copy_read: The cluster id and the revision were read from the data directory.
   save_failed: The record was not saved.
   command_done: A command was carried out.
   command_failed: A command was certainly not carried out.
@@ -68,6 +69,8 @@ transitions:
   - {trigger: backup_sent, source: *living, before: take_backup_sent, why: the scheduler has to verify it}
 
   - {trigger: log_searched, source: *living, before: take_log_search, why: the scheduler asked for it}
+
+  - {trigger: copy_read, source: *living, before: report_copy, why: the scheduler asked for it}
 
   - {trigger: key_made, source: *living, before: take_key, why: the scheduler can sign for it}
 
@@ -131,16 +134,16 @@ automatic:
 reconcile:
   # What may be asked of the agent and of etcd, phase by phase.
   - {source: waiting, actions: [keep_subscribed, plan_sending], why: the task comes over the subscription}
-  - {source: preparing, actions: [plan_certificate, plan_preparation, plan_backup, plan_answer, plan_backup_report, keep_subscribed, plan_sending], why: nothing was said of the task yet}
-  - {source: starting, actions: [plan_certificate, plan_start, plan_probe, plan_snapshot, plan_removal, plan_report, plan_backup, plan_answer, plan_backup_report, keep_subscribed, plan_sending], why: STARTING is said when etcd may have been started}
-  - {source: running, actions: [plan_certificate, plan_probe, plan_snapshot, plan_removal, plan_report, plan_backup, plan_log_check, plan_tool, plan_answer, plan_backup_report, keep_subscribed, plan_sending], why: watch it and say how it is}
-  - {source: restarting, actions: [plan_certificate, plan_restart, plan_report, plan_backup, plan_answer, plan_backup_report, keep_subscribed, plan_sending], why: ask the peers while the pause passes}
-  - {source: holding, actions: [plan_certificate, plan_hold, plan_report, plan_backup, plan_answer, plan_backup_report, keep_subscribed, plan_sending], why: "etcd is stopped first, then its data is examined"}
-  - {source: held, actions: [plan_certificate, plan_removal, plan_report, plan_backup, plan_answer, plan_backup_report, keep_subscribed, plan_sending], why: only an order changes anything}
-  - {source: measuring, actions: [plan_certificate, plan_copy, plan_report, plan_backup, plan_answer, plan_backup_report, keep_subscribed, plan_sending], why: one copy is run}
-  - {source: seeding, actions: [plan_certificate, plan_restore, plan_report, plan_backup, plan_answer, plan_backup_report, keep_subscribed, plan_sending], why: one snapshot is restored}
-  - {source: stopping, actions: [plan_backup, plan_cancel, plan_stop, keep_subscribed, plan_sending], why: "gently first, then by force"}
-  - {source: reporting, actions: [plan_last_word, keep_subscribed, plan_sending], why: the last update is sent until it is acknowledged}
+  - {source: preparing, actions: [plan_certificate, plan_preparation, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: nothing was said of the task yet}
+  - {source: starting, actions: [plan_certificate, plan_start, plan_probe, plan_snapshot, plan_removal, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: STARTING is said when etcd may have been started}
+  - {source: running, actions: [plan_certificate, plan_probe, plan_snapshot, plan_removal, plan_report, plan_backup, plan_log_check, plan_tool, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: watch it and say how it is}
+  - {source: restarting, actions: [plan_certificate, plan_restart, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: ask the peers while the pause passes}
+  - {source: holding, actions: [plan_certificate, plan_hold, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: "etcd is stopped first, then its data is examined"}
+  - {source: held, actions: [plan_certificate, plan_removal, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: only an order changes anything}
+  - {source: measuring, actions: [plan_certificate, plan_copy, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: one copy is run}
+  - {source: seeding, actions: [plan_certificate, plan_restore, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: one snapshot is restored}
+  - {source: stopping, actions: [plan_backup, plan_cancel, plan_stop, plan_copy_report, keep_subscribed, plan_sending], why: "gently first, then by force"}
+  - {source: reporting, actions: [plan_last_word, plan_copy_report, keep_subscribed, plan_sending], why: the last update is sent until it is acknowledged}
   - {source: ended, actions: leave, why: nothing is left to do}
 
 ignored:
@@ -149,7 +152,7 @@ ignored:
   - {trigger: [etcd_prepared, data_missing], source: [stopping, reporting], why: it was asked for before the task was to end}
   - {trigger: peers_answered, source: [starting, running, holding, held, measuring, seeding, stopping, reporting], why: a late answer about an earlier crash}
   - {trigger: snapshot_saved, source: reporting, why: "etcd has ended already, and its end is being reported"}
-  - {trigger: [timer_fired, subscribed, disconnected, task_launched, kill_asked, shutdown_asked, update_acknowledged, update_refused, message_received, key_made, kept_removed, etcd_prepared, data_missing, member_probed, peers_answered, backup_moved, backup_sent, log_searched, snapshot_saved, save_failed, command_done, command_failed, command_unknown], source: ended, why: everything is said}
+  - {trigger: [timer_fired, subscribed, disconnected, task_launched, kill_asked, shutdown_asked, update_acknowledged, update_refused, message_received, key_made, kept_removed, etcd_prepared, data_missing, member_probed, peers_answered, backup_moved, backup_sent, log_searched, copy_read, snapshot_saved, save_failed, command_done, command_failed, command_unknown], source: ended, why: everything is said}
 
 impossible:
   - {trigger: [etcd_prepared, data_missing], source: elsewhere, why: "it is asked for once, while preparing"}

@@ -158,6 +158,14 @@ class SearchLog(Command):
 
 
 @frozen(kw_only=True)
+class ReadCopy(Paced):
+    """Read which data is in the data directory, whether or not etcd runs.  Ends in CopyRead."""
+
+    data_directory: str
+    """Below the sandbox."""
+
+
+@frozen(kw_only=True)
 class FetchTool(Command):
     """Have the tool in the sandbox, before any order needs it."""
 

@@ -12,6 +12,7 @@ from etcdmesos.executor import (
     agent,
     backups,
     certificates,
+    copies,
     events,
     holding,
     observe,
@@ -174,7 +175,7 @@ def last_word_heard(context: Context) -> bool:
 
 
 ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
-    *(agent, backups, certificates, holding, observe, orders, plans, snapshots),
+    *(agent, backups, certificates, copies, holding, observe, orders, plans, snapshots),
     termination,
 )
 """What `statecharts/executor.yaml` has done; each is defined with its subject."""
@@ -217,8 +218,8 @@ def _check_hold(step: Step[Model, ExecutorRecord], starts: bool) -> None:
     work = [command for command in step.commands if isinstance(command, WORK)]
     if len(work) > 1 or (work and model.etcd.process is not Process.NONE):
         raise InvariantBroken("data would be worked on that is in use")
-    copies = [command for command in work if isinstance(command, RunCopy | FetchSnapshot)]
-    if copies and model.record.held is None:
+    runs = [command for command in work if isinstance(command, RunCopy | FetchSnapshot)]
+    if runs and model.record.held is None:
         raise InvariantBroken("a copy would be run of a member that is not held")
 
 

@@ -27,6 +27,7 @@ __all__ = [
     "CommandDone",
     "CommandFailed",
     "CommandUnknown",
+    "CopyRead",
     "DataMissing",
     "Disconnected",
     "EtcdExited",
@@ -197,6 +198,15 @@ class LogSearched(Event):
     """Why etcd 3.7 could not go on from our etcd's log; "" when it could."""
 
     obstacle: str
+
+
+@frozen(kw_only=True)
+class CopyRead(Event):
+    """Which data is in the data directory; "" and 0 for what is missing or unreadable."""
+
+    ends = c.ReadCopy
+    cluster_id: str = ""
+    revision: int = 0
 
 
 @frozen(kw_only=True)

@@ -291,6 +291,8 @@ class Model(Stateful):
     reseed: Reseed = field(factory=Reseed)
     backing_up: BackingUp = field(factory=BackingUp)
     log_check: LogCheck = field(factory=LogCheck)
+    copy_asked: bool = False
+    """Whether a scheduler waits for a CopyReport."""
     tool_at: float | None = None
     """When to fetch the tool; None while the member has not served, and once that was asked for."""
     draining: bool = False

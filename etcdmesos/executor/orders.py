@@ -20,6 +20,7 @@ from etcdmesos.protocol.orders import (
     BadMessage,
     CancelBackup,
     CheckLog,
+    DescribeCopy,
     Discard,
     ExecutorState,
     FetchBackup,
@@ -82,6 +83,8 @@ def take_message(context: Context) -> Context:
         return context.update(
             remark=f"ignored an order for task {order.task_id}, which is not this member's"
         )
+    if isinstance(order, DescribeCopy):
+        return context.update(copy_asked=True)
     if order.epoch < record.epoch:
         said = f"refused an order of epoch {order.epoch}: the highest seen is {record.epoch}"
         return context.with_reseed(answer_due=True).update(remark=said)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import enum
 import json
 import re
 from collections.abc import Iterable, Mapping
@@ -135,6 +136,25 @@ DRAINING = "draining"
 LOADING = "loading"
 """What an executor says with an update while its etcd, which has served, is started again and has
 not answered yet: it may be reading its data."""
+DOWN = "down"
+"""In a status update: the value of `Down`, if there is one.  The update's message has details."""
+
+
+class Down(enum.StrEnum):
+    """Why etcd stays down while its executor keeps the task and the data.
+
+    Executors of earlier versions report TASK_FAILED instead.
+    """
+
+    CRASHING = "crashing"
+    """Several restarts have failed.  The executor continues to retry."""
+    DISK_FULL = "disk full"
+    """etcd lacks disk space.  The executor continues to retry."""
+    REMOVED = "removed"
+    """etcd said that the member was removed from its cluster.  It is not restarted."""
+    DATA_GONE = "data gone"
+    """The data directory has lost its log, but data that a reseed set aside is still there.  etcd
+    is not restarted."""
 
 
 def said_with(update: str) -> Mapping[str, str]:

@@ -18,6 +18,7 @@ from attrs import field, frozen
 
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.foreign_text import cut
+from etcdmesos.protocol.member_spec import Down
 from etcdmesos.statemachine.plain_values import plain, structured
 
 COPIED = 10 * 1024 * 1024
@@ -194,13 +195,20 @@ class CopyReport:
     generation: int
     """The highest it has seen, in its task or in an order."""
     cluster_id: str = ""
-    """Of the data in the member's data directory; "" if there is none, or etcd never told."""
+    """Of the data in the member's data directory; "" if there is none, or it is unreadable."""
     revision: int = 0
-    """The newest that etcd has shown on that data, which may have newer ones; 0 if none."""
+    """Of that data's database file; 0 if it is unreadable.  The log may have newer writes."""
     sandbox: str = ""
     """The sandbox's path on the agent."""
-    disk_full: bool = False
-    """etcd is down for lack of disk space, and is restarted when there is some."""
+    down: str = ""
+    """A value of `Down`; "" if etcd runs, is held, or is expected to start."""
+    reason: str = field(default="", converter=cut)
+    """Why etcd is down, in one line."""
+
+    @property
+    def disk_full(self) -> bool:
+        """etcd is down for lack of disk space, and is restarted when there is some."""
+        return self.down == Down.DISK_FULL
 
 
 @frozen(kw_only=True)

@@ -18,13 +18,14 @@ from etcdmesos.executor.commands import (
     CancelWork,
     FetchSnapshot,
     PutBack,
+    ReadCopy,
     ReadLog,
     RemoveKept,
     RestoreSeed,
     RunCopy,
     SaveSnapshot,
 )
-from etcdmesos.executor.events import LogRead, SeedRestored, SnapshotSaved
+from etcdmesos.executor.events import CopyRead, LogRead, SeedRestored, SnapshotSaved
 from etcdmesos.executor.model import LogEnd
 from etcdmesos.protocol.orders import SavedSnapshot
 from etcdmesos.simulation.backups.upload import download
@@ -87,6 +88,7 @@ class ReseedPort:
 
     carries_out: tuple[type, ...] = (
         SaveSnapshot,
+        ReadCopy,
         ReadLog,
         RunCopy,
         FetchSnapshot,
@@ -117,6 +119,8 @@ class ReseedPort:
         match command:
             case SaveSnapshot():
                 _Saving(self, command).begin()
+            case ReadCopy():
+                self._host.disk.clock.call_after(_READING[0], self._read_copy, command)
             case ReadLog():
                 self._work(command, self._read_log(command))
             case RunCopy():
@@ -208,6 +212,14 @@ class ReseedPort:
         empty = isinstance(found, DataDirectory) and found.empty
         if self._watcher is not None and not empty:
             self._watcher.moved(self._host, self._path(source), self._path(target))
+
+    def _read_copy(self, command: ReadCopy) -> None:
+        data = self._host.disk.read(self._path(command.data_directory))
+        if not isinstance(data, DataDirectory) or data.empty or data.damaged:
+            self.tell(CopyRead())
+            return
+        revision = data.backend().revision
+        self.tell(CopyRead(cluster_id=hexadecimal(data.cluster_id), revision=revision))
 
     def _read_log(self, command: ReadLog) -> Iterator[float]:
         yield self._takes(_READING)

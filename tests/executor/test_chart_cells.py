@@ -31,7 +31,7 @@ from etcdmesos.executor.commands import (
 )
 from etcdmesos.executor.model import LogEnd, Model
 from etcdmesos.executor.observe import REMOVED
-from etcdmesos.protocol.orders import CancelBackup, CheckLog, SavedSnapshot, encode
+from etcdmesos.protocol.orders import CancelBackup, CheckLog, DescribeCopy, SavedSnapshot, encode
 from etcdmesos.statemachine.controller import event_name
 from etcdmesos.statemachine.step import Command, Event
 from tests.executor.backups import NAME, WAY, backup
@@ -174,6 +174,7 @@ def orders(world: World) -> list[bytes]:
     later = [hold(3), hold(3, in_force=2), release(3), release(3, in_force=2), snapshot(3)]
     backups = (backup(), backup("another"), CancelBackup(task_id=TASK, epoch=4, name=NAME))
     old = (CheckLog(task_id=TASK, epoch=4), discard(0), discard(9), discard(9, in_force=9))
+    made.append(DescribeCopy(task_id=TASK, epoch=1))
     return [encode(one) for one in (*backups, *old, *made, *later, hold(1), hold(9, epoch=1))]
 
 
@@ -238,6 +239,7 @@ def examples(name: str, world: World) -> Iterator[Event]:
         ],
         "kept_removed": [ev.KeptRemoved(paths=("aside/etcd-1-1",))],
         "log_searched": [ev.LogSearched(obstacle=said) for said in ("", "entry 4")],
+        "copy_read": [ev.CopyRead(), ev.CopyRead(cluster_id="c1", revision=7)],
         "log_read": [ev.LogRead(end=LogEnd(commit_index=7))],
         "seed_restored": [ev.SeedRestored(generation=2)],
         "backup_moved": [ev.BackupMoved(name=NAME, sent=1, size=2)],

@@ -25,6 +25,7 @@ from etcdmesos.executor.commands import (
     Prepare,
     ProbeMember,
     PutBack,
+    ReadCopy,
     ReadLog,
     RestoreSeed,
     RunCopy,
@@ -46,6 +47,7 @@ from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.orders import (
     BackupReport,
     CertificateRequest,
+    CopyReport,
     LogReport,
     Order,
     Report,
@@ -132,6 +134,7 @@ class World:
         """What the executor said of its orders, oldest first."""
         self.backup_reports: list[BackupReport] = []
         self.log_reports: list[LogReport] = []
+        self.copy_reports: list[CopyReport] = []
         self.certificate_requests: list[CertificateRequest] = []
         self.keys_made = 0
 
@@ -244,6 +247,7 @@ class World:
             ProbeMember: self._probe,
             AskPeers: self._ask,
             SearchLog: lambda _: self._post(ev.LogSearched(obstacle="entry 4")),
+            ReadCopy: lambda _: self._post(ev.CopyRead(cluster_id=CLUSTER_ID, revision=7)),
             SendMessage: self._report,
             CancelWork: self._cancel,
             SendBackup: self._back_up,
@@ -346,6 +350,9 @@ class World:
             self._post(CommandDone(command=command))
         elif self.subscribed and isinstance(report, LogReport):
             self.log_reports.append(report)
+            self._post(CommandDone(command=command))
+        elif self.subscribed and isinstance(report, CopyReport):
+            self.copy_reports.append(report)
             self._post(CommandDone(command=command))
         elif self.subscribed:
             assert isinstance(report, Report)

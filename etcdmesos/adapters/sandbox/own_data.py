@@ -39,6 +39,8 @@ _ENTRY = 2
 _STATE = 3
 _SNAPSHOT = 5
 _BITS = (1 << 56) - 1
+_HEAD_BYTES = 4096
+"""The metadata is within this many bytes from the start of each file."""
 
 _NUMBER = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
 _OF_V2 = re.compile(
@@ -64,6 +66,20 @@ def read_log_end(data_directory: Path) -> LogEnd:
         if (end := _read_file(file)) is not None:
             return end
     raise UnreadableLog("the write-ahead log has no hard state")
+
+
+def read_cluster_id(data_directory: Path) -> str:
+    """The cluster that the data belongs to.  etcd may run meanwhile.  Raises UnreadableLog."""
+    for file in sorted((data_directory / "member" / "wal").glob("*.wal"), reverse=True):
+        try:
+            with open(file, "rb") as log:
+                head = log.read(_HEAD_BYTES)
+            for kind, at, end in _records(head):
+                if kind == _METADATA:
+                    return f"{_numbers(_data(head[at:end])).get(2, 0):016x}"
+        except (OSError, ValueError, IndexError) as error:
+            raise UnreadableLog(f"{file.name}: {error}") from error
+    raise UnreadableLog("there is no write-ahead log")
 
 
 def old_entry(data_directory: Path) -> int:

@@ -14,6 +14,7 @@ import shutil
 import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from etcdmesos.adapters.certificates.identity import Who
@@ -40,13 +41,20 @@ from etcdmesos.adapters.sandbox.files import (
     sha256_of,
     size_of,
 )
-from etcdmesos.adapters.sandbox.own_data import UnreadableLog, old_entry, read_log_end
+from etcdmesos.adapters.sandbox.own_data import (
+    UnreadableLog,
+    old_entry,
+    read_cluster_id,
+    read_log_end,
+)
+from etcdmesos.adapters.sandbox.revision import UnreadableDatabase, read_revision
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.executor.commands import (
     CancelWork,
     FetchSnapshot,
     FetchTool,
     PutBack,
+    ReadCopy,
     ReadLog,
     RemoveKept,
     RestoreSeed,
@@ -55,7 +63,14 @@ from etcdmesos.executor.commands import (
     SaveSnapshot,
     SearchLog,
 )
-from etcdmesos.executor.events import KeptRemoved, LogRead, LogSearched, SeedRestored, SnapshotSaved
+from etcdmesos.executor.events import (
+    CopyRead,
+    KeptRemoved,
+    LogRead,
+    LogSearched,
+    SeedRestored,
+    SnapshotSaved,
+)
 from etcdmesos.executor.holding import FOLDER
 from etcdmesos.protocol.orders import COPIED, SavedSnapshot
 from etcdmesos.statemachine.ports import Post
@@ -162,6 +177,7 @@ class Reseed(Port):
     carries_out = (
         SaveSnapshot,
         SearchLog,
+        ReadCopy,
         FetchTool,
         ReadLog,
         RunCopy,
@@ -188,7 +204,12 @@ class Reseed(Port):
         """`binary` is etcd's path, relative to the sandbox if it is not absolute.  With TLS it is
         spoken to as `who`, and `inherited` is as in ChildProcess."""
         running = OrderedWorker("running-member")
-        others = {SaveSnapshot: running, SearchLog: running, FetchTool: OrderedWorker("tool")}
+        others = {
+            SaveSnapshot: running,
+            SearchLog: running,
+            FetchTool: OrderedWorker("tool"),
+            ReadCopy: OrderedWorker("read-copy"),
+        }
         super().__init__(post, OrderedWorker("reseed-disk"), others)
         self._who = who
         self._sandbox = sandbox
@@ -204,7 +225,7 @@ class Reseed(Port):
             self._cancelled.set()
             self._post(CommandDone(command=command))
             return
-        if not isinstance(command, SaveSnapshot | SearchLog | FetchTool):
+        if not isinstance(command, SaveSnapshot | SearchLog | FetchTool | ReadCopy):
             self._cancelled.clear()
         super().submit(command)
 
@@ -214,6 +235,8 @@ class Reseed(Port):
         self._programs.close()
 
     def _carry_out(self, command: Command) -> Event:
+        if isinstance(command, ReadCopy):
+            return self._read_copy(command)
         kind, begun = type(command).__name__, time.monotonic()
         # Old files are looked for again and again; what has gone is noted by whoever hears of it.
         level = logging.DEBUG if isinstance(command, RemoveKept) else logging.INFO
@@ -246,6 +269,13 @@ class Reseed(Port):
             case _:
                 assert isinstance(command, RemoveKept)
                 return self._remove(command)
+
+    def _read_copy(self, command: ReadCopy) -> Event:
+        data, cluster_id, revision = self._sandbox / command.data_directory, "", 0
+        with suppress(UnreadableLog, UnreadableDatabase):
+            cluster_id = read_cluster_id(data)
+            revision = read_revision(data)
+        return CopyRead(cluster_id=cluster_id, revision=revision)
 
     # The running member
 

@@ -1,0 +1,114 @@
+"""An executor tells every scheduler which copy of the data it holds."""
+
+from __future__ import annotations
+
+import base64
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.adapters.sandbox.reseed import Reseed
+from etcdmesos.executor import events as ev
+from etcdmesos.executor.commands import Prepare, ReadCopy, RestoreSeed
+from etcdmesos.protocol.orders import CopyReport, DescribeCopy
+from tests.adapters.etcd.peers import post
+from tests.executor.reseeds import held, seed
+from tests.executor.test_agent import Posted
+from tests.executor.test_chart_cells import WORLDS
+from tests.executor.world import CLUSTER_ID, SPEC, TASK, World
+from tests.real_etcd import VERSIONS, binary, etcd_cluster
+from tests.waiting import until
+
+DESCRIBE = DescribeCopy(task_id=TASK, epoch=99)
+
+
+@pytest.mark.parametrize("epoch", [1, 99])
+@pytest.mark.parametrize(
+    "phase", sorted(set(WORLDS) - {"waiting", "preparing", "seeding", "ended"})
+)
+def test_answers_any_epoch_without_adopting_it(phase: str, epoch: int) -> None:
+    """A scheduler with an old record has a low epoch, and needs the answer most."""
+    world = WORLDS[phase]()
+    record = world.model.record
+    world.order(DescribeCopy(task_id=TASK, epoch=epoch))
+    world.end(world.of(ReadCopy)[0])
+    world.end(world.pending[-1])
+    assert world.model.record == record
+    assert world.copy_reports == [
+        CopyReport(
+            task_id=TASK,
+            epoch=record.epoch,
+            generation=max(record.generation, SPEC.generation),
+            cluster_id=CLUSTER_ID,
+            revision=7,
+            sandbox="/sandbox",
+        )
+    ]
+
+
+@pytest.mark.parametrize(("phase", "move"), [("preparing", Prepare), ("seeding", RestoreSeed)])
+def test_answers_after_the_data_was_moved(phase: str, move: type[Prepare | RestoreSeed]) -> None:
+    """The data directory is empty for a moment, which must not be reported as missing data."""
+    world = WORLDS[phase]()
+    world.order(DESCRIBE)
+    assert world.of(move)
+    assert not world.of(ReadCopy)
+    world.settle()
+    assert len(world.copy_reports) == 1
+
+
+def test_reads_again_if_a_seeding_began_during_the_read() -> None:
+    world = held()
+    world.order(DESCRIBE)
+    world.order(seed(world))
+    world.pending.remove(world.of(ReadCopy)[0])
+    world.feed(ev.CopyRead())
+    world.settle()
+    assert [report.cluster_id for report in world.copy_reports] == [CLUSTER_ID]
+
+
+def test_reports_no_data_for_a_refused_task() -> None:
+    world = World()
+    world.boot()
+    world.feed(ev.TaskLaunched(task_id=TASK, data=b"{", task_info="{}"))
+    world.order(DESCRIBE)
+    world.end(world.pending[-1])
+    assert [(report.cluster_id, report.revision) for report in world.copy_reports] == [("", 0)]
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("version", VERSIONS)
+def test_reads_cluster_id_and_revision_from_the_data(version: str, tmp_path: Path) -> None:
+    """The values equal etcd's own: for an empty database, a large one, a compacted one, and after
+    etcd was killed."""
+    posted = Posted()
+    work = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
+
+    def read() -> ev.CopyRead:
+        work.submit(ReadCopy(data_directory="m0/data"))
+        return posted.next(ev.CopyRead)
+
+    with closing(work):
+        assert read() == ev.CopyRead()
+        with etcd_cluster(version, 1, tmp_path) as cluster:
+            [member] = cluster.members
+            cluster_id = member.status().cluster_id
+
+            def reaches(revision: int) -> None:
+                assert member.status().revision == revision
+                expected = ev.CopyRead(cluster_id=cluster_id, revision=revision)
+                until(lambda: read() == expected, f"revision {revision} is in the file")
+
+            reaches(1)
+            value = base64.b64encode(bytes(3000)).decode()
+            for _ in range(40):
+                post(member.client_url, "/v3/kv/put", {"key": "eA==", "value": value})
+            reaches(41)
+            post(member.client_url, "/v3/kv/deleterange", {"key": "eA=="})
+            post(member.client_url, "/v3/kv/compaction", {"revision": 42, "physical": True})
+            reaches(42)
+            member.kill()
+            assert read() == ev.CopyRead(cluster_id=cluster_id, revision=42)
+            (member.folder / "data/member/snap/db").write_bytes(b"\xff" * 9000)
+            assert read() == ev.CopyRead(cluster_id=cluster_id)
