@@ -19,8 +19,14 @@ __all__ = [
     "BackupCounts",
     "BackupFound",
     "BackupRemoved",
+    "Census",
+    "ClusterAnnounced",
+    "ClusterBegan",
     "ClusterForced",
     "Committed",
+    "Copy",
+    "CopyDestroyed",
+    "DataAtRest",
     "DataMoved",
     "DataRemoved",
     "DataRestored",
@@ -31,6 +37,7 @@ __all__ = [
     "Fact",
     "LeaderElected",
     "LearnerCaughtUp",
+    "LossAccepted",
     "MembersChanged",
     "Obeyed",
     "Released",
@@ -145,6 +152,8 @@ class OrderHeard(Fact):
     """The highest epoch on this executor's disk before that."""
     recorded: bool
     """The order changed what is on that disk."""
+    certifies: bool = False
+    """It brings a certificate, for which a member with TLS waits before it starts."""
 
 
 @frozen(kw_only=True)
@@ -281,6 +290,88 @@ class WriteAcknowledged(Fact):
     revision: int = 0
     index: int = 0
     """raft's, of its entry; 0: not known."""
+    cluster: str = ""
+    """The id of the cluster that committed it."""
+    at: float = 0.0
+
+
+@frozen(kw_only=True)
+class ClusterAnnounced(Fact):
+    """For the first time, `/members` directs clients to a member of this cluster."""
+
+    cluster: str
+    now: float
+
+
+# Copies of the data, as they really are
+
+
+@frozen(kw_only=True)
+class Copy:
+    """A member's data directory, in a sandbox or on a volume, or a backup."""
+
+    name: str
+    keys: frozenset[str]
+    reachable: bool = True
+    away: float = 0.0
+    """For how many seconds faults have kept it unreachable, until now or a moment ago."""
+    longest_away: float = 0.0
+    """The longest such time in this world."""
+    destroyed: bool = False
+    """It would still exist if the product had not deleted it, or let its task end."""
+
+
+@frozen(kw_only=True)
+class Census:
+    """All backups, and the data of all listed members of clusters that have not been replaced."""
+
+    now: float
+    copies: tuple[Copy, ...] = ()
+    majority: tuple[str, ...] = ()
+    """The machines of members that could form a quorum of the announced cluster, if any could."""
+
+
+@frozen(kw_only=True)
+class ClusterBegan(Fact):
+    """A cluster with a new id has applied its first entry."""
+
+    cluster: str
+    keys: frozenset[str]
+    from_backup: bool = False
+    census: Census
+    """Taken when the scheduler ordered its seed."""
+
+
+@frozen(kw_only=True)
+class CopyDestroyed(Fact):
+    """The product has destroyed an intact data directory, or let Mesos delete it."""
+
+    copy: Copy
+    volume: bool = False
+    in_use: bool = True
+    """Its member is listed, in a cluster that has not been replaced."""
+    needed: bool = True
+    """It is in use, and the other members with data are no quorum."""
+    others: tuple[Copy, ...] = ()
+    """The copies that are left."""
+    now: float = 0.0
+
+
+@frozen(kw_only=True)
+class LossAccepted(Fact):
+    """A scheduler has accepted an operator's request that may lose writes."""
+
+    request: str
+
+
+@frozen(kw_only=True)
+class DataAtRest(Fact):
+    """All faults have stopped and the world has come to rest."""
+
+    cluster: str
+    keys: frozenset[str] | None
+    """What the newest cluster that has a leader holds; None when none has one."""
+    census: Census
 
 
 # Where backups lie

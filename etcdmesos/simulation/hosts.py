@@ -55,6 +55,8 @@ class Disk:
     """No fsync ends before this moment."""
     full: bool = False
     """There is room for no further snapshot or copy."""
+    on_delete: Callable[[str, OnDisk], None] | None = field(default=None, repr=False)
+    """Told of what was deleted, and where it was."""
     _content: dict[str, OnDisk] = field(factory=dict)
     _links: dict[str, str] = field(factory=dict)
 
@@ -91,7 +93,9 @@ class Disk:
 
     def delete(self, path: str) -> None:
         """Forget what lies at a path, if anything."""
-        self._content.pop(self.real(path), None)
+        content = self._content.pop(self.real(path), None)
+        if content is not None and self.on_delete is not None:
+            self.on_delete(self.real(path), content)
 
     @property
     def paths(self) -> tuple[str, ...]:

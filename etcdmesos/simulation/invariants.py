@@ -90,6 +90,13 @@ class Invariant(enum.Enum):
         outstanding.""",
     )
     WRITES = ("10", "A write that etcd acknowledged survives the loss of any minority.")
+    NEWEST_COPY = (
+        "10.1",
+        """An acknowledged write is missing only if faults destroyed every copy of it, or kept all
+        of them unreachable for as long as the reseed policy waits, or an operator accepted the
+        loss. No reseed or automatic restore replaces a majority whose data is intact and reachable.
+        No revision is issued twice where the restore tool can raise revisions.""",
+    )
     STRAYS = ("11", "A task the record does not know is adopted or killed, never ignored.")
     BACKUPS = (
         "12",
@@ -126,9 +133,9 @@ class Invariant(enum.Enum):
     VOLUMES = (
         "16",
         """A persistent volume is for one member, and for one task at a time; that of a removed
-        member is never used again. Only those are destroyed whose members have left the record, or
-        have lost their data where a restore needs the room. Of a cluster that was uninstalled none
-        is left, and nothing that was reserved.""",
+        member is never used again. A volume is destroyed only if it holds neither a listed member's
+        data nor, for a day, acknowledged writes that the cluster lacks, or if an operator accepts
+        the loss. An uninstall leaves no volume and no reservation.""",
     )
     DRAINED = (
         "17",

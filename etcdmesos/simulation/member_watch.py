@@ -88,6 +88,15 @@ class MemberWatch:
             )
         )
 
+    def lists(self, cluster_id: int, member_id: int) -> bool:
+        """Whether the member is on that cluster's list."""
+        return cluster_id in self._clusters and member_id in self._clusters[cluster_id].members
+
+    def voters(self, cluster_id: int) -> set[int]:
+        """The ids of a cluster's voters."""
+        members = self._clusters[cluster_id].members
+        return {one for one, member in members.items() if not member.learner}
+
     # At rest
 
     def listed(self, record: Record | None) -> tuple[Member, ...]:

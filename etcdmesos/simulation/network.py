@@ -182,6 +182,15 @@ class Network:
             return False
         return source == target or (source, target) not in self._cut
 
+    def is_cut(self, a: str, b: str) -> bool:
+        """Whether a way between the two is cut, whether they have power or not."""
+        return (a, b) in self._cut or (b, a) in self._cut
+
+    def impaired(self) -> set[tuple[str, str]]:
+        """The pairs of parties, each sorted, between which a way is cut or slow."""
+        slow = (way for way, seconds in self._slow.items() if seconds)
+        return {(min(way), max(way)) for way in (*self._cut, *slow)}
+
     def connected(self, a: str, b: str) -> bool:
         """Whether a TCP connection can live between the two: it needs both ways.
 

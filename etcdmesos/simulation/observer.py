@@ -8,18 +8,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from attrs import define
+from attrs import define, evolve
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.state.record import Record, decode
 from etcdmesos.executor.commands import OwnData, RestoreSeed, SendUpdate, StartEtcd
 from etcdmesos.executor.controller import Controller
-from etcdmesos.executor.events import KillAsked, MemberProbed, MessageReceived
+from etcdmesos.executor.events import KillAsked, MemberProbed, MessageReceived, ShutdownAsked
 from etcdmesos.executor.model import ExecutorRecord, Model
 from etcdmesos.executor.settings import Settings
 from etcdmesos.protocol import orders
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.backups.storage import Taken
+from etcdmesos.simulation.copy_watch import CopyWatch
 from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.etcd.data_directory import DataDirectory, Snapshot
 from etcdmesos.simulation.etcd.log import Entry, Kind
@@ -76,12 +77,13 @@ class Observer:
         self._world = world
         self._executors: dict[str, _ExecutorView] = {}
         self._members = MemberWatch(world)
+        self.copies = CopyWatch(world, self._members)
         self._newest = 0
         """The highest generation of which an etcd was started."""
         self._generations: dict[str, int] = {}
         """By token."""
-        self._entries: dict[str, tuple[str, int]] = {}
-        """By key, the token of the cluster that has committed its write, and where in the log."""
+        self._entries: dict[str, f.WriteAcknowledged] = {}
+        """By key, which cluster has committed its write, and where in the log."""
         world.etcd.on_applied = self._applied
         world.etcd.on_event = self._etcd_event
         world.etcd.on_elected = self._elected
@@ -99,6 +101,7 @@ class Observer:
 
     def obeyed(self, call: Call) -> None:
         """The master carries out a scheduler's call."""
+        self.copies.obeyed(call.command)
         self._world.see(f.Obeyed(framework_id=call.framework_id, command=call.command))
 
     # Executors
@@ -130,8 +133,11 @@ class Observer:
             view.served = True
         if before.phase != step.model.phase:
             self._world.say(f"executor {task_id}", f"{before.phase} -> {step.model.phase}")
-        if isinstance(event, KillAsked) and step.model.ending and not before.ending:
-            self._world.see(f.EndedByKill(executor=task_id))
+        if step.model.ending and not before.ending:
+            if isinstance(event, KillAsked):
+                self._world.see(f.EndedByKill(executor=task_id))
+            elif not isinstance(event, ShutdownAsked):
+                self.copies.gave_up(before.settings.sandbox)
         for command in step.commands:
             if isinstance(command, StartEtcd):
                 view.held = step.model.record.held is not None
@@ -159,6 +165,7 @@ class Observer:
                     epoch=order.epoch,
                     epoch_seen=before.record.epoch,
                     recorded=after.record != before.record,
+                    certifies=isinstance(order, orders.NewCertificate),
                 )
             )
 
@@ -234,8 +241,11 @@ class Observer:
     def _applied(self, process: EtcdProcess, index: int, entry: Entry) -> None:
         """A member has applied an entry."""
         token = self._token_of(process)
-        if entry.kind is Kind.PUT:
-            self._entries.setdefault(entry.data[0], (token, index))
+        self.copies.applied(process)
+        if entry.kind is Kind.PUT and (key := entry.data[0]) not in self._entries:
+            cluster = hexadecimal(process.cluster_id)
+            write = f.WriteAcknowledged(key=key, token=token, index=index, cluster=cluster)
+            self._entries[key] = write
         self._members.applied(process, index, entry)
         leads = process.raft.leadership is not None
         if leads and self._generations.get(token, self._newest) < self._newest:
@@ -253,9 +263,9 @@ class Observer:
             return record.token_of(max(record.generation, 1))
         return process.options.token
 
-    def entry_of(self, key: str) -> tuple[str, int]:
-        """The token of the cluster that has committed the write of `key`, and where in its log."""
-        return self._entries[key]
+    def acknowledged(self, key: str, revision: int) -> None:
+        """etcd has told a client that its write is done."""
+        self._world.see(evolve(self._entries[key], revision=revision, at=self._world.clock.now))
 
     def moved(self, host: Host, source: str, target: str) -> None:
         """An executor renamed a data directory."""
@@ -272,6 +282,7 @@ class Observer:
 
     def restored(self, path: str, command: RestoreSeed, snapshot: Snapshot) -> None:
         """An executor restored a snapshot."""
+        self.copies.restored(command.token, snapshot)
         self._world.see(
             f.DataRestored(
                 path=path,
@@ -286,6 +297,7 @@ class Observer:
 
     def removed(self, host: Host, path: str) -> None:
         """An executor removes what lies at a path."""
+        self.copies.removes(path)
         self._world.see(f.DataRemoved(path=f"{host.name}:{path}"))
 
     def forced(self, host: Host, path: str, *, own: bool) -> None:
@@ -325,6 +337,11 @@ class Observer:
             alive=frozenset(e.first.id for e in mesos.executors()),
             reserved=tuple(name for name, disk in offered.items() if disk.total.reserved),
         )
+
+    def data_at_rest(self) -> f.DataAtRest:
+        """What clients can read now, and which copies exist."""
+        cluster, keys = self.copies.served()
+        return f.DataAtRest(cluster=cluster, keys=keys, census=self.copies.census())
 
     def settled(self) -> f.Settled:
         """How things are now."""

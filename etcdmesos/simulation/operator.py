@@ -36,7 +36,7 @@ from etcdmesos.simulation.etcd import EtcdClient, EtcdProcess
 from etcdmesos.simulation.etcd.members import hexadecimal
 from etcdmesos.simulation.etcd.options import Version
 from etcdmesos.simulation.etcd.world import Alarm
-from etcdmesos.simulation.facts import NAMESAKE, WriteAcknowledged
+from etcdmesos.simulation.facts import NAMESAKE
 from etcdmesos.simulation.mesos.options import FrameworkInfo
 from etcdmesos.statemachine.step import Event
 
@@ -92,8 +92,7 @@ class Workload:
         def answered(answer: Any) -> None:
             if not isinstance(answer, GatewayError):
                 self.acknowledged += 1
-                token, index = world.observer.entry_of(key)
-                world.see(WriteAcknowledged(key=key, token=token, revision=answer, index=index))
+                world.observer.acknowledged(key, answer)
 
         self._client.put(url, key, answered)
 

@@ -124,6 +124,7 @@ def settle(world: World, within: float = SETTLES_WITHIN) -> None:
     settled = world.observer.settled()
     if world.trace.on and settled.model is not None:
         world.say("at rest", f"{settled.model.phase}: {why(settled.model, settled.now)}")
+    world.see(world.observer.data_at_rest())
     world.see(settled)
 
 

@@ -192,12 +192,15 @@ class SchedulerHost(Supervised[Model, Record]):
         self._claims = step.save is not None and step.save.sequence == FIRST_SAVE
         if world.trace.on:
             world.narrator.stepped(self.process, event, model, step, now)
-        world.see(f.Stepped(process=self.process, event=event, before=model, step=step, now=now))
+        stepped = f.Stepped(process=self.process, event=event, before=model, step=step, now=now)
+        world.observer.copies.stepped(stepped)
+        world.see(stepped)
         return step
 
     def _released(self, command: Command) -> None:
         if not isinstance(command, PROBES):
             self._watches = [act for act in self._watches if not act(command)]
+            self._world.observer.copies.released(command)
             self._world.see(
                 f.Released(process=self.process, command=command, now=self._world.clock.now)
             )

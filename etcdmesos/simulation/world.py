@@ -8,6 +8,7 @@ decides like a controller.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from etcdmesos.executor.settings import PROBE_INTERVAL
 from etcdmesos.simulation.backups.storage import PARTY, Storage
@@ -88,7 +89,9 @@ class World(VirtualWorld):
         self.mesos.on_call = self.observer.obeyed
         self.mesos.registry.frameworks_hidden = options.neighbour and options.frameworks_hidden
         for disk in self.mesos.disks.values():
+            disk.host.disk.on_delete = partial(self.observer.copies.deleted, disk.host)
             disk.delete = self.executors.collect
+        self.mesos.on_gone = self.observer.copies.agent_gone
         self.zookeeper = ZooKeeper(self.network, self.apart("zookeeper"), self._written)
         self._connections = Channels(self.network)
         folder = f"/{self.settings.framework_name}"

@@ -176,6 +176,15 @@ class Storage:
         ours = [m for m in self._manifests() if origin in ("", origin_in(m.name))]
         return tuple(manifest for manifest in ours if self._sound(manifest))
 
+    def snapshots(self) -> dict[str, Snapshot]:
+        """By name, what those hold that count and are whole."""
+        sound = ((manifest.name, self._sound(manifest)) for manifest in self._manifests())
+        return {name: taken.snapshot for name, taken in sound if taken is not None}
+
+    def was_sent(self, snapshot: Snapshot) -> bool:
+        """Whether a backup was made of this snapshot."""
+        return snapshot.sha256 in self._taken
+
     def _manifests(self) -> list[Manifest]:
         names = sorted(name for file in self._files if (name := stem(file, MANIFEST)))
         return [decode(self._files[name + MANIFEST], CLUSTER, name) for name in names]

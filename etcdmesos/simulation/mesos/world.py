@@ -58,6 +58,8 @@ class SimulatedMesos:
             raise ImpossibleWorld(f"{len(hosts)} hosts, {len(self.options.agents)} agents")
         self.on_call: Callable[[Call], None] | None = None
         """Told of every scheduler call that a master carries out."""
+        self.on_gone: Callable[[Host], None] | None = None
+        """Told of every machine that the operator marks as gone."""
         self.channels = Channels(network)
         self.registry = Registry()
         self.disks = {
@@ -259,6 +261,8 @@ class SimulatedMesos:
             raise ImpossibleWorld(f"{agent} is said to be gone, and has power")
         if not self.master.running or disk.agent_id in ("", *self.registry.gone):
             return
+        if self.on_gone is not None:
+            self.on_gone(disk.host)
         self.master.do(self.master.agents.mark_gone, disk.agent_id)
 
     def power_off(self, agent: str) -> None:

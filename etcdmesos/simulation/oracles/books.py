@@ -21,6 +21,7 @@ from etcdmesos.mesos.offers import Offer
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.judging import Fact, Oracle
+from etcdmesos.simulation.oracles.data_books import DataBooks
 from etcdmesos.simulation.oracles.restore_books import TOLD_OF_RESTORES, BackupBooks, RestoreBooks
 from etcdmesos.simulation.oracles.told import RECONFIGURES, Told, hear
 
@@ -108,6 +109,9 @@ class Books:
     """Executors that were on record as not having confirmed a hold."""
     aside: dict[str, object] = field(factory=dict)
     """By host and path, what lies in the data that were set aside."""
+    certified_by: dict[str, int] = field(factory=dict)
+    """By executor, the highest epoch that has sent it a certificate."""
+    data: DataBooks = field(factory=DataBooks)
     backups: BackupBooks = field(factory=BackupBooks)
     restores: RestoreBooks = field(factory=RestoreBooks)
     checks: dict[str, int] = field(factory=dict)
@@ -262,7 +266,18 @@ def _caught_up(books: Books, fact: f.LearnerCaughtUp) -> None:
 
 
 def _acknowledged(books: Books, fact: f.WriteAcknowledged) -> None:
-    books.acknowledged[fact.key] = fact
+    books.acknowledged[fact.key] = books.data.revisions[fact.revision] = fact
+    books.data.written_to.add(fact.cluster)
+
+
+def _loss_accepted(books: Books, _: f.LossAccepted) -> None:
+    books.data.accepted = len(books.data.clusters)
+
+
+def _order_heard(books: Books, fact: f.OrderHeard) -> None:
+    if fact.certifies:
+        known = books.certified_by.get(fact.executor, 0)
+        books.certified_by[fact.executor] = max(known, fact.epoch)
 
 
 def sandbox_of(path: str) -> str:
@@ -315,6 +330,10 @@ _NOTES: dict[type[f.Fact], Callable[[Books, Any], None]] = {
     f.EtcdEnded: _etcd_ended,
     f.LearnerCaughtUp: _caught_up,
     f.WriteAcknowledged: _acknowledged,
+    f.ClusterBegan: lambda books, fact: books.data.began(fact),
+    f.ClusterAnnounced: lambda books, fact: books.data.announce(fact),
+    f.LossAccepted: _loss_accepted,
+    f.OrderHeard: _order_heard,
     f.DataMoved: _moved,
     f.SandboxCollected: _collected,
     f.BackupCounts: _backup_counts,

@@ -101,12 +101,13 @@ def subscribes_after_takeover(books: Books, fact: Released) -> Iterator[str]:
 
 @oracle(Invariant.INTENT, EtcdStarted)
 def executors_obey_the_highest_epoch(books: Books, fact: EtcdStarted) -> Iterator[str]:
-    """No executor starts a member launched by an older epoch than the highest it has seen; but what
-    waits for a backup or a certificate starts by an order, see `the_deposed_order_nothing`."""
+    """No executor starts a member for an older epoch than the highest it has seen: the epoch of its
+    launch, or of the certificate that it waited for.  A seed and a member that has run before start
+    by an order: see `the_deposed_order_nothing`."""
     by_order = fact.generation in books.restores.attempts or fact.executor in books.started
-    by_order = by_order or books.settings.tls is not None
-    if not by_order and fact.epoch < fact.epoch_seen:
-        yield f"{fact.executor} obeys epoch {fact.epoch} and has seen {fact.epoch_seen}"
+    epoch = max(fact.epoch, books.certified_by.get(fact.executor, 0))
+    if not by_order and epoch < fact.epoch_seen:
+        yield f"{fact.executor} obeys epoch {epoch} and has seen {fact.epoch_seen}"
 
 
 @oracle(Invariant.INTENT, OrderHeard)

@@ -36,8 +36,6 @@ class Grown:
 
     base: int
     """The generation that it goes on from; 0: one that is not of this world."""
-    revision: int
-    """Of that one's writes, those above it are missing."""
 
 
 @frozen
@@ -104,9 +102,9 @@ class RestoreBooks:
             if before.reseed is not None:
                 self.set_back.add(after.generation)
             base = 0 if point.name in self.found else generation_in(point.name)
-            self.grown[after.generation] = Grown(base, point.revision)
+            self.grown[after.generation] = Grown(base)
         elif before.reseed is not None and after.reseeds:
-            self.grown[after.generation] = Grown(before.generation, after.reseeds[-1].revision)
+            self.grown[after.generation] = Grown(before.generation)
 
     def from_a_backup(self, generation: int) -> bool:
         """Whether the cluster of that generation was made from one."""
@@ -115,16 +113,6 @@ class RestoreBooks:
     def restored_since(self, generation: int) -> bool:
         """Whether the cluster of a later generation was made from a backup."""
         return any(one > generation for one in self.grown if self.from_a_backup(one))
-
-    def holds(self, generation: int, of: int, revision: int) -> bool:
-        """Whether the cluster of that generation has to hold a write of the one `of`, as far as
-        reseeds and restores go."""
-        while generation != of:
-            grown = self.grown.get(generation)
-            if grown is None or revision > grown.revision:
-                return False
-            generation = grown.base
-        return True
 
 
 def under_way(record: Record | None) -> Restore | None:

@@ -214,20 +214,6 @@ def members_have_their_own_volumes(books: Books, fact: Obeyed) -> Iterator[str]:
                 yield f"{task.id} is launched on the volume {volume_id(one)}"
 
 
-@oracle(Invariant.VOLUMES, Obeyed)
-def volumes_of_members_stay(books: Books, fact: Obeyed) -> Iterator[str]:
-    """No volume is destroyed whose member is on the durable record with it, or comes back to it if
-    a restore fails."""
-    record, command = books.durable, fact.command
-    if record is None or not isinstance(command, DestroyVolumes) or record.uninstalling:
-        return
-    members = [one for one in (*record.members, *record.lost_members) if one.volume]
-    owned = {record.claim_of(member.name).volume_id: member.name for member in members}
-    for one in command.volumes:
-        if volume_id(one) in owned:
-            yield f"the volume of {owned[volume_id(one)]} is destroyed, and that is a member"
-
-
 @oracle(Invariant.VOLUMES, Uninstalled)
 def nothing_is_left(_books: Books, fact: Uninstalled) -> Iterator[str]:
     """Once a cluster was uninstalled there is no record, no task, no volume and no reservation."""

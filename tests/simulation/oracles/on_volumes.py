@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.state import commands as c
 from etcdmesos.mesos.resources import Resource, as_volume, reserved
 from etcdmesos.simulation import facts as f
 from tests.simulation.oracles import make
@@ -25,11 +24,6 @@ def launched_on(number: int) -> f.Obeyed:
     return obeyed(evolve(launch, tasks=tasks))
 
 
-def destroyed(number: int) -> f.Obeyed:
-    return obeyed(c.DestroyVolumes(offer_ids=("o1",), volumes=(volume(number),), reserved=()))
-
-
-ON_VOLUMES = evolve(make.THREE, members=tuple(evolve(m, volume=512.0) for m in make.THREE.members))
 GONE = f.Uninstalled(on_record=False, alive=frozenset(), reserved=())
 CASES = {
     "one_task_per_volume": (
@@ -47,18 +41,6 @@ CASES = {
         (make.stored(make.THREE), launched_on(1), obeyed(make.launch(make.THREE))),
         (make.stored(make.THREE), launched_on(4)),
         "etcd-1-1 is launched on the volume etcd-4.fw",
-    ),
-    "volumes_of_members_stay": (
-        (
-            make.stored(make.THREE),
-            destroyed(1),
-            make.stored(ON_VOLUMES),
-            destroyed(4),
-            make.stored(evolve(ON_VOLUMES, uninstalling=True)),
-            destroyed(1),
-        ),
-        (make.stored(ON_VOLUMES), destroyed(1)),
-        "the volume of etcd-1 is destroyed",
     ),
     "nothing_is_left": (
         (GONE,),

@@ -194,10 +194,5 @@ CASES = {
         (wrote("k", 5, index=9), *FLIPPED, make.settled(NEW)),
         "only those above 5 were said to be",
     ),
-    "revisions_never_go_back": (
-        (wrote("k", 6), *FLIPPED, wrote("l", 1006, "t2")),
-        (wrote("k", 6), *FLIPPED, wrote("l", 6, "t2")),
-        "l has revision 6, and k of the cluster before had 6",
-    ),
 }
 """By oracle: a trace that it accepts, one that it refuses, and what it says of that."""

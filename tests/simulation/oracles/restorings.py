@@ -146,7 +146,6 @@ FETCH = orders.FetchBackup(
 BEGUN = (*LOST, ORDERED, COUNTS, stored(CHOOSING))
 SEEDED = (*BEGUN, CHECKED, stored(FETCHING, SEED), stored(SEEDING, SEED))
 RESTORED = (*SEEDED, restored(), started(), make.stored(NEW))
-WROTE = (make.etcd_started(1), f.WriteAcknowledged(key="k", token="t1", revision=1), *RESTORED)
 
 BEFORE = backed_up.name(13)
 SET_BACK = Reseed(
@@ -332,7 +331,6 @@ REFUSED = (
         "etcd-9-1, which is not on record",
     ),
     ("announced_when_verified", RESTORED, "has not answered as another cluster"),
-    ("acknowledged_writes_are_kept", (*WROTE, make.settled(NEW)), "acknowledged and lost: k"),
     ("it_ends_well", (ended(phase="restoring"),), "still restoring"),
     ("it_ends_well", (ended(restorable=True),), "that people would have restored"),
     ("it_ends_well", (ended(AUTOMATIC),), "it is to be restored unasked"),
@@ -350,7 +348,6 @@ ACCEPTED = (
     ("older_ones_are_allowed", (*BEGUN, SURVIVOR, CHECKED, stored(CHOSEN))),
     ("orders_are_on_record", (stored(FETCHING, SEED), ordered(FETCH))),
     ("executors_obey_the_highest_epoch", (*SEEDED, started(epoch_seen=3))),
-    ("acknowledged_writes_are_kept", (*WROTE, make.settled(NEW, keys=frozenset({"k"})))),
     ("the_removed_stay_out", (*BEGUN, given_up())),
     ("only_the_lost_are_restored", (*LOST, ORDERED, BEGINS)),
     ("it_ends_well", (ended(),)),

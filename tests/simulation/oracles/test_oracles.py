@@ -15,6 +15,7 @@ from etcdmesos.simulation.oracles import registered
 from etcdmesos.statemachine.step import Step
 from tests.simulation.oracles import (
     backed_up,
+    copies,
     leaderships,
     make,
     on_volumes,
@@ -332,11 +333,6 @@ CASES = {
         breaks=(_write, f.LeaderElected(token="t1", keys=frozenset())),
         says="lacks k",
     ),
-    "acknowledged_writes_are_kept": Case(
-        keeps=(_write, make.settled(keys=frozenset({"k"}))),
-        breaks=(_write, make.settled()),
-        says="acknowledged and lost: k",
-    ),
     "it_does_not_spin": Case(
         keeps=(make.stepped(wake_at=10.1),),
         breaks=(make.stepped(wake_at=10.0),),
@@ -351,6 +347,7 @@ CASES = {
 _ROOMS = (
     reconfigurations,
     leaderships,
+    copies,
     reseedings,
     backed_up,
     restorings,

@@ -1,0 +1,276 @@
+"""Watches what every disk, volume and backup really holds, and who destroys it.
+
+It never reads the record.  Nothing is judged here: see `oracles/data.py`.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from attrs import evolve, frozen
+
+from etcdmesos.cluster.health.assessment import quorum
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.settings import RunMode
+from etcdmesos.cluster.status import report
+from etcdmesos.mesos.resources import volume_id
+from etcdmesos.protocol import orders
+from etcdmesos.simulation import facts as f
+from etcdmesos.simulation.backups.storage import PARTY as BACKUPS
+from etcdmesos.simulation.etcd import EtcdProcess
+from etcdmesos.simulation.etcd.data_directory import DataDirectory, Snapshot
+from etcdmesos.simulation.etcd.members import hexadecimal
+from etcdmesos.simulation.hosts import Host, OnDisk
+from etcdmesos.simulation.oracles.books import sandbox_of
+from etcdmesos.simulation.reach_watch import ReachWatch
+from etcdmesos.statemachine.step import Command
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.member_watch import MemberWatch
+    from etcdmesos.simulation.world import World
+
+__all__ = ["CopyWatch"]
+
+ACCEPT_A_LOSS = (e.ReseedAsked, e.RestoreAsked, e.DeclareDeadAsked, e.UninstallAsked)
+"""The requests with which an operator accepts that writes may be lost."""
+
+
+@frozen
+class _Stored:
+    """A data directory, and where it is or was."""
+
+    host: Host
+    path: str
+    data: DataDirectory
+    destroyed: bool = False
+
+
+class CopyWatch:
+    """The copies of the data in one world."""
+
+    def __init__(self, world: World, members: MemberWatch) -> None:
+        self._world = world
+        self._members = members
+        self._reach = ReachWatch(world)
+        self._clusters: list[int] = []
+        """In the order in which they began."""
+        self._announced = -1
+        """The position of the newest one that clients were directed to."""
+        self._choices: dict[str, f.Census] = {}
+        """By the token of a seed, what existed when it was ordered."""
+        self._from_backups: set[str] = set()
+        """Tokens of the seeds that were restored from backups."""
+        self._released: set[str] = set()
+        """Sandboxes whose tasks the product has ended, and data that it removes, by path."""
+        self._released_volumes: set[str] = set()
+        self._destroyed: list[_Stored] = []
+        """What the product destroyed while no quorum had a copy of its own."""
+        self._declared_gone: set[DataDirectory] = set()
+
+    # What the product does
+
+    def stepped(self, fact: f.Stepped) -> None:
+        """A scheduler has taken an event in."""
+        if fact.before.settings.run_mode is RunMode.UNINSTALL and fact.step.save is not None:
+            self._world.see(f.LossAccepted(request="-uninstall"))
+        answers = (one for one in fact.step.commands if isinstance(one, c.AnswerOperator))
+        if isinstance(fact.event, ACCEPT_A_LOSS) and any(one.accepted for one in answers):
+            self._world.see(f.LossAccepted(request=type(fact.event).__name__))
+        if self._announced < len(self._clusters) - 1:
+            self._look_at_members(fact)
+
+    def _look_at_members(self, fact: f.Stepped) -> None:
+        """Ask `/members`, as a client does, whether a newer cluster serves."""
+        newer = self._clusters[self._announced + 1 :]
+        ready = [p for p in self._world.etcd.processes if p.ready and p.cluster_id in newer]
+        if not ready:
+            return
+        # The model before the step: only that one is durable, and shown.
+        urls = {m["clientURL"] for m in report.members(fact.before, fact.now) if m["serving"]}
+        for process in ready:
+            position = self._clusters.index(process.cluster_id)
+            if process.options.client_url in urls and position > self._announced:
+                self._announced = position
+                cluster, now = hexadecimal(process.cluster_id), self._world.clock.now
+                self._world.see(f.ClusterAnnounced(cluster=cluster, now=now))
+
+    def released(self, command: Command) -> None:
+        """A command has left a scheduler."""
+        order = orders.decode(command.data) if isinstance(command, c.SendMessage) else None
+        if isinstance(order, orders.Seed) and order.token not in self._choices:
+            self._choices[order.token] = self.census()
+
+    def obeyed(self, command: Command) -> None:
+        """The Mesos master carries out a scheduler's call."""
+        if isinstance(command, c.DestroyVolumes):
+            self._released_volumes |= {volume_id(one) for one in command.volumes}
+        elif isinstance(command, c.Kill | c.Shutdown):
+            # A member's executor has the id of its task.
+            named = command.task_id if isinstance(command, c.Kill) else command.executor_id
+            containers = (one.container for one in self._world.executors.running)
+            self._released |= {one.sandbox for one in containers if one.executor_id == named}
+
+    def gave_up(self, sandbox: str) -> None:
+        """An executor exits by itself.  While its agent is away, Mesos demands that."""
+        for executor in self._world.executors.running:
+            daemon = self._world.mesos.daemon(executor.container.host.name)
+            if executor.container.sandbox == sandbox and daemon is not None and not daemon.paused:
+                self._released.add(sandbox)
+
+    def removes(self, path: str) -> None:
+        """An executor is about to delete what is at a path."""
+        self._released.add(path)
+
+    def restored(self, token: str, snapshot: Snapshot) -> None:
+        """An executor has made a seed of a snapshot."""
+        storage = self._world.storage
+        if storage is not None and storage.was_sent(snapshot):
+            self._from_backups.add(token)
+
+    # What happens to the data
+
+    def applied(self, process: EtcdProcess) -> None:
+        """A member has applied an entry."""
+        if process.cluster_id in self._clusters or process.options.name == f.NAMESAKE:
+            return
+        token = process.options.token
+        census = self._choices.get(token) or self.census()
+        self._clusters.append(process.cluster_id)
+        self._world.see(
+            f.ClusterBegan(
+                cluster=hexadecimal(process.cluster_id),
+                keys=frozenset(process.raft.state.keys),
+                from_backup=token in self._from_backups,
+                census=census,
+            )
+        )
+
+    def agent_gone(self, host: Host) -> None:
+        """The operator has told Mesos that this machine never returns."""
+        self._declared_gone |= {one.data for one in self._on_disks() if one.host is host}
+
+    def deleted(self, host: Host, path: str, content: OnDisk) -> None:
+        """Something was deleted from a disk."""
+        if not isinstance(content, DataDirectory) or not self._intact(content):
+            return
+        folder = sandbox_of(path)
+        volume = folder.rpartition("/")[2] in self._released_volumes
+        # A disk that is wiped while its machine is off is a fault, whatever was on it.
+        if not host.up or not (volume or self._released & {folder, path}):
+            return
+        stored = _Stored(host, path, content, destroyed=True)
+        in_use = self._in_use(content)
+        needed = in_use and not self._others_are_a_quorum(content)
+        if not needed and not volume:
+            return
+        copy, others = self._copy(stored), tuple(one for one in self._copies() if not one.destroyed)
+        self._destroyed += [stored] if needed else []
+        self._world.see(
+            f.CopyDestroyed(
+                copy=copy,
+                volume=volume,
+                in_use=in_use,
+                needed=needed,
+                others=others,
+                now=self._world.clock.now,
+            )
+        )
+
+    def _others_are_a_quorum(self, data: DataDirectory) -> bool:
+        voters = self._members.voters(data.cluster_id)
+        return len(voters & self._of_cluster(data.cluster_id, ()).keys()) >= quorum(len(voters))
+
+    # What exists
+
+    def census(self) -> f.Census:
+        """The copies that a new cluster could be made of now."""
+        self._reach.look()
+        return f.Census(
+            now=self._world.clock.now, copies=tuple(self._copies()), majority=self._majority()
+        )
+
+    def served(self) -> tuple[str, frozenset[str] | None]:
+        """The newest cluster that has a leader, and its keys; ("", None) if none has."""
+        leaders = [
+            p
+            for p in self._world.etcd.processes
+            if p.serving_peers and p.raft.leadership is not None and p.cluster_id in self._clusters
+        ]
+        if not leaders:
+            return "", None
+        newest = max(leaders, key=lambda p: (self._clusters.index(p.cluster_id), p.raft.term))
+        return hexadecimal(newest.cluster_id), frozenset(newest.raft.state.keys)
+
+    def _on_disks(self) -> Iterator[_Stored]:
+        for host in self._world.hosts.all():
+            for path in host.disk.paths:
+                data = host.disk.read(path)
+                if isinstance(data, DataDirectory) and self._intact(data):
+                    yield _Stored(host, path, data)
+
+    def _intact(self, data: DataDirectory) -> bool:
+        written_off = data in self._declared_gone and data.holder is None
+        return not data.empty and not data.damaged and not written_off
+
+    def _in_use(self, data: DataDirectory) -> bool:
+        """Whether its member is still listed, in a cluster that no newer one has replaced."""
+        current = self._clusters[max(self._announced, 0) :]
+        return data.cluster_id in current and self._members.lists(data.cluster_id, data.member_id)
+
+    def _copies(self) -> Iterator[f.Copy]:
+        for stored in (*self._on_disks(), *self._destroyed):
+            if self._in_use(stored.data):
+                yield self._copy(stored)
+        storage = self._world.storage
+        if storage is None:
+            return
+        for name, snapshot in storage.snapshots().items():
+            yield self._at(BACKUPS, f"the backup {name}", frozenset(snapshot.state.keys))
+
+    def _copy(self, stored: _Stored) -> f.Copy:
+        """A member holds only what it knows to be committed: no seed gets more from it."""
+        keys, holder = set(stored.data.state().keys), stored.data.holder
+        if isinstance(holder, EtcdProcess) and holder.serving_peers:
+            keys.update(holder.raft.state.keys)
+        name = f"{stored.path.removeprefix(sandbox_of(stored.path) + '/')} on {stored.host.name}"
+        return evolve(self._at(stored.host.name, name, frozenset(keys)), destroyed=stored.destroyed)
+
+    def _at(self, place: str, name: str, keys: frozenset[str]) -> f.Copy:
+        absence = self._reach.absence(place)
+        return f.Copy(
+            name=name,
+            keys=keys,
+            reachable=not absence.lasts,
+            away=absence.seconds,
+            longest_away=absence.longest,
+        )
+
+    def _of_cluster(self, cluster: int, destroyed: tuple[_Stored, ...]) -> dict[int, _Stored]:
+        """Its data directories by member."""
+        stored = (*destroyed, *self._on_disks())
+        return {one.data.member_id: one for one in stored if one.data.cluster_id == cluster}
+
+    def _majority(self) -> tuple[str, ...]:
+        """The machines of members of the announced cluster that could form a quorum.
+
+        Each member goes by the list that it has applied, so they must be a quorum in that, too.
+        """
+        if self._announced < 0:
+            return ()
+        cluster = self._clusters[self._announced]
+        voters, stored = (
+            self._members.voters(cluster),
+            self._of_cluster(cluster, tuple(self._destroyed)),
+        )
+        own_lists = {one: set(stored[one].data.state().voters) for one in voters & stored.keys()}
+        for size in range(quorum(len(voters)), len(own_lists) + 1):
+            for group in itertools.combinations(sorted(own_lists), size):
+                hosts = tuple(sorted(stored[one].host.name for one in group))
+                lists = (own_lists[one] for one in group)
+                agreed = all(len(one.intersection(group)) >= quorum(len(one)) for one in lists)
+                if agreed and self._reach.can_work_together(hosts):
+                    return hosts
+        return ()

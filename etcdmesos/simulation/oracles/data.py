@@ -1,0 +1,179 @@
+"""Oracles on the data, judged by ground truth: what clients were told, and what every disk, volume
+and backup really holds.  Nothing here reads the record, so what a scheduler admits excuses nothing.
+
+An acknowledged write may be missing only in these cases:
+
+- Faults destroyed every copy of it.  A copy that the product deleted, or that Mesos deleted because
+  the product let its task end, still counts.
+- Faults kept every remaining copy unreachable for -reseed-timeout.  With -restore-policy=auto it is
+  enough that none was reachable when the backup was restored.
+- An operator accepted the loss, by a request to reseed, restore, declare dead or uninstall.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+
+from etcdmesos.simulation.facts import (
+    ClusterAnnounced,
+    ClusterBegan,
+    Copy,
+    CopyDestroyed,
+    DataAtRest,
+    LeaderElected,
+    WriteAcknowledged,
+)
+from etcdmesos.simulation.invariants import Invariant
+from etcdmesos.simulation.oracles.books import Books, oracle
+
+SHOWN = 3
+"""How many lost keys a message names."""
+
+
+@oracle(Invariant.WRITES, LeaderElected)
+def leaders_hold_every_write(books: Books, fact: LeaderElected) -> Iterator[str]:
+    """A new leader's log holds every write that its cluster acknowledged."""
+    lost = [k for k, write in books.acknowledged.items() if write.token == fact.token]
+    lost = [k for k in lost if k not in fact.keys]
+    if lost:
+        yield f"the new leader of {fact.token} lacks {_named(lost)}"
+
+
+@oracle(Invariant.NEWEST_COPY, ClusterAnnounced, WriteAcknowledged, CopyDestroyed, DataAtRest)
+def acknowledged_writes_are_kept(
+    books: Books, fact: ClusterAnnounced | WriteAcknowledged | CopyDestroyed | DataAtRest
+) -> Iterator[str]:
+    """No acknowledged write is lost without one of the excuses above.  A new cluster is judged
+    when clients first use it, by the copies that existed when it was ordered."""
+    if isinstance(fact, CopyDestroyed):
+        yield from _last_copy(books, fact)
+    elif isinstance(fact, DataAtRest):
+        yield from _at_rest(books, fact)
+    elif isinstance(fact, ClusterAnnounced) or fact.cluster not in books.data.written_to:
+        yield from _left_behind(books, fact.cluster)
+
+
+def _left_behind(books: Books, cluster: str) -> Iterator[str]:
+    """What a cluster began without, and could have had."""
+    beginning = books.data.clusters.get(cluster)
+    if beginning is None:
+        return
+    began, timeout = beginning.fact, books.settings.reseed_timeout
+    automatic = began.from_backup and books.settings.restore.automatic
+
+    def usable(copy: Copy) -> bool:
+        return copy.away < timeout and (copy.reachable or not automatic)
+
+    owed = _owed(books, beginning.accepted)
+    lost = [one.key for one in owed if one.at <= began.census.now and one.key not in began.keys]
+    yield from _held_by(
+        books, f"cluster {cluster} began without", lost, began.census.copies, usable
+    )
+
+
+def _last_copy(books: Books, fact: CopyDestroyed) -> Iterator[str]:
+    if not fact.needed:
+        return
+    only_here = fact.copy.keys.difference(*(other.keys for other in fact.others))
+    if lost := [one.key for one in _owed(books, books.data.accepted) if one.key in only_here]:
+        yield f"the product destroyed {fact.copy.name}, the last copy of {_share(books, lost)}"
+
+
+def _at_rest(books: Books, fact: DataAtRest) -> Iterator[str]:
+    data, copies = books.data, fact.census.copies
+    owed = _owed(books, data.accepted)
+    if fact.keys is None:  # whether a cluster must serve is a question of liveness
+        kept = {key for copy in copies if not copy.destroyed for key in copy.keys}
+        lost = [one.key for one in owed if one.key not in kept]
+        yield from _held_by(books, "no copy is left of", lost, copies, lambda _: False)
+        return
+    yield from _left_behind(books, fact.cluster)
+    ours, beginning = data.position(fact.cluster), data.clusters.get(fact.cluster)
+    inherited = beginning.fact.keys if beginning is not None else frozenset()
+    missing = [one for one in books.acknowledged.values() if one.key not in fact.keys]
+    if lost := [w.key for w in missing if w.cluster == fact.cluster or w.key in inherited]:
+        yield f"cluster {fact.cluster} has lost {_share(books, lost)}"
+    # A seed took writes, and an earlier cluster serves again.
+    lost = [w.key for w in owed if w.key not in fact.keys and data.position(w.cluster) > ours]
+    timeout, said = books.settings.reseed_timeout, "a seed was discarded with"
+    yield from _held_by(books, said, lost, copies, lambda copy: copy.longest_away < timeout)
+
+
+def _owed(books: Books, accepted: int) -> list[WriteAcknowledged]:
+    """The writes whose loss has been neither accepted nor judged before."""
+    data = books.data
+    return [
+        write
+        for write in books.acknowledged.values()
+        if data.position(write.cluster) >= accepted and not data.is_given_up(write)
+    ]
+
+
+def _held_by(
+    books: Books, said: str, lost: list[str], copies: Iterable[Copy], usable: Callable[[Copy], bool]
+) -> Iterator[str]:
+    """Name the copy that has most of the lost keys, and that no fault had taken away."""
+    held = [
+        ([key for key in lost if key in copy.keys], copy)
+        for copy in copies
+        if copy.destroyed or usable(copy)
+    ]
+    keys, copy = max(held, key=lambda one: len(one[0]), default=([], None))
+    if not keys or copy is None:
+        return
+    state = "which was reachable" if copy.reachable else f"unreachable for only {copy.away:.0f} s"
+    state = "which the product destroyed" if copy.destroyed else state
+    yield f"{said} {_share(books, keys)}; they were in {copy.name}, {state}"
+
+
+@oracle(Invariant.NEWEST_COPY, ClusterBegan)
+def intact_majorities_are_kept(books: Books, fact: ClusterBegan) -> Iterator[str]:
+    """Unless an operator asks for it, no new cluster replaces one whose members would form a
+    quorum if they were restarted, or given time or disk space."""
+    announced = books.data.announced
+    if announced is None or books.data.position(announced.cluster) < books.data.accepted:
+        return
+    if hosts := ", ".join(fact.census.majority):
+        yield f"cluster {fact.cluster} began while a majority's data was intact on {hosts}"
+
+
+@oracle(Invariant.NEWEST_COPY, WriteAcknowledged)
+def revisions_never_go_back(books: Books, fact: WriteAcknowledged) -> Iterator[str]:
+    """Where the tool that restores a snapshot can raise revisions, none is issued twice, and those
+    of a new cluster are above all that clients got from earlier ones."""
+    restorer, data = books.settings.artifacts.restorer, books.data
+    if restorer is None or not restorer.bumps:
+        return
+    if (same := data.revisions.get(fact.revision)) is not None:
+        yield f"revision {fact.revision} was issued twice: for {same.key} and for {fact.key}"
+    if fact.cluster in data.written_to:
+        return
+    for write in books.acknowledged.values():
+        earlier = data.position(write.cluster) < data.position(fact.cluster)
+        if earlier and write.revision > fact.revision:
+            said = f"{fact.key} has revision {fact.revision}"
+            yield f"{said}, and {write.key} of the cluster before had {write.revision}"
+
+
+@oracle(Invariant.VOLUMES, CopyDestroyed)
+def volumes_of_members_stay(books: Books, fact: CopyDestroyed) -> Iterator[str]:
+    """Unless an operator accepts the loss, no volume is destroyed that holds the data of a listed
+    member, nor, for a day, one that holds acknowledged writes that the cluster lacks."""
+    data = books.data
+    if not fact.volume or data.accepted or data.announced is None:
+        return
+    if fact.in_use:
+        yield f"the volume with {fact.copy.name} is destroyed, and that is a member's data"
+    writes = books.acknowledged.values()
+    lacking = [one.key for one in writes if one.key in fact.copy.keys and data.is_given_up(one)]
+    if lacking and fact.now - data.announced.now < books.settings.keep_for:
+        yield f"the volume with {fact.copy.name} is destroyed; the cluster lacks {_named(lacking)}"
+
+
+def _share(books: Books, keys: list[str]) -> str:
+    return f"{len(keys)} of {len(books.acknowledged)} acknowledged writes ({_named(keys)})"
+
+
+def _named(keys: list[str]) -> str:
+    more = f" and {len(keys) - SHOWN} more" if len(keys) > SHOWN else ""
+    return ", ".join(keys[:SHOWN]) + more

@@ -1,0 +1,67 @@
+"""Traces for the ground-truth oracles: kept and broken."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.simulation import facts as f
+
+KEPT = "acknowledged_writes_are_kept"
+COPY = f.Copy(name="data/etcd-1 on agent-1", keys=frozenset({"k"}))
+DESTROYED = f.CopyDestroyed(copy=evolve(COPY, destroyed=True))
+ACCEPTED = f.LossAccepted(request="ReseedAsked")
+
+
+def began(
+    cluster: str, *keys: str, copies: tuple[f.Copy, ...] = (), majority: tuple[str, ...] = ()
+) -> f.ClusterBegan:
+    census = f.Census(now=20.0, copies=copies, majority=majority)
+    return f.ClusterBegan(cluster=cluster, keys=frozenset(keys), census=census)
+
+
+def announced(cluster: str) -> f.ClusterAnnounced:
+    return f.ClusterAnnounced(cluster=cluster, now=21.0)
+
+
+def wrote(key: str, cluster: str, revision: int, at: float = 10.0) -> f.WriteAcknowledged:
+    return f.WriteAcknowledged(key=key, token=cluster, cluster=cluster, revision=revision, at=at)
+
+
+def replaced(*copies: f.Copy) -> tuple[f.Fact, ...]:
+    """An empty cluster replaces the first one, while these copies exist."""
+    return began("c2", copies=copies), announced("c2")
+
+
+def at_rest(cluster: str, *keys: str, copies: tuple[f.Copy, ...] = ()) -> f.DataAtRest:
+    """`cluster` is "" if none serves."""
+    census = f.Census(now=100.0, copies=copies)
+    return f.DataAtRest(cluster=cluster, keys=frozenset(keys) if cluster else None, census=census)
+
+
+SERVES = (began("c1"), announced("c1"), wrote("k", "c1", 2))
+BESIDE_A_MAJORITY = began("c2", "k", majority=("agent-1", "agent-2"))
+VOLUME = evolve(DESTROYED, volume=True)
+
+CASES = {
+    KEPT: (
+        (*SERVES, at_rest("c1", "k")),
+        (*SERVES, *replaced(COPY)),
+        "cluster c2 began without 1 of 1 acknowledged writes (k)",
+    ),
+    "intact_majorities_are_kept": (
+        (*SERVES, began("c3", "k"), ACCEPTED, BESIDE_A_MAJORITY),
+        (*SERVES, BESIDE_A_MAJORITY),
+        "a majority's data was intact on agent-1, agent-2",
+    ),
+    "revisions_never_go_back": (
+        (*SERVES, began("c2"), wrote("l", "c2", 1002), wrote("late", "c1", 3)),
+        (*SERVES, wrote("m", "c1", 6), began("c2"), wrote("l", "c2", 5)),
+        "l has revision 5, and m of the cluster before had 6",
+    ),
+    "volumes_of_members_stay": (
+        (*SERVES, evolve(VOLUME, in_use=False), ACCEPTED, VOLUME),
+        (*SERVES, VOLUME),
+        "is destroyed, and that is a member's data",
+    ),
+}
+"""By oracle: a trace that it accepts, one that it refuses, and what it says of that."""

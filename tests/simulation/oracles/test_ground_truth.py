@@ -1,0 +1,107 @@
+"""What the ground-truth oracles excuse, and what they do not."""
+
+from __future__ import annotations
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.simulation import facts as f
+from tests.simulation.oracles import make
+from tests.simulation.oracles.copies import (
+    ACCEPTED,
+    COPY,
+    DESTROYED,
+    KEPT,
+    SERVES,
+    announced,
+    at_rest,
+    began,
+    replaced,
+    wrote,
+)
+
+LONG_AWAY = evolve(COPY, reachable=False, away=240.0, longest_away=240.0)
+BRIEFLY_AWAY = evolve(COPY, reachable=False, away=30.0, longest_away=30.0)
+GONE = evolve(COPY, destroyed=True)
+SEED_COPY = f.Copy(name="aside/failed-2 on agent-1", keys=frozenset({"k", "s"}))
+SEED_WRITTEN_TO = (began("c2", "k"), wrote("s", "c2", 1002, at=30.0))
+
+EXCUSED = {
+    "the new cluster has it": (began("c2", "k", copies=(COPY,)), announced("c2")),
+    "faults destroyed every copy": replaced(),
+    "every copy was unreachable for the timeout": replaced(LONG_AWAY),
+    "the copy returned a moment ago": replaced(evolve(LONG_AWAY, reachable=True)),
+    "an operator accepted it": (ACCEPTED, *replaced(COPY)),
+    "the seed failed before clients used it": (began("c2", copies=(COPY,)), at_rest("c1", "k")),
+    "it was given up before": (*replaced(LONG_AWAY), began("c3", copies=(COPY,)), announced("c3")),
+    "a cluster that was cut off took it": (
+        began("c2", "k"),
+        wrote("late", "c1", 3, at=30.0),
+        announced("c2"),
+        at_rest("c2", "k"),
+    ),
+    "another copy is left": (evolve(DESTROYED, others=(COPY,)),),
+    "nothing serves, and a copy is left": (at_rest("", copies=(GONE, COPY)),),
+    "faults destroyed the seed that had it": (*SEED_WRITTEN_TO, at_rest("c1", "k")),
+}
+REFUSED = {
+    "they were in data/etcd-1 on agent-1, which was reachable": replaced(LONG_AWAY, COPY),
+    "unreachable for only 30 s": replaced(BRIEFLY_AWAY),
+    "which the product destroyed": replaced(evolve(LONG_AWAY, destroyed=True)),
+    "cluster c2 began without 1 of 1": (began("c2", copies=(COPY,)), wrote("l", "c2", 1002)),
+    "cluster c3 began without": (
+        ACCEPTED,
+        began("c2", "k"),
+        announced("c2"),
+        began("c3", copies=(COPY,)),
+        announced("c3"),
+    ),
+    "the last copy of 1 of 1": (DESTROYED,),
+    "no copy is left of": (at_rest("", copies=(GONE,)),),
+    "cluster c1 has lost": (at_rest("c1"),),
+    "a seed was discarded": (ACCEPTED, *SEED_WRITTEN_TO, at_rest("c1", "k", copies=(SEED_COPY,))),
+}
+
+
+@pytest.mark.parametrize("why", EXCUSED)
+def test_a_loss_is_excused(why: str) -> None:
+    assert make.verdict(KEPT, *SERVES, *EXCUSED[why]) == ""
+
+
+@pytest.mark.parametrize("says", REFUSED)
+def test_a_loss_is_refused(says: str) -> None:
+    assert says in make.verdict(KEPT, *SERVES, *REFUSED[says])
+
+
+@pytest.mark.parametrize(("copy", "refused"), [(BRIEFLY_AWAY, False), (COPY, True)])
+def test_an_automatic_restore_accepts_only_what_no_reachable_copy_has(
+    copy: f.Copy, refused: bool
+) -> None:
+    settings = evolve(make.OPTIONS, restore_automatic=True).settings()
+    restored = evolve(began("c2", copies=(copy,)), from_backup=True)
+    assert (
+        bool(make.verdict(KEPT, *SERVES, restored, announced("c2"), settings=settings)) is refused
+    )
+
+
+def test_a_volume_with_writes_that_the_cluster_lacks_is_kept_for_a_day() -> None:
+    left_behind = evolve(DESTROYED, volume=True, in_use=False, needed=False)
+    trace = (*SERVES, *replaced(LONG_AWAY))
+    assert "the cluster lacks k" in make.verdict("volumes_of_members_stay", *trace, left_behind)
+    assert make.verdict("volumes_of_members_stay", *trace, evolve(left_behind, now=90000.0)) == ""
+
+
+def test_no_revision_is_issued_twice() -> None:
+    said = make.verdict("revisions_never_go_back", *SERVES, began("c2"), wrote("l", "c2", 2))
+    assert said == "revision 2 was issued twice: for k and for l"
+
+
+@pytest.mark.parametrize(("certified_by", "refused"), [(2, False), (1, True)])
+def test_a_member_with_tls_starts_for_the_epoch_of_its_certificate(
+    certified_by: int, refused: bool
+) -> None:
+    certificate = evolve(make.order_heard(certified_by, recorded=False), certifies=True)
+    trace = (certificate, make.etcd_started(1, epoch=1, epoch_seen=2))
+    settings = evolve(make.OPTIONS, tls=True).settings()
+    said = make.verdict("executors_obey_the_highest_epoch", *trace, settings=settings)
+    assert bool(said) is refused
