@@ -3,9 +3,9 @@
 etcd gives every answer the revision at which it was true, so nothing has to be searched for: each
 answer is held against the log of all changes, in which every value is written once.
 
-A reseed or a restore makes another cluster, with an id of its own, and so another history.  It goes
-on from the one before as that was at a revision which the scheduler tells: only what was written
-above it may be missing.
+A reseed or a restore makes another cluster, with its own id and its own history.  That history must
+begin with a prefix of the previous one.  The checker finds where the prefix ends by comparing the
+two, and `losses.py` decides whether the writes after it may be missing.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ from itertools import accumulate, pairwise
 from math import inf
 
 from attrs import frozen
+
+from tests.chaos.losses import Succession, Truth
 
 LEASED = "leased-"
 """How keys begin that end with a lease."""
@@ -65,10 +67,10 @@ class History:
     cluster: int
     logs: Mapping[str, Sequence[Change]]
     """By who told it.  Of a cluster that is gone: as far as it was followed."""
-    told: int = 0
-    """Up to this revision it has all of the history before."""
+    compacted: int = 0
+    """Up to this revision the log has only the last change of each key."""
     raised: bool = False
-    """Whether its own revisions are above all that were told before."""
+    """Whether its own revisions must be above those of all earlier clusters."""
 
     @property
     def log(self) -> Sequence[Change]:
@@ -78,30 +80,59 @@ class History:
 def violations(
     histories: Sequence[History],
     answers: Sequence[Answer],
-    watches: Sequence[tuple[int, Sequence[Change]]] = (),
+    watches: Sequence[tuple[int, Sequence[Change]]],
+    truth: Truth,
 ) -> Iterator[str]:
     """Each in a line.  The last history is that of the present cluster, whose members tell their
     logs up to the same revision.  `watches` are each of one cluster."""
-    known: list[list[Change]] = []
-    for history in histories:
+    known = _known(histories, answers)
+    for history, log in zip(histories, known, strict=True):
         there = [one for one in answers if one.revision and one.cluster == history.cluster]
-        log, present = list(history.log), history is histories[-1]
         yield from _logs(history)
-        yield from _reads(log, there, present)
+        yield from _reads(history.log, there, present=history is histories[-1])
         for cluster, watch in watches:
             if cluster == history.cluster:
-                yield from _watch(log, watch)
-        if not present:
-            # What it acknowledged after it was followed last.
-            end = log[-1].revision if log else 0
-            late = [one for one in there if one.write and one.revision > end]
-            log += sorted({Change(one.revision, one.key, one.value) for one in late}, key=_revision)
+                yield from _watch(history.log, watch)
         yield from _writes(log, there)
-        known.append(log)
-    for (one, other), (before, after) in zip(pairwise(histories), pairwise(known), strict=True):
-        yield from _goes_on(one.log, before, after, other.told)
+    for old, succession in enumerate(successions(histories, answers)):
+        yield from _goes_on(histories[old].log, known[old], known[old + 1], succession.fork)
+        yield from truth.violations(succession)
     yield from _order(histories, answers)
     yield from _ended(known[-1])
+
+
+def successions(histories: Sequence[History], answers: Sequence[Answer]) -> Iterator[Succession]:
+    """What each cluster kept of the previous one."""
+    past: set[Change] = set()
+    kept: list[Answer] = []
+    logs = _known(histories, answers)
+    for (old, new), (before, after) in zip(pairwise(histories), pairwise(logs), strict=True):
+        past |= set(before)
+        writes = [one for one in answers if one.write and one.cluster == old.cluster]
+        kept += writes
+        # Two clusters can delete a key at the same revision, but never write the same value.
+        inherited = [
+            one for one in after if one.revision <= new.compacted or (one.value and one in past)
+        ]
+        fork = max(map(_revision, inherited), default=0)
+        # Compaction leaves no trace of a key whose lease has ended.
+        traceable = [one for one in kept if not (new.compacted and one.key.startswith(LEASED))]
+        old_since, new_since = (first_answer(one.cluster, answers) for one in (old, new))
+        yield Succession(
+            cluster=new.cluster,
+            old_since=old_since,
+            last_write=max((one.begun for one in writes), default=old_since),
+            new_since=new_since,
+            revisions={one.value: one.revision for one in (*before, *kept)},
+            fork=fork,
+            missing=[one.revision for one in traceable if one.revision > fork],
+        )
+        kept = [one for one in kept if one.revision <= fork]
+
+
+def first_answer(cluster: int, answers: Iterable[Answer]) -> float:
+    """When a client first had an answer from this cluster."""
+    return min((one.ended for one in answers if one.cluster == cluster), default=inf)
 
 
 def early_ends(
@@ -123,6 +154,17 @@ def early_ends(
 
 def _revision(change: Change) -> int:
     return change.revision
+
+
+def _known(histories: Sequence[History], answers: Sequence[Answer]) -> list[list[Change]]:
+    """Each log.  A past one also gets the writes that were acknowledged after its last watch."""
+    logs = [list(history.log) for history in histories]
+    for history, log in zip(histories[:-1], logs[:-1], strict=True):
+        end = log[-1].revision if log else 0
+        writes = (one for one in answers if one.write and one.cluster == history.cluster)
+        late = {Change(one.revision, one.key, one.value) for one in writes if one.revision > end}
+        log += sorted(late, key=_revision)
+    return logs
 
 
 def _logs(history: History) -> Iterator[str]:
@@ -185,30 +227,24 @@ def _state(log: Iterable[Change], revision: int) -> dict[str, Change]:
 
 
 def _goes_on(
-    followed: Sequence[Change], before: Sequence[Change], after: Sequence[Change], told: int
+    followed: Sequence[Change], before: Sequence[Change], after: Sequence[Change], fork: int
 ) -> Iterator[str]:
-    """The next history has all that the one before had at the revision that was told."""
-    had, has = _state(before, told), _state(after, told)
+    """The next history has all that the previous one had at `fork`, their last common revision."""
+    had, has = _state(before, fork), _state(after, fork)
     end = followed[-1].revision if followed else 0
-    # It may have more, and then lack what that replaced.
-    more = {change.key for change in set(before) & set(after) if change.revision > told}
     for key, change in had.items():
         found = has.get(key)
-        gone = found is None and (not change.value or key.startswith(LEASED) or key in more)
+        gone = found is None and (not change.value or key.startswith(LEASED))
         # What nobody saw may have followed, if nobody followed it to the end.
         newer = found is not None and found.revision > max(end, change.revision)
         if found != change and not gone and not newer:
-            yield f"after revision {told} was told, an older change is lost: {change}, not {found}"
+            yield f"revision {fork} was kept, but an older change is lost: {change}, not {found}"
 
 
 def _order(histories: Sequence[History], answers: Iterable[Answer]) -> Iterator[str]:
     """Whoever asks after an answer is told nothing older, and a write comes after it."""
     place = {history.cluster: number for number, history in enumerate(histories)}
     told = [one for one in answers if one.revision]
-    for one in told:
-        if one.cluster not in place:
-            yield f"an answer of a cluster that nobody knows: {one}"
-            return
     ended = sorted(told, key=lambda one: one.ended)
     newest, at = (0, 0), 0
     highest = 0

@@ -8,11 +8,13 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
+from urllib.parse import urlsplit
 
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.client import NoAddress, client_of, etcd3, grpc
+from tests.chaos import copies
 from tests.chaos.checker import LEASED, Answer, Change, Lease
 
 rpc = etcd3.etcdrpc
@@ -79,7 +81,7 @@ class Asking(Client):
         while not self._stopped.wait(self._pause):
             key = f"k{self._random.randrange(KEYS)}"
             if self._random.random() < 0.5:
-                value = f"{self.name}-{len(self.answers)}"
+                value = copies.value(self.name, len(self.answers))
                 self._ask(etcd.kvstub.Put, Answer(True, key, value, time.monotonic()))
             else:
                 self._ask(etcd.kvstub.Range, Answer(False, key, "", time.monotonic()))
@@ -117,7 +119,7 @@ class Leasing(Asking):
             begun = time.monotonic()
             granted = etcd.leasestub.LeaseGrant(rpc.LeaseGrantRequest(TTL=TTL), timeout=PATIENCE)
             key = f"{LEASED}{self.name}-{len(self.answers)}"
-            put = Answer(True, key, key, time.monotonic())
+            put = Answer(True, key, copies.value(self.name, len(self.answers)), time.monotonic())
             self._ask(etcd.kvstub.Put, put, lease=granted.ID)
             self._keep(granted, key, begun)
             over = begun + self._random.uniform(0.0, 4.0 * TTL)
@@ -143,6 +145,8 @@ class Watching(Client):
     def __init__(self, name: str, access: Access, seed: str, pause: float) -> None:
         self.histories: dict[int, list[Change]] = {}
         """By cluster."""
+        self.compacted: dict[int, int] = {}
+        """The revision up to which each cluster is compacted."""
         self._cluster = 0
         self._seen: dict[int, int] = {}
         """Up to which revision, by cluster."""
@@ -154,19 +158,31 @@ class Watching(Client):
 
     def use(self, etcd: Any) -> None:
         begin = self._seen.get(self._cluster, 0) + 1
-        for cluster, revision, changes in follow(etcd, begin):
-            if cluster != self._cluster:
+        for batch in follow(etcd, begin):
+            if batch.cluster != self._cluster:
                 # Another history, which is to be seen from its beginning.
-                self._cluster = cluster
+                self._cluster = batch.cluster
                 return
-            self.histories.setdefault(cluster, []).extend(changes)
-            self._seen[cluster] = revision
+            if batch.compacted:
+                self.compacted[batch.cluster] = batch.revision
+            self.histories.setdefault(batch.cluster, []).extend(batch.changes)
+            self._seen[batch.cluster] = batch.revision
 
 
-def follow(etcd: Any, begin: int) -> Iterator[tuple[int, int, list[Change]]]:
-    """All changes from a revision on, for `WATCH` seconds, with the cluster's id and the revision
-    up to which they are told.  If that revision is not there any more, first what is left of them.
-    Raises grpc.RpcError."""
+@frozen
+class Batch:
+    """The next changes of a cluster, up to a revision."""
+
+    cluster: int
+    revision: int
+    changes: list[Change]
+    compacted: bool = False
+    """Whether these are only the last change of each key."""
+
+
+def follow(etcd: Any, begin: int) -> Iterator[Batch]:
+    """All changes from a revision on, for `WATCH` seconds.  If that revision is compacted, the
+    first batch has what is left of them.  Raises grpc.RpcError."""
     over = threading.Event()
 
     def requests() -> Iterator[Any]:
@@ -181,12 +197,12 @@ def follow(etcd: Any, begin: int) -> Iterator[tuple[int, int, list[Change]]]:
                 asked = rpc.RangeRequest(**ALL, revision=said.compact_revision)
                 left = etcd.kvstub.Range(asked, timeout=PATIENCE)
                 changes = sorted(map(_change, left.kvs), key=_revision)
-                yield left.header.cluster_id, said.compact_revision, changes
+                yield Batch(left.header.cluster_id, said.compact_revision, changes, compacted=True)
                 yield from follow(etcd, said.compact_revision + 1)
                 return
             if changes := [_change(event.kv) for event in said.events]:
                 begin = changes[-1].revision + 1
-            yield cluster, begin - 1, changes
+            yield Batch(cluster, begin - 1, changes)
     finally:
         over.set()
 
@@ -199,15 +215,23 @@ def _revision(change: Change) -> int:
     return change.revision
 
 
-def log_of(etcd: Any, last: int) -> list[Change]:
-    """All changes that a member tells, up to revision `last`."""
+def log_of(etcd: Any, last: int) -> tuple[list[Change], int]:
+    """All changes that a member has up to revision `last`, and up to where they are compacted."""
     found: list[Change] = []
+    compacted = 0
     with suppress(grpc.RpcError):
-        for _, revision, changes in follow(etcd, 1):
-            found += changes
-            if revision >= last:
+        for batch in follow(etcd, 1):
+            found += batch.changes
+            compacted = batch.revision if batch.compacted else compacted
+            if batch.revision >= last:
                 break
-    return found
+    return found, compacted
+
+
+def voters_of(etcd: Any) -> dict[str, str]:
+    """The host of each member, by name.  A healthy cluster has no learners."""
+    listed = etcd.clusterstub.MemberList(rpc.MemberListRequest(), timeout=PATIENCE).members
+    return {one.name: str(urlsplit(one.peerURLs[0]).hostname) for one in listed}
 
 
 def newest(etcd: Any) -> Any:

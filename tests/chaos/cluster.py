@@ -11,28 +11,38 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from itertools import product
+from math import inf
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from attrs import define, evolve, field, frozen
 
 from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.etcd.client import grpc
 from etcdmesos.certificates.contents import members_name
-from tests.chaos.clients import Access, enable_users
+from tests.chaos import record
+from tests.chaos.clients import Access, enable_users, newest, voters_of
 from tests.chaos.hosts import Machines, machines
+from tests.chaos.losses import Truth
+from tests.chaos.witness import Witness
 from tests.end_to_end.operators import token_file
 from tests.end_to_end.schedulers import Scheduler, Stand, on
-from tests.end_to_end.stand import BIN, etcd_binary, executor_process
+from tests.end_to_end.stand import BIN, etcd_binary, etcd_process, executor_process
 from tests.real_zookeeper import ZooKeeperServers
 
 HOSTS = 7
 """For five members, one more while another is replaced, and one that is away."""
 HEALED_WITHIN = 600.0
 """Seconds in which a cluster heals, whatever was done to it."""
+RESEED_TIMEOUT = 120.0
+"""Seconds.  Longer than two overlapping outages, so that those never justify a reseed."""
 PLANNED = {"rolling", "member_to_replace", "member_to_restart"}
 """What a healthy cluster says of orders that are not carried out yet."""
 ROOT = ("root", "a-password")
 OLD, NEWEST = "3.4.23", "3.5.30"
+VOLUMES = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB")
+
+T = TypeVar("T")
 
 
 @frozen
@@ -43,17 +53,18 @@ class Kind:
     version: str
     tls: bool
     users: bool
+    volumes: bool
 
     @classmethod
     def drawn(cls, seed: str) -> Kind:
         both = (False, True)
-        return cls(*random.Random(seed).choice([*product((3, 5), (OLD, NEWEST), both, both)]))
+        drawn = random.Random(seed).choice([*product((3, 5), (OLD, NEWEST), both, both)])
+        return cls(*drawn, volumes=random.Random(f"{seed}/volumes").random() < 0.5)
 
     def __str__(self) -> str:
-        has = [name for name, on in (("TLS", self.tls), ("users", self.users)) if on]
-        return (
-            f"{self.size} members, etcd {self.version}, {' and '.join(has) or 'no TLS, no users'}"
-        )
+        features = {"TLS": self.tls, "users": self.users, "volumes": self.volumes}
+        has = [name if there else f"no {name}" for name, there in features.items()]
+        return f"{self.size} members, etcd {self.version}, {', '.join(has)}"
 
 
 class Unhealed(Exception):
@@ -74,20 +85,35 @@ class Cluster:
     certificate: tuple[str, ...]
     """The flags for a proxy."""
     version: str
+    witness: Witness
     schedulers: list[Scheduler] = field(factory=list)
-    generations: dict[int, int] = field(factory=dict)
-    """The id of the cluster of each."""
-    remade: dict[int, tuple[int, bool]] = field(factory=dict)
-    """By generation: up to which revision it has what was written before, and whether its own are
-    above all of them."""
     members: list[dict[str, Any]] = field(factory=list)
-    crashes: list[str] = field(factory=list)
+    newest_since: float = inf
+    """Since when all members run the newest etcd, whose tools raise revisions in a new cluster."""
+    old_records: list[bytes] = field(factory=list)
+    """Backups of ZooKeeper."""
+    violations: list[str] = field(factory=list)
+    """Those that were noticed during the run."""
 
-    def __attrs_post_init__(self) -> None:
-        self.schedulers = [self._scheduler(), self._scheduler()]
+    def _scheduler(self, *flags: str) -> Scheduler:
+        return self.here.scheduler(*self.flags, *flags, artifact_port=0)
 
-    def _scheduler(self) -> Scheduler:
-        return self.here.scheduler(*self.flags, artifact_port=0)
+    def start_schedulers(self) -> None:
+        while len(self.schedulers) < 2:
+            self.schedulers.append(self._scheduler())
+
+    def kill_schedulers(self) -> None:
+        """They stay down until `start_schedulers`."""
+        while self.schedulers:
+            self.schedulers.pop().kill()
+
+    def rebuild_record(self) -> None:
+        """Stops all schedulers, starts one with -rebuild-record, and then the other without it."""
+        while self.schedulers:
+            self.schedulers.pop().daemon.end(signal.SIGTERM)
+        self.schedulers.append(self._scheduler("-rebuild-record"))
+        self.until("healthy")
+        self.start_schedulers()
 
     def restart_schedulers(self, flag: str, value: str) -> None:
         """With another value of that flag."""
@@ -113,7 +139,7 @@ class Cluster:
                 self.schedulers[number] = self._scheduler()
                 said = one.daemon.drain()
                 if any(line.startswith("Traceback") for line in said):
-                    self.crashes.append(f"a scheduler crashed: {said[-1]}")
+                    self.violations.append(f"a scheduler crashed: {said[-1]}")
 
     def said(self) -> dict[str, Any]:
         """What the scheduler that acts says; {} while there is none."""
@@ -122,25 +148,19 @@ class Cluster:
                 said = _stats(one.admin)
                 self.members = said["members"] or self.members
                 if said["role"] == "leader":
-                    self._note(said)
                     return said
         return {}
 
-    def _note(self, said: dict[str, Any]) -> None:
-        if said["cluster_id"] and said["phase"] == "healthy":
-            self.generations[said["generation"]] = int(said["cluster_id"], 16)
-        for one in (*said["reseeds"], *said["restores"]):
-            self.remade[one["generation"]] = (one["revision"], bool(one["bump"]))
-
-    def wait_for(self, condition: Callable[[], object], what: str) -> None:
-        """Raises Unhealed."""
+    def wait_for(self, condition: Callable[[], T], what: str) -> T:
+        """Returns the first true value of `condition`.  Raises Unhealed."""
         over = time.monotonic() + HEALED_WITHIN
-        while not condition():
+        while not (found := condition()):
             if time.monotonic() > over:
                 said = self.said()
                 why = f"{said.get('phase', 'no scheduler acts')}: {said.get('why', '')}"
                 raise Unhealed(f"{what}: not within {HEALED_WITHIN:g} s; {why}")
             self.wait(0.1)
+        return found
 
     def settle(self) -> None:
         """Until all members serve, and nothing is under way.  Raises Unhealed."""
@@ -152,12 +172,15 @@ class Cluster:
             return not PLANNED & {one["reason"] for one in said["reasons"]} and self._all_run()
 
         self.wait_for(settled, "the cluster is healthy")
+        if {one["version"] for one in self.members} == {NEWEST}:
+            self.newest_since = min(self.newest_since, time.monotonic())
 
     def _all_run(self) -> bool:
         """Of a member that has just ended the scheduler may not know yet."""
         try:
             for one in self.members:
                 executor_process(self.here.folder, one["name"])
+                etcd_process(self.here.folder, one["name"])
         except AssertionError:
             return False
         return True
@@ -167,11 +190,31 @@ class Cluster:
         self.wait_for(lambda: self.said().get("phase") == phase, f"the cluster is {phase}")
 
     @contextmanager
-    def made_anew(self) -> Iterator[None]:
-        """Returns once another cluster has taken the place of the present one.  Raises Unhealed."""
-        before = max(self.generations)
+    def replaced(self) -> Iterator[None]:
+        """Returns once a cluster with another id is healthy.  Raises Unhealed."""
+        before = self.wait_for(lambda: self._ask(newest), "etcd answers").cluster_id
         yield
-        self.wait_for(lambda: self.said() and max(self.generations) > before, "there is a new one")
+        self.wait_for(
+            lambda: (header := self._ask(newest)) and header.cluster_id != before,
+            "a new cluster answers",
+        )
+        self.settle()
+
+    def voters(self) -> dict[str, str]:
+        """The host of each voter, according to etcd.  Raises Unhealed."""
+        return self.wait_for(lambda: self._ask(voters_of), "etcd lists its members")
+
+    def _ask(self, question: Callable[[Any], T]) -> T | None:
+        """The answer of the first member that gives one."""
+        for url in self.urls():
+            with suppress(grpc.RpcError), self.access.at(url) as etcd:
+                return question(etcd)
+        return None
+
+    def back_up(self) -> Path:
+        """Takes a backup, and returns its file."""
+        self.order("backup", "now", "-wait")
+        return max(self.witness.backups.rglob("*.db"), key=lambda path: path.stat().st_mtime)
 
     def order(self, *words: str) -> str:
         """What etcd-mesos-ctl prints; it must succeed."""
@@ -209,13 +252,16 @@ def _stats(admin: str) -> dict[str, Any]:
 @contextmanager
 def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
     """Healthy when it is handed out."""
-    (folder / "backups").mkdir()
+    backups = folder / "backups"
+    backups.mkdir()
     token, flags = token_file(folder), ()
     who, certificate = None, ()
     if kind.tls:
         authority, certificate = _certificates(folder)
         files = [flag.partition("=")[2] for flag in certificate]
         who, flags = of_files(*files, members_name("etcd-mycluster")), authority
+    if kind.volumes:
+        flags = (*flags, *VOLUMES)
     if kind.users:
         (folder / "user").touch(0o600)
         (folder / "user").write_text(":".join(ROOT))
@@ -232,20 +278,34 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
             f"-cluster-size={kind.size}",
             f"-etcd-bin={etcd_binary(kind.version)}",
             f"-admin-token-file={token}",
-            f"-zk-framework-persist={servers.url('/etcd')}",
+            f"-zk-framework-persist={servers.url(record.ROOT)}",
             "-member-timeout=20",
+            f"-reseed-timeout={RESEED_TIMEOUT:g}",
             "-probe-interval-seconds=1",
             "-sandbox-disk-limit=1024",
             # The checker reads all that ever happened.
             "-auto-compaction-retention=0",
-            f"-backup-url=file://{folder}/backups",
+            f"-backup-url=file://{backups}",
             "-backup-interval=10h",
             f"-artifact-dir={folder}/programs",
         )
+        witness = Witness(folder, backups, hosts.hosts, Truth(RESEED_TIMEOUT))
         made = Cluster(
-            *(kind, here, hosts, servers, (*always, *flags), who, certificate, kind.version)
+            *(
+                kind,
+                here,
+                hosts,
+                servers,
+                (*always, *flags),
+                who,
+                certificate,
+                kind.version,
+                witness,
+            )
         )
+        made.start_schedulers()
         made.settle()
+        made.old_records.append(record.copy(servers))
         if kind.users:
             with evolve(made.access, user=("", "")).at(made.urls()[0]) as etcd:
                 enable_users(etcd, *ROOT)

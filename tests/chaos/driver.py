@@ -1,11 +1,13 @@
 """Breaks a real cluster again and again while clients use it, and holds what they were told against
 what etcd promises:
 
-    python -m tests.chaos.driver MINUTES [SEED [EVERY [PAUSE]]]
+    python -m tests.chaos.driver MINUTES [SEED [EVERY [PAUSE [FAULTS]]]]
 
-The seed draws the cluster and each fault.  EVERY: seconds from one fault to the next; PAUSE: those
-that a client waits after each answer.  The last line is the result; exit status 1 on any violation,
-and then the logs are kept.
+The seed draws the cluster and each fault.  EVERY is the seconds from one fault to the next, and
+PAUSE the seconds that a client waits after each answer.  FAULTS replaces the drawn order with names
+from faults.py, where `+` joins two that overlap: `power_cut,member_replaced+disk_full`.
+
+The last line is the result.  On any violation the exit status is 1, and the logs are kept.
 """
 
 from __future__ import annotations
@@ -17,19 +19,22 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Iterator
 from contextlib import nullcontext
+from itertools import cycle
 from pathlib import Path
 
 from attrs import define, field
 
 from tests.chaos import apart
-from tests.chaos.checker import early_ends, violations
+from tests.chaos.checker import early_ends, successions, violations
 from tests.chaos.cluster import OLD, Cluster, Kind, Unhealed, cluster
 from tests.chaos.evidence import Clients, clients
-from tests.chaos.faults import Faults
+from tests.chaos.faults import ACCIDENTS, INTERRUPTIBLE, SOLITARY, Faults, accident_during, possible
 
 EVERY, PAUSE = 20.0, 0.04
+OVERLAPPING = 0.5
+"""The chance that an accident happens during a fault that allows it."""
 KEPT = Path(".cache/chaos")
 LOGS = ("*.log", "log", "stderr")
 
@@ -41,6 +46,8 @@ class Run:
     seed: str
     every: float
     pause: float
+    chosen: str
+    """The argument FAULTS."""
     faults: int = 0
     requests: int = 0
     unanswered: int = 0
@@ -80,22 +87,28 @@ class Run:
         self.unanswered = len([1 for answer in answers if not answer.revision])
 
     def _strike(self, made: Cluster, seconds: float) -> None:
-        """One fault after the other.  Each kind has its turn before any comes again.  After one
-        that took long the next ones follow at once, until they are in time again."""
+        """One fault after the other.  After one that took long, the next ones follow at once,
+        until they are on schedule again."""
         began = due = time.monotonic()
-        turn: list[str] = []
-        while time.monotonic() < began + seconds:
-            self.faults += 1
-            faults = Faults(made, random.Random(f"{self.seed}/{self.faults}"))
-            kinds: dict[str, Callable[[], None]] = {one.__name__: one for one in faults.all()}
-            turn = turn or faults.random.sample(sorted(kinds), len(kinds))
-            name = turn.pop()
-            print(f"{time.monotonic() - began:6.1f} s  {name.replace('_', ' ')}", end="")
-            sys.stdout.flush()
-            kinds[name]()
+        turns = cycle(one.split("+") for one in self.chosen.split(","))
+        for names in turns if self.chosen else self._drawn(made):
+            if time.monotonic() >= began + seconds:
+                return
+            self.faults += len(names)
+            print(f"{time.monotonic() - began:6.1f} s  ", end="")
+            Faults(made, random.Random(f"{self.seed}/{self.faults}")).strike(*names)
             print(flush=True)
             due += self.every
             made.wait(due - time.monotonic())
+
+    def _drawn(self, made: Cluster) -> Iterator[list[str]]:
+        """Each kind of fault has its turn before any comes again."""
+        draw = random.Random(f"{self.seed}/order")
+        kinds = possible((*ACCIDENTS, *INTERRUPTIBLE, *SOLITARY), made)
+        while True:
+            for name in draw.sample(kinds, len(kinds)):
+                overlaps = name not in SOLITARY and draw.random() < OVERLAPPING
+                yield [name, accident_during(name, made, draw)] if overlaps else [name]
 
     def _judge(self, made: Cluster, those: Clients) -> object:
         """By all that is returned."""
@@ -104,15 +117,17 @@ class Run:
         if len(set(hashes.values())) > 1:
             self.violations.append(f"members have different data: {hashes}")
         histories, answers, watches = those.histories(), those.answers(), those.watches()
-        leases = those.leases()
-        self.violations += [*made.crashes, *violations(histories, answers, watches)]
+        leases, truth = those.leases(), made.witness.truth
+        for succession in successions(histories, answers):
+            print(succession)
+        self.violations += [*made.violations, *violations(histories, answers, watches, truth)]
         early = list(early_ends(histories, answers, leases))
         if made.kind.version == OLD:
             # Until 3.4.31 a leader of the past ends leases that others keep alive.
             self.known = len(early)
         else:
             self.violations += early
-        return histories, answers, watches, leases
+        return histories, answers, watches, leases, truth
 
     def _keep(self, folder: Path, made: Cluster, evidence: object) -> None:
         """All logs, and what the checker was given."""
@@ -129,9 +144,9 @@ class Run:
         print(f"\nlogs are in {kept}", flush=True)
 
 
-def main(minutes: str, seed: str, every: str, pause: str, *, alone: bool) -> None:
+def main(minutes: str, seed: str, every: str, pause: str, faults: str, *, alone: bool) -> None:
     """Exits."""
-    run = Run(seed, float(every), float(pause))
+    run = Run(seed, float(every), float(pause), faults)
     with (
         tempfile.TemporaryDirectory(prefix="etcd-mesos-chaos-") as folder,
         apart.disk(folder) if alone else nullcontext(),
@@ -146,7 +161,8 @@ def main(minutes: str, seed: str, every: str, pause: str, *, alone: bool) -> Non
 if __name__ == "__main__":
     ALONE = "--alone"
     given = [word for word in sys.argv[1:] if word != ALONE]
-    words = (*given, *("10", str(random.randrange(10**6)), str(EVERY), str(PAUSE))[len(given) :])
+    defaults = ("10", str(random.randrange(10**6)), str(EVERY), str(PAUSE), "")
+    words = (*given, *defaults[len(given) :])
     # Or what this one started would go on without it.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     if ALONE in sys.argv:

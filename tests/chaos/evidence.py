@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from attrs import define, evolve
 
 from etcdmesos.adapters.etcd.client import grpc
-from tests.chaos.checker import Answer, Change, History, Lease
+from tests.chaos.checker import Answer, Change, History, Lease, first_answer
 from tests.chaos.clients import Asking, Leasing, Watching, hash_of, leased, log_of, newest
 from tests.chaos.cluster import Cluster
 from tests.end_to_end.proxies import Proxy, proxy
@@ -41,21 +41,25 @@ class Clients:
     def histories(self) -> list[History]:
         """Once all have stopped, and the cluster is healthy: the past ones as they were followed,
         the present one as every member tells it.  Raises grpc.RpcError."""
-        cluster, found = self.cluster, []
-        *past, present = sorted(cluster.generations.items())
-        for generation, identity in past:
-            logs = [log for one, log in self.watches() if one == identity]
-            longest = max(logs, key=lambda log: log[-1].revision if log else 0, default=[])
-            told = cluster.remade.get(generation, (0, False))
-            found.append(History(identity, {"who followed it": longest}, *told))
-        logs = {}
+        cluster, answers = self.cluster, self.answers()
         with cluster.access.at(cluster.urls()[0]) as etcd:
-            last = newest(etcd).revision
+            present = newest(etcd)
+        past = {one.cluster for one in answers if one.revision} - {present.cluster_id}
+        since = {one: first_answer(one, answers) for one in (*past, present.cluster_id)}
+        found = [self._followed(one) for one in sorted(past, key=since.__getitem__)]
+        logs, compacted = {}, 0
         for member in cluster.members:
             with cluster.access.at(member["clientURL"]) as etcd:
-                logs[member["name"]] = log_of(etcd, last)
-        told = cluster.remade.get(present[0], (0, False))
-        return [*found, History(present[1], logs, *told)]
+                logs[member["name"]], compacted = log_of(etcd, present.revision)
+        found.append(History(present.cluster_id, logs, compacted))
+        return [evolve(one, raised=since[one.cluster] > cluster.newest_since) for one in found]
+
+    def _followed(self, cluster: int) -> History:
+        """The history of a past cluster, from the watch that got furthest."""
+        logs = [log for one, log in self.watches() if one == cluster]
+        longest = max(logs, key=lambda log: log[-1].revision if log else 0, default=[])
+        compacted = max(one.compacted.get(cluster, 0) for one in self.watching)
+        return History(cluster, {"a watch": longest}, compacted)
 
     def hashes(self) -> dict[str, int]:
         """Of all that each member has."""

@@ -1,7 +1,10 @@
 """What happens to a cluster: things break, and operators do their work.
 
-What begins with `settle` waits until the cluster is whole: two of these at once may cost a
-majority, which is a fault of its own.
+A fault is a context manager.  It does its damage on entry.  On exit it waits for its duration and
+repairs the damage, or waits for the result.  A second fault inside the block overlaps with it.
+
+A fault that begins with `settle` waits until the cluster is healthy, because it would otherwise
+take a majority together with an earlier fault.
 """
 
 from __future__ import annotations
@@ -9,67 +12,117 @@ from __future__ import annotations
 import os
 import random
 import signal
-from collections.abc import Callable
-from contextlib import suppress
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from attrs import define
+from attrs import define, field
 
-from tests.chaos.cluster import NEWEST, Cluster, Unhealed
+from tests.chaos import record
+from tests.chaos.cluster import NEWEST, Cluster
 from tests.chaos.hosts import Host
 from tests.end_to_end.operators import drain, drained, reactivate
-from tests.end_to_end.stand import destroy, etcd_binary, etcd_process, executor_process
+from tests.end_to_end.stand import etcd_binary, etcd_process, executor_process
 
 USUAL, LONGEST = 10.0, 60.0
-"""Seconds that something is away, stands still or is cut off."""
+"""Seconds that something is away, frozen or cut off."""
+
+ACCIDENTS = (
+    "etcd_killed",
+    "etcd_frozen",
+    "executor_killed",
+    "executor_frozen",
+    "agent_killed",
+    "agent_frozen",
+    "master_fails_over",
+    "master_frozen",
+    "zookeeper_killed",
+    "zookeeper_frozen",
+    "schedulers_killed",
+    "scheduler_frozen",
+    "host_cut_off",
+    "disk_full",
+)
+"""Faults that need no healthy cluster, and so can happen during another fault."""
+INTERRUPTIBLE = (
+    "member_and_data_lost",
+    "majority_and_data_lost",
+    "all_data_lost",
+    "leader_moved",
+    "member_replaced",
+    "member_restarted",
+    "cluster_resized",
+    "cluster_rolled_out",
+    "scheduler_paused",
+    "host_drained",
+)
+"""Faults that start on a healthy cluster, and during which an accident can happen."""
+SOLITARY = (
+    "power_cut",
+    "power_returns_in_turn",
+    "majority_loses_power",
+    "majority_stays_off",
+    "record_lost",
+    "record_rolled_back",
+    "cluster_rolled_back",
+)
+"""Faults that overlap with no other."""
+_NEED_NAMESPACES = ("host_cut_off", "disk_full")
+_ONLY_ONE = ("master", "zookeeper")
+"""A run has one of each, so two faults cannot hit it at the same time."""
+
+Fault = Iterator[None]
+
+
+def possible(names: Sequence[str], cluster: Cluster) -> list[str]:
+    """Those of the faults that this machine can produce."""
+    return [name for name in names if cluster.machines.apart or name not in _NEED_NAMESPACES]
+
+
+def accident_during(first: str, cluster: Cluster, draw: random.Random) -> str:
+    """Draws a fault that can overlap with `first`."""
+    taken = tuple(part for part in _ONLY_ONE if first.startswith(part))
+    return draw.choice([one for one in possible(ACCIDENTS, cluster) if not one.startswith(taken)])
 
 
 @define(eq=False)
 class Faults:
-    """One of these is drawn from `random`, down to whom it hits and how long it lasts."""
+    """One turn of the driver.  `random` draws the victims and the durations."""
 
     cluster: Cluster
     random: random.Random
+    _hit: list[Host] = field(factory=list, init=False)
 
-    def all(self) -> list[Callable[[], None]]:
-        """Those that can be had here."""
-        return [
-            self.etcd_killed,
-            self.etcd_stands_still,
-            self.executor_killed,
-            self.executor_stands_still,
-            self.member_and_data_lost,
-            self.majority_and_data_lost,
-            self.agent_killed,
-            self.agent_stands_still,
-            self.master_fails_over,
-            self.master_stands_still,
-            self.zookeeper_killed,
-            self.zookeeper_stands_still,
-            self.schedulers_killed,
-            self.scheduler_stands_still,
-            self.leader_moved,
-            self.member_replaced,
-            self.member_restarted,
-            self.cluster_resized,
-            self.cluster_rolled_out,
-            self.cluster_restored,
-            self.host_drained,
-            *([self.host_cut_off, self.disk_full] if self.cluster.machines.apart else []),
-        ]
+    def strike(self, first: str, second: str = "") -> None:
+        """Runs the fault `first`, and `second` while that lasts."""
+        if second:
+            self.cluster.settle()
+        print(first.replace("_", " "), end="", flush=True)
+        with contextmanager(getattr(self, first))():
+            if second:
+                self.cluster.wait(self.random.uniform(0.0, 3.0))
+                print("; meanwhile ", end="")
+                self.strike(second)
 
-    # Who is hit, and for how long
-
-    def _while(self) -> None:
-        seconds = min(LONGEST, 1.0 + self.random.expovariate(1 / USUAL))
-        self._tell(f"{seconds:.0f} s")
-        self.cluster.wait(seconds)
+    # Victims and durations
 
     def _tell(self, words: str) -> None:
         print(f", {words}", end="", flush=True)
 
+    def _seconds(self) -> float:
+        seconds = min(LONGEST, 1.0 + self.random.expovariate(1 / USUAL))
+        self._tell(f"{seconds:.0f} s")
+        return seconds
+
+    def _lasting(self) -> Fault:
+        """Lasts for a drawn time, or until the overlapping fault is over."""
+        over = time.monotonic() + self._seconds()
+        yield
+        self.cluster.wait(over - time.monotonic())
+
     def _members(self) -> list[str]:
-        """All names, in any order."""
+        """All names, in random order."""
         found = sorted(str(one["name"]) for one in self.cluster.members)
         return self.random.sample(found, len(found))
 
@@ -79,101 +132,180 @@ class Faults:
         return name
 
     def _process(self, find: Callable[[Path, str], int]) -> int:
-        """That of any member that has one now."""
-        for name in self._members():
-            with suppress(AssertionError):
-                pid = find(self.cluster.here.folder, name)
-                self._tell(name)
-                return pid
-        raise Unhealed("no member runs")
+        """The process of a random member.  Waits if no member has one."""
+
+        def any_process() -> int:
+            for name in self._members():
+                with suppress(AssertionError):
+                    pid = find(self.cluster.here.folder, name)
+                    self._tell(name)
+                    return pid
+            return 0
+
+        return self.cluster.wait_for(any_process, "a member runs")
 
     def _host(self) -> Host:
-        """That of any member."""
+        """The host of a random member, other than the one that this turn has already hit."""
         taken = {str(one["hostname"]) for one in self.cluster.members}
-        hosts = self.cluster.machines.hosts
+        hosts = [one for one in self.cluster.machines.hosts if one not in self._hit]
         found = self.random.choice([one for one in hosts if one.address in taken] or hosts)
+        self._hit.append(found)
         self._tell(found.name)
         return found
 
-    def _signal(self, pid: int, number: int) -> None:
-        with suppress(ProcessLookupError):
-            os.kill(pid, number)
+    def _frozen(self, pid: int) -> Fault:
+        _signal(pid, signal.SIGSTOP)
+        yield from self._lasting()
+        _signal(pid, signal.SIGCONT)
 
-    def _stand_still(self, pid: int) -> None:
-        self._signal(pid, signal.SIGSTOP)
-        self._while()
-        self._signal(pid, signal.SIGCONT)
+    def _unavailable(self, host: Host) -> Fault:
+        with self.cluster.witness.outage(host):
+            yield from self._lasting()
 
     # Members
 
-    def etcd_killed(self) -> None:
-        self._signal(self._process(etcd_process), signal.SIGKILL)
+    def etcd_killed(self) -> Fault:
+        _signal(self._process(etcd_process), signal.SIGKILL)
+        yield
 
-    def etcd_stands_still(self) -> None:
-        self._stand_still(self._process(etcd_process))
+    def etcd_frozen(self) -> Fault:
+        yield from self._frozen(self._process(etcd_process))
 
-    def executor_killed(self) -> None:
-        self._signal(self._process(executor_process), signal.SIGKILL)
+    def executor_killed(self) -> Fault:
+        _signal(self._process(executor_process), signal.SIGKILL)
+        yield
 
-    def executor_stands_still(self) -> None:
-        self._stand_still(self._process(executor_process))
+    def executor_frozen(self) -> Fault:
+        yield from self._frozen(self._process(executor_process))
 
-    def member_and_data_lost(self) -> None:
+    def member_and_data_lost(self) -> Fault:
         self.cluster.settle()
-        destroy(self.cluster.here.folder, self._member())
+        self.cluster.witness.destroy(self.cluster.voters(), [self._member()])
+        yield
 
-    def majority_and_data_lost(self) -> None:
+    def majority_and_data_lost(self) -> Fault:
         """Ends in a reseed."""
         self.cluster.settle()
-        names = self._members()
-        with self.cluster.made_anew():
-            destroy(self.cluster.here.folder, *names[: len(names) // 2 + 1])
+        with self.cluster.replaced():
+            with self._majority() as (voters, names):
+                self.cluster.witness.destroy(voters, names)
+            yield
+
+    def all_data_lost(self) -> Fault:
+        """The operator restores the latest backup."""
+        cluster = self.cluster
+        cluster.settle()
+        cluster.back_up()
+        cluster.wait(self.random.uniform(0.0, 5.0))
+        with cluster.replaced():
+            cluster.witness.destroy(cluster.voters(), self._members())
+            cluster.until("lost")
+            cluster.order("restore")
+            yield
+
+    @contextmanager
+    def _majority(self) -> Iterator[tuple[dict[str, str], list[str]]]:
+        """The voters, and a majority of them to take.
+
+        Some of the others may have fallen behind, and a backup may be newer than they are.  The
+        copies then differ, and it matters which one the scheduler chooses.
+        """
+        cluster, names = self.cluster, self._members()
+        voters, quorum = cluster.voters(), len(names) // 2 + 1
+        behind = names[quorum:][: self.random.randint(0, len(names) - quorum)]
+        self._tell(" ".join(names[:quorum]))
+        executors = [executor_process(cluster.here.folder, name) for name in behind]
+        for name, executor in zip(behind, executors, strict=True):
+            self._tell(f"{name} is behind")
+            # A frozen executor cannot restart its etcd.
+            _signal(executor, signal.SIGSTOP)
+            _signal(etcd_process(cluster.here.folder, name), signal.SIGKILL)
+        if behind:
+            cluster.wait(self.random.uniform(3.0, 5.0))
+            if self.random.random() < 0.5:
+                self._tell("a backup is newer")
+                cluster.back_up()
+        yield voters, names[:quorum]
+        for executor in executors:
+            _signal(executor, signal.SIGCONT)
 
     # Mesos, ZooKeeper and schedulers
 
-    def agent_killed(self) -> None:
+    def agent_killed(self) -> Fault:
         host = self._host()
         host.agent.kill()
-        self._while()
+        yield from self._unavailable(host)
         host.start()
 
-    def agent_stands_still(self) -> None:
-        agent = self._host().agent
-        agent.pause()
-        self._while()
-        agent.resume()
+    def agent_frozen(self) -> Fault:
+        host = self._host()
+        host.agent.pause()
+        yield from self._unavailable(host)
+        host.agent.resume()
 
-    def master_fails_over(self) -> None:
+    def master_fails_over(self) -> Fault:
         self.cluster.machines.mesos.restart_master()
+        yield
 
-    def master_stands_still(self) -> None:
+    def master_frozen(self) -> Fault:
         master = self.cluster.machines.mesos.master
         master.pause()
-        self._while()
+        yield from self._lasting()
         master.resume()
 
-    def zookeeper_killed(self) -> None:
+    def zookeeper_killed(self) -> Fault:
         self.cluster.zookeeper.servers[0].kill()
-        self._while()
+        yield from self._lasting()
         self.cluster.zookeeper.start()
 
-    def zookeeper_stands_still(self) -> None:
+    def zookeeper_frozen(self) -> Fault:
         server = self.cluster.zookeeper.servers[0]
         server.pause()
-        self._while()
+        yield from self._lasting()
         server.resume()
 
-    def schedulers_killed(self) -> None:
+    def schedulers_killed(self) -> Fault:
         """One or both."""
         for one in self.random.sample(self.cluster.schedulers, self.random.choice((1, 2))):
             one.kill()
+        yield
 
-    def scheduler_stands_still(self) -> None:
-        self._stand_still(self.random.choice(self.cluster.schedulers).daemon.process.pid)
+    def scheduler_frozen(self) -> Fault:
+        yield from self._frozen(self.random.choice(self.cluster.schedulers).daemon.process.pid)
+
+    def record_lost(self) -> Fault:
+        self.cluster.settle()
+        self.cluster.kill_schedulers()
+        record.delete(self.cluster.zookeeper)
+        yield
+        self._recover_record()
+
+    def record_rolled_back(self) -> Fault:
+        """ZooKeeper is restored from a backup that is older than one of the members."""
+        cluster = self.cluster
+        cluster.settle()
+        cluster.old_records.append(record.copy(cluster.zookeeper))
+        cluster.order("replace", self._member())
+        cluster.settle()
+        cluster.kill_schedulers()
+        record.put_back(cluster.zookeeper, self.random.choice(cluster.old_records))
+        yield
+        self._recover_record()
+
+    def _recover_record(self) -> None:
+        """Supervisors restart the schedulers, then the operator follows docs/troubleshooting.md."""
+        cluster = self.cluster
+        cluster.start_schedulers()
+        cluster.wait_for(
+            lambda: "-rebuild-record" in cluster.said().get("why", ""),
+            "the scheduler asks for -rebuild-record",
+        )
+        cluster.wait(self.random.uniform(0.0, 5.0))
+        cluster.rebuild_record()
 
     # Hosts
 
-    def host_cut_off(self) -> None:
+    def host_cut_off(self) -> Fault:
         """One way or both, from all others or from other hosts alone."""
         host, machines = self._host(), self.cluster.machines
         hears, speaks = self.random.choice(((False, False), (True, False), (False, True)))
@@ -183,35 +315,103 @@ class Faults:
             self._tell("from all")
         self._tell({(True, False): "hears", (False, True): "speaks"}.get((hears, speaks), "mute"))
         host.cut(others, hears=hears, speaks=speaks)
-        self._while()
+        yield from self._unavailable(host)
         host.mend()
 
-    def disk_full(self) -> None:
+    def disk_full(self) -> Fault:
         host = self._host()
         host.fill()
-        self._while()
+        yield from self._unavailable(host)
         host.free()
+
+    # Power
+
+    def power_cut(self) -> Fault:
+        """Everything stops at once, and returns at once."""
+        starts = self._everything_off()
+        yield from self._lasting()
+        for start in starts:
+            start()
+
+    def power_returns_in_turn(self) -> Fault:
+        """Everything stops at once, and returns in random order."""
+        starts = self._everything_off()
+        yield
+        self._in_turn(starts, self.random.uniform(USUAL, LONGEST))
+
+    def majority_loses_power(self) -> Fault:
+        """The hosts return in random order, before the reseed timeout."""
+        self.cluster.settle()
+        starts = self._majority_off()
+        yield from self._lasting()
+        self._in_turn(starts, USUAL)
+
+    def majority_stays_off(self) -> Fault:
+        """The hosts return with their data after the reseed."""
+        self.cluster.settle()
+        with self.cluster.replaced():
+            starts = self._majority_off()
+            yield
+        self._in_turn(starts, USUAL)
+
+    def _everything_off(self) -> list[Callable[[], None]]:
+        """Returns the functions that switch each machine on again."""
+        cluster, mesos = self.cluster, self.cluster.machines.mesos
+        cluster.settle()
+        starts = self._off(cluster.machines.hosts)
+        cluster.kill_schedulers()
+        mesos.master.kill()
+        cluster.zookeeper.servers[0].kill()
+        return [cluster.zookeeper.start, mesos.restart_master, *starts, cluster.start_schedulers]
+
+    def _majority_off(self) -> list[Callable[[], None]]:
+        with self._majority() as (voters, names):
+            addresses = {voters[name] for name in names}
+            hosts = [one for one in self.cluster.machines.hosts if one.address in addresses]
+            starts = self._off(hosts)
+            self.cluster.witness.survey(voters)
+        return starts
+
+    def _off(self, hosts: Sequence[Host]) -> list[Callable[[], None]]:
+        outages = [ExitStack() for _ in hosts]
+        for host, outage in zip(hosts, outages, strict=True):
+            outage.enter_context(self.cluster.witness.outage(host))
+            outage.callback(host.boot)
+        self.cluster.machines.switch_off(hosts)
+        return [outage.close for outage in outages]
+
+    def _in_turn(self, starts: Sequence[Callable[[], None]], seconds: float) -> None:
+        self._tell(f"back within {seconds:.0f} s")
+        began = time.monotonic()
+        moments = sorted(self.random.uniform(0.0, seconds) for _ in starts)
+        for start, moment in zip(self.random.sample(starts, len(starts)), moments, strict=True):
+            self.cluster.wait(began + moment - time.monotonic())
+            start()
 
     # What operators do
 
-    def leader_moved(self) -> None:
+    def leader_moved(self) -> Fault:
         self.cluster.settle()
         self.cluster.order("move-leader")
+        yield
 
-    def member_replaced(self) -> None:
+    def member_replaced(self) -> Fault:
         self.cluster.settle()
         self.cluster.order("replace", self._member())
+        yield
 
-    def member_restarted(self) -> None:
+    def member_restarted(self) -> Fault:
         self.cluster.settle()
         self.cluster.order("restart", self._member())
+        yield
 
-    def cluster_resized(self) -> None:
+    def cluster_resized(self) -> Fault:
         """Three become five, and five three."""
         self.cluster.settle()
         self.cluster.order("resize", str(8 - len(self.cluster.members)))
+        yield
 
-    def cluster_rolled_out(self) -> None:
+    def cluster_rolled_out(self) -> Fault:
         """To a newer etcd, or to another option."""
         self.cluster.settle()
         cluster = self.cluster
@@ -222,24 +422,49 @@ class Faults:
             count = self.random.randrange(500, 5000)
             cluster.restart_schedulers("-etcd-option", f"snapshot-count={count}")
         cluster.order("rollout", "start")
+        yield
 
-    def cluster_restored(self) -> None:
-        """From a backup, after all data was lost."""
+    def cluster_rolled_back(self) -> Fault:
+        """The operator restores a backup over the running cluster."""
+        cluster = self.cluster
+        if cluster.version != NEWEST:
+            # Only the tools of the newer etcd can do this.
+            print("; first ", end="")
+            self.strike("cluster_rolled_out")
+        cluster.settle()
+        backup = cluster.back_up()
+        cluster.wait(self.random.uniform(1.0, 5.0))
+        with cluster.replaced():
+            cluster.witness.accept_rollback(backup)
+            cluster.order("restore", backup.stem, "-over-living")
+            yield
+
+    def scheduler_paused(self) -> Fault:
+        """An executor dies during the pause, and the scheduler must launch nothing."""
         cluster = self.cluster
         cluster.settle()
-        cluster.order("backup", "now", "-wait")
-        cluster.wait(self.random.uniform(0.0, 5.0))
-        with cluster.made_anew():
-            destroy(cluster.here.folder, *self._members())
-            cluster.until("lost")
-            cluster.order("restore")
+        cluster.order("pause", "-wait")
+        before = cluster.machines.sandboxes()
+        assert before
+        _signal(self._process(executor_process), signal.SIGKILL)
+        yield from self._lasting()
+        if launched := cluster.machines.sandboxes() - before:
+            cluster.violations.append(f"a paused scheduler launched a task in {min(launched)}")
+        cluster.wait_for(lambda: cluster.said().get("members"), "a scheduler acts")
+        cluster.order("resume")
 
-    def host_drained(self) -> None:
+    def host_drained(self) -> Fault:
         """By Mesos, for maintenance."""
         cluster, master = self.cluster, self.cluster.machines.master
         cluster.settle()
         name = self._member()
         agent = next(one["slaveID"] for one in cluster.members if one["name"] == name)
         drain(master, agent)
+        yield
         cluster.wait_for(lambda: agent in drained(master), f"{name} leaves its host")
         reactivate(master, agent)
+
+
+def _signal(pid: int, number: int) -> None:
+    with suppress(ProcessLookupError):
+        os.kill(pid, number)

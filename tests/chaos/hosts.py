@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import os
 import subprocess
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
@@ -17,6 +18,7 @@ from attrs import define, field
 
 from etcdmesos.apache_mesos import ApacheMesos
 from etcdmesos.apache_mesos.daemons import Agent
+from etcdmesos.embedded import process_tree
 from tests.chaos.apart import disk
 from tests.free_ports import block_of_ports, free_port
 from tests.real_mesos import LIBRARY
@@ -34,7 +36,7 @@ _MASTER = {
 _AGENT = {
     "registration_backoff_factor": "100ms",
     # What members left behind is removed before the small disk is full of it.
-    "gc_delay": "2mins",
+    "gc_delay": "5mins",
     "disk_watch_interval": "5secs",
 }
 
@@ -56,6 +58,12 @@ class Host:
         """Its agent; returns when it answers."""
         with _inside(self.name if self.apart else ""):
             self.agent.start()
+
+    def boot(self) -> None:
+        """After a power cut.  The agent recognizes a reboot by the boot id that it has saved."""
+        [saved] = self.agent.folder.glob("agents/*/work/meta/boot_id")
+        saved.write_text("an earlier boot")
+        self.start()
 
     def cut(self, others: Iterable[str], *, hears: bool, speaks: bool) -> None:
         """From these addresses nothing gets here any more, or to them, or both."""
@@ -101,6 +109,17 @@ class Machines:
     @property
     def master(self) -> str:
         return self.mesos.master.address
+
+    def switch_off(self, hosts: Sequence[Host]) -> None:
+        """Kills these agents, and everything that they started."""
+        for host in hosts:
+            host.agent.kill()
+        process_tree.kill(set(), marks=tuple(f"{host.agent.folder}{os.sep}" for host in hosts))
+
+    def sandboxes(self) -> set[Path]:
+        """One for each launch of an executor, until Mesos deletes it."""
+        runs = "agents/*/work/slaves/*/frameworks/*/executors/*/runs/*-*"
+        return {path for host in self.hosts for path in host.agent.folder.glob(runs)}
 
     def tend(self) -> None:
         """Start agents again that ended by themselves, as their supervisors would."""

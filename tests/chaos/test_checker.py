@@ -6,6 +6,7 @@ import pytest
 from attrs import evolve
 
 from tests.chaos.checker import Answer, Change, History, Lease, early_ends, violations
+from tests.chaos.losses import Copy, Outage, Rollback, Survey, Truth
 
 LOG = [Change(revision, f"k{revision % 2}", str(revision)) for revision in range(2, 8)]
 
@@ -24,7 +25,7 @@ def found(logs=(LOG, LOG), answers=(*WRITES, READ), watches=(LOG[1:4],), leases=
     watches = [(1, watch) for watch in watches]
     history = History(1, named)
     early = early_ends([history], answers, leases)
-    return " ".join((*violations([history], answers, watches), *early))
+    return " ".join((*violations([history], answers, watches, Truth(100)), *early))
 
 
 def test_an_honest_etcd_passes():
@@ -85,48 +86,127 @@ def test_leases_end_neither_early_nor_never(log, kept, said):
     assert (said in told) if said else told == ""
 
 
-# A restore from a backup of revision 5: 6 and 7 may be missing, and 6 is written anew; or from 1006
-# on, if revisions are raised.
+# Cluster 1 acknowledges revisions 2 to 7.  A fault happens at second 10, and cluster 2 first
+# answers at second 200.  It has revisions up to 5.  It writes 6 again, or continues at 1006 if its
+# revisions are raised.  The reseed timeout is 100 s.
 
-NEXT = Change(6, "k0", "anew")
-RAISED = [*LOG[2:4], Change(1006, "k0", "anew")]
-
-
-def remade(log, answers=(), told=5, raised=False):
-    past = History(1, {"who followed it": LOG[:-1]})
-    present = History(2, {"etcd-4": log}, told, raised)
-    return " ".join(violations([past, present], (*WRITES, READ, *answers)))
+NEXT = Change(6, "k0", "again")
+FORKED = [*LOG[:4], NEXT]
+RAISED = [*LOG[2:4], Change(1006, "k0", "again")]
+VOTERS = {"etcd-1": "a", "etcd-2": "b", "etcd-3": "c"}
 
 
-def test_a_new_history_goes_on_from_what_was_told():
-    assert remade([*LOG[:4], NEXT], [written(NEXT, 2, begun=9.0)]) == ""
-    assert remade(RAISED, [written(RAISED[-1], 2, begun=9.0)], raised=True) == ""
-    # The snapshot was newer than the revision that was told.
-    assert remade([LOG[3], LOG[4], *RAISED[2:]], raised=True) == ""
+def copy(host, revision):
+    values = frozenset(change.value for change in LOG if change.revision <= revision)
+    return Copy(f"{host}/data" if host else "the backup", host, values)
 
 
-@pytest.mark.parametrize(
-    ("broken", "said"),
-    [
-        ({"log": [*LOG[:3], NEXT]}, "an older change is lost"),
-        ({"log": [*LOG[:4], NEXT], "told": 7}, "an older change is lost"),
-        ({"log": LOG, "answers": [evolve(READ, begun=9.0, ended=9.1, cluster=3)]}, "nobody knows"),
-        (
-            {
-                "log": [*LOG[:4], NEXT],
-                "answers": [
-                    written(NEXT, 2, begun=9.0),
-                    Answer(False, "k0", "6", 10.0, 10.1, 1, 6),
-                ],
-            },
-            "an answer is older",
-        ),
-        (
-            {"log": [*LOG[:4], NEXT], "answers": [written(NEXT, 2, begun=9.0)], "raised": True},
-            "revision 7 was told before",
-        ),
-    ],
-    ids=["lost", "lost what nobody followed", "a third", "the old one answers", "told twice"],
-)
-def test_a_new_history_that_lacks_something_is_found(broken, said):
-    assert said in remade(**broken)
+def fault(destroyed, *left, at=10.0):
+    return Survey(at, VOTERS, frozenset(f"etcd-{number}" for number in destroyed), left)
+
+
+def off(hosts, begun=10.0, ended=300.0):
+    return [Outage(host, begun, ended) for host in hosts]
+
+
+MAJORITY_LOST = fault("12", copy("c", 5))
+MAJORITY_OFF = fault("", copy("a", 7), copy("b", 7), copy("c", 5))
+
+
+def replaced(log=FORKED, surveys=(MAJORITY_LOST,), outages=(), rollbacks=(), answers=(), **more):
+    past = History(1, {"a watch": LOG[:-1]})
+    present = History(2, {"etcd-4": log}, 1005 if log[-1].revision > 1000 else 0, **more)
+    answers = (*WRITES, READ, written(log[-1], 2, begun=200.0), *answers)
+    truth = Truth(100, list(surveys), list(outages), list(rollbacks))
+    return " ".join(violations([past, present], answers, (), truth))
+
+
+ACCEPTED = {
+    "every copy was destroyed": {},
+    "revisions are raised": {"log": RAISED, "raised": True},
+    "the survivor had more than was read": {"surveys": [fault("12", copy("c", 3))]},
+    "the backup is older": {"surveys": [fault("12", copy("c", 5), copy("", 3))]},
+    "all are destroyed but the backup": {"surveys": [fault("123", copy("", 5))]},
+    "newer copies stayed unreachable": {"surveys": [MAJORITY_OFF], "outages": off("ab")},
+    "one destroyed and one unreachable": {
+        "surveys": [fault("1", copy("b", 7), copy("c", 5))],
+        "outages": off("b"),
+    },
+    "the operator rolled back": {"surveys": [], "rollbacks": [Rollback(7.5, copy("", 5))]},
+}
+
+
+@pytest.mark.parametrize("case", ACCEPTED)
+def test_accepts_a_loss_that_the_faults_justify(case):
+    assert replaced(**ACCEPTED[case]) == ""
+
+
+INTACT = "majority had intact and reachable disks"
+REFUSED = {
+    "no fault": ({"surveys": []}, f"{INTACT}; 2 acknowledged writes"),
+    "no fault, and no write lost": (
+        {"log": [*LOG, Change(8, "k0", "again")], "surveys": []},
+        f"{INTACT}; 0 acknowledged writes",
+    ),
+    "a minority was destroyed": ({"surveys": [fault("1", copy("b", 5), copy("c", 5))]}, INTACT),
+    "the cluster outlived the fault": ({"surveys": [fault("12", at=6.0)]}, INTACT),
+    "the fault came later": ({"surveys": [fault("12", at=201.0)]}, INTACT),
+    "hosts returned in time": (
+        {"surveys": [MAJORITY_OFF], "outages": off("ab", ended=109.0)},
+        INTACT,
+    ),
+    "the reseed came too soon": ({"surveys": [MAJORITY_OFF], "outages": off("ab", 150.0)}, INTACT),
+    "the outage was an earlier one": (
+        {"surveys": [MAJORITY_OFF], "outages": off("ab", -200.0, 1.0)},
+        INTACT,
+    ),
+    "the rollback was an earlier one": (
+        {"surveys": [], "rollbacks": [Rollback(1.0, copy("", 5))]},
+        INTACT,
+    ),
+    "a survivor had more": (
+        {"surveys": [fault("12", copy("c", 6))]},
+        "lacks 1 acknowledged writes, revisions 6 to 6, which c/data held",
+    ),
+    "a survivor had more, and revisions are raised": (
+        {"log": RAISED, "surveys": [fault("12", copy("c", 7))]},
+        "revisions 6 to 7, which c/data held",
+    ),
+    "a backup had more": (
+        {"surveys": [fault("12", copy("c", 5), copy("", 7))]},
+        "which the backup held",
+    ),
+    "a newer copy was away only briefly": (
+        {"surveys": [fault("12", copy("c", 5), copy("d", 7))], "outages": off("d", 150.0)},
+        "which d/data held",
+    ),
+    "an empty cluster": ({"log": [Change(2, "k0", "again")]}, "lacks 4 acknowledged writes"),
+    "more is lost than the operator accepted": (
+        {"surveys": [], "rollbacks": [Rollback(7.5, copy("", 6))]},
+        "which the backup held",
+    ),
+    "a hole": ({"log": [*LOG[:2], LOG[3], NEXT]}, "an older change is lost"),
+    "the old cluster answers": (
+        {"answers": [Answer(False, "k0", "6", 210.0, 210.1, 1, 6)]},
+        "an answer is older",
+    ),
+    "a revision is used twice": ({"raised": True}, "revision 7 was told before"),
+}
+
+
+@pytest.mark.parametrize("case", REFUSED)
+def test_refuses_any_other_new_cluster(case):
+    history, said = REFUSED[case]
+    assert said in replaced(**history)
+
+
+@pytest.mark.parametrize(("held", "said"), [(3, ""), (7, "revisions 4 to 5, which c/data held")])
+def test_a_write_that_survived_one_reseed_must_survive_the_next(held, said):
+    """Revisions 6 and 7 were excused the first time, and do not count again."""
+    last = Change(4, "k0", "third")
+    logs = (LOG, FORKED, [*LOG[:2], last])
+    histories = [History(number, {"a watch": log}) for number, log in enumerate(logs, 1)]
+    answers = (*WRITES, written(NEXT, 2, begun=200.0), written(last, 3, begun=400.0))
+    truth = Truth(100, [MAJORITY_LOST, fault("12", copy("c", held), at=210.0)])
+    told = " ".join(violations(histories, answers, (), truth))
+    assert (said in told) if said else told == ""

@@ -12,6 +12,7 @@ import pytest
 from tests import real_mesos
 
 ROOT = Path(__file__).resolve().parents[2]
+FAULTS = "host_cut_off,member_restarted,etcd_frozen,disk_full,member_and_data_lost,etcd_killed"
 
 
 @real_mesos.needed
@@ -19,8 +20,8 @@ ROOT = Path(__file__).resolve().parents[2]
 @pytest.mark.timeout(900)
 def test_a_minute_of_faults_breaks_no_promise():
     """A network is cut, a disk full, a member lost and one restarted; an etcd is killed, and one
-    stands still.  Few requests: they cost most of the time of the CPU."""
-    command = [sys.executable, "-m", "tests.chaos.driver", "1", "3454", "10", "0.2"]
+    is frozen.  Few requests: they cost most of the time of the CPU."""
+    command = [sys.executable, "-m", "tests.chaos.driver", "1", "3454", "10", "0.2", FAULTS]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     last = done.stdout.splitlines()[-1]

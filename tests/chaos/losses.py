@@ -1,0 +1,139 @@
+"""Decides whether the faults justify a new cluster, and the writes that it lacks.
+
+The evidence is what the driver did and what it read from the disks.  The record and the scheduler's
+account of a reseed or a restore are never used.
+
+A new cluster is justified in two cases:
+
+- A fault took a majority of the voters, and the old cluster acknowledged no later write.  A voter
+  is *taken* if the fault destroyed its data, or if its host was unavailable for the whole of
+  `-reseed-timeout` before the new cluster first answered.  A write may then be missing only if no
+  remaining copy held it, apart from copies on hosts that were unavailable for that long.
+- The driver, as the operator, restored a backup over the running cluster.  A write may then be
+  missing only if that backup does not hold it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from math import inf
+
+from attrs import define, field, frozen
+
+
+@frozen
+class Copy:
+    """A data directory, a snapshot or a backup, as the driver read it."""
+
+    path: str
+    host: str
+    """Empty for a backup, which is always reachable."""
+    values: frozenset[str] = field(repr=False)
+
+
+@frozen
+class Survey:
+    """What was left when a fault destroyed data or switched hosts off."""
+
+    at: float
+    voters: Mapping[str, str]
+    """The host of each voter, from etcd's member list."""
+    destroyed: frozenset[str]
+    """The members whose data the fault destroyed."""
+    left: Sequence[Copy]
+
+
+@frozen
+class Outage:
+    """A period in which a fault made a host's data unavailable."""
+
+    host: str
+    begun: float
+    ended: float = inf
+
+
+@frozen
+class Rollback:
+    """The operator restored this backup over the running cluster, and so accepted the loss."""
+
+    at: float
+    backup: Copy
+
+
+@frozen
+class Succession:
+    """One cluster took the place of another, as the clients saw it."""
+
+    cluster: int
+    """The id of the new cluster."""
+    old_since: float
+    """When the old cluster first answered."""
+    last_write: float
+    """When the last write began that the old cluster acknowledged."""
+    new_since: float
+    """When the new cluster first answered."""
+    revisions: Mapping[str, int]
+    """The revision of each value that the old cluster had."""
+    fork: int
+    """The last revision that both clusters have."""
+    missing: Sequence[int]
+    """The revisions of the acknowledged writes that the new cluster lacks."""
+
+    def __str__(self) -> str:
+        return (
+            f"cluster {self.cluster:x} continued from revision {self.fork}, "
+            f"without {len(self.missing)} acknowledged writes"
+        )
+
+    def newest_in(self, copy: Copy) -> int:
+        """A copy holds every write up to its newest one, though some may be compacted."""
+        return max((self.revisions.get(value, 0) for value in copy.values), default=0)
+
+
+@define(eq=False)
+class Truth:
+    """What the driver did to the data during a run."""
+
+    reseed_timeout: float
+    surveys: list[Survey] = field(factory=list)
+    outages: list[Outage] = field(factory=list)
+    rollbacks: list[Rollback] = field(factory=list)
+
+    def violations(self, succession: Succession) -> Iterator[str]:
+        """One line for each rule that the succession breaks."""
+        new, missing = f"cluster {succession.cluster:x}", succession.missing
+        causes = list(self._causes(succession))
+        if not causes:
+            yield (
+                f"{new} replaced a cluster whose majority had intact and reachable disks; "
+                f"{len(missing)} acknowledged writes are missing"
+            )
+            return
+        newest = [
+            max(((succession.newest_in(copy), copy.path) for copy in copies), default=(0, ""))
+            for copies in causes
+        ]
+        revision, path = min(newest)
+        if lost := [one for one in missing if one <= revision]:
+            yield (
+                f"{new} lacks {len(lost)} acknowledged writes, revisions {min(lost)} to "
+                f"{max(lost)}, which {path} held"
+            )
+
+    def _causes(self, succession: Succession) -> Iterator[Sequence[Copy]]:
+        """For each event that justifies the new cluster, the copies that it could start from."""
+        for rollback in self.rollbacks:
+            if succession.old_since < rollback.at < succession.new_since:
+                yield [rollback.backup]
+        away = {
+            one.host
+            for one in self.outages
+            if one.ended > succession.last_write
+            and min(one.ended, succession.new_since) - one.begun >= self.reseed_timeout
+        }
+        for survey in self.surveys:
+            voters = survey.voters
+            taken = [name for name in voters if name in survey.destroyed or voters[name] in away]
+            quorum_left = len(voters) - len(taken) > len(voters) // 2
+            if succession.last_write < survey.at < succession.new_since and not quorum_left:
+                yield [copy for copy in survey.left if copy.host not in away]

@@ -1,0 +1,65 @@
+"""Destroys data, and notes for `losses.py` what each fault did and which copies it left."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import time
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from attrs import define, evolve
+
+from tests.chaos import copies
+from tests.chaos.hosts import Host
+from tests.chaos.losses import Copy, Outage, Rollback, Survey, Truth
+from tests.end_to_end.stand import etcd_process, executor_process
+
+
+@define(eq=False)
+class Witness:
+    """Has access to all disks of a run."""
+
+    folder: Path
+    backups: Path
+    hosts: Sequence[Host]
+    truth: Truth
+
+    def destroy(self, voters: Mapping[str, str], members: Sequence[str]) -> None:
+        """Kills these members at once, and deletes their data directories."""
+        executors = [executor_process(self.folder, name) for name in members]
+        pids = [*executors, *(etcd_process(self.folder, name) for name in members)]
+        # Frozen members commit nothing, and the scheduler does not yet learn that they are dead.
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        for pid in executors:
+            # The link leads to the volume, if there is one.
+            shutil.rmtree(Path(f"/proc/{pid}/cwd/data").resolve())
+        self.survey(voters, members)
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+
+    def survey(self, voters: Mapping[str, str], destroyed: Collection[str] = ()) -> None:
+        """Reads every copy.  Call it once the victims of a fault have stopped."""
+        at = time.monotonic()
+        disks = {"": self.backups} | {host.address: host.agent.folder for host in self.hosts}
+        left = [_read(path, host) for host, disk in disks.items() for path in copies.below(disk)]
+        self.truth.surveys.append(Survey(at, voters, frozenset(destroyed), left))
+
+    @contextmanager
+    def outage(self, host: Host) -> Iterator[None]:
+        """The host's data is unavailable during the block."""
+        outages, number = self.truth.outages, len(self.truth.outages)
+        outages.append(Outage(host.address, time.monotonic()))
+        yield
+        outages[number] = evolve(outages[number], ended=time.monotonic())
+
+    def accept_rollback(self, backup: Path) -> None:
+        self.truth.rollbacks.append(Rollback(time.monotonic(), _read(backup, "")))
+
+
+def _read(path: Path, host: str) -> Copy:
+    return Copy(str(path), host, copies.values_in(path))
