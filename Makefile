@@ -113,6 +113,10 @@ quick: all etcd mesos ## what to run before a commit: style, types, and a test o
 sim: bin/etcd-mesos-sim ## years of failures against every promise; SEEDS= SIM_FLAGS="-jobs=2"
 	@bin/etcd-mesos-sim -seeds=$(SEEDS) $(SIM_FLAGS)
 
+.PHONY: sweep
+sweep: bin/etcd-mesos-sim ## each fault at each save of each operation; SIM_FLAGS="-jobs=2 -operation=reseed"
+	@bin/etcd-mesos-sim -sweep $(SIM_FLAGS)
+
 .PHONY: sim-planted
 sim-planted: $(VENV) ## every planted bug is found by the simulation
 	@.venv/bin/pytest -n $(TEST_JOBS) -m '' tests/simulation/test_planted_bugs.py $(PYTEST_FLAGS)

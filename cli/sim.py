@@ -1,7 +1,7 @@
 """etcd-mesos-sim: years of failures in minutes, against every promise.
 
-Runs schedules of `etcdmesos.simulation`, seed after seed, or replays one.  Nothing is simulated
-here.
+Runs schedules of `etcdmesos.simulation`, for seeds or for the cases of the sweep, or replays one.
+Nothing is simulated here.
 """
 
 from __future__ import annotations
@@ -11,18 +11,18 @@ import multiprocessing
 import os
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from etcdmesos.cluster.membership.departure import LARGEST
 from etcdmesos.errors import BadUsage
-from etcdmesos.simulation import planted, schedule
+from etcdmesos.simulation import planted, schedule, sweep
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.schedule import Outcome, Report
 from etcdmesos.simulation.swarm import draw
 
-from .flags import Flag, minutes, parse, text, whole_number
+from .flags import Flag, boolean, minutes, parse, text, whole_number
 
 PROGRAM = "etcd-mesos-sim"
 BATCH = 8
@@ -31,10 +31,21 @@ SHOWN_EVERY = 0.5
 MOST = {"cluster_size": LARGEST, "jobs": 1000}
 """Where more is a slip, after which this machine would be busy with nothing else."""
 
+Run = int | sweep.Case
+"""A seed, or a case of the sweep."""
+
 FLAGS = (
     Flag("seeds", whole_number, 100, "how many schedules to run"),
     Flag("first-seed", whole_number, 0, "the seed of the first one"),
     Flag("seed", whole_number, None, "replay this one, and print every change of state"),
+    Flag(
+        "sweep",
+        boolean,
+        False,
+        "inject each fault at each save of each operation, instead of seeds",
+    ),
+    Flag("operation", text, "", "sweep only this operation, such as reseed"),
+    Flag("case", text, "", "replay this case of the sweep, such as reseed/4/MasterAway/long"),
     Flag("jobs", whole_number, 1, "number of processes"),
     Flag("minutes", minutes, None, "run for this long, instead of a number of schedules"),
     Flag("cluster-size", whole_number, None, "use this size, instead of one drawn from the seed"),
@@ -71,6 +82,8 @@ def run(arguments: list[str]) -> int:
         return 0
     if values["seed"] is not None:
         return _replay(values)
+    if values["case"]:
+        return _told(sweep.run(sweep.parse(values["case"]), _cores(values), print))
     return _run_many(values)
 
 
@@ -81,6 +94,13 @@ def _refuse_nonsense(values: dict[str, Any]) -> None:
     for name, most in MOST.items():
         if (values[name] or 0) > most:
             raise BadUsage(f"-{name.replace('_', '-')}={values[name]}: must be at most {most}")
+    if values["operation"] and not values["sweep"]:
+        raise BadUsage("-operation requires -sweep")
+    if values["operation"] not in ("", *sweep.OPERATIONS):
+        raise BadUsage(f"-operation: must be one of {', '.join(sweep.OPERATIONS)}")
+    for name in ("seed", "minutes", "cluster_size"):
+        if values[name] is not None and (values["sweep"] or values["case"]):
+            raise BadUsage(f"-{name.replace('_', '-')} cannot be used with -sweep or -case")
     bug = values["planted_bug"]
     if bug not in ("", "list") and bug not in planted.registered():
         raise BadUsage(f"-planted-bug: there is no {bug!r} (`-planted-bug=list` names them)")
@@ -94,9 +114,10 @@ def _cores(values: dict[str, Any]) -> Cores | None:
 def _replay(values: dict[str, Any]) -> int:
     options = draw(values["seed"], registered(), values["cluster_size"])
     print(options)
-    outcome = schedule.run(options, _cores(values), print)
-    report = Report()
-    report.add(outcome)
+    return _told(schedule.run(options, _cores(values), print))
+
+
+def _told(outcome: Outcome) -> int:
     if outcome.violation:
         print(f"\n{outcome.violation}", file=sys.stderr)
     return 1 if outcome.violation else 0
@@ -108,22 +129,33 @@ def _replay(values: dict[str, Any]) -> int:
 def _run_many(values: dict[str, Any]) -> int:
     report, began = Report(), time.monotonic()
     shown = 0.0
-    for outcome in _outcomes(values, began):
+    runs = _runs(values)
+    for one, outcome in _outcomes(values, runs, began):
         report.add(outcome)
         if outcome.violation:
-            _tell_violation(values, outcome)
+            _tell_violation(values, one, outcome)
         if sys.stderr.isatty() and time.monotonic() - shown > SHOWN_EVERY:
             shown = time.monotonic()
-            _tell_progress(values, report, shown - began)
+            _tell_progress(values, report, len(runs), shown - began)
     if sys.stderr.isatty():
         print("\r\033[K", end="", file=sys.stderr)
     print(report.text(time.monotonic() - began))
     return 1 if report.violations else 0
 
 
-def _outcomes(values: dict[str, Any], began: float) -> Iterator[Outcome]:
-    """The outcomes as they come, in the order of seeds."""
-    batches = ((values, first, count) for first, count in _batches(values, began))
+def _runs(values: dict[str, Any]) -> Sequence[Run]:
+    if values["sweep"]:
+        operations = [values["operation"]] if values["operation"] else sweep.OPERATIONS
+        return [case for operation in operations for case in sweep.cases(operation)]
+    count = values["seeds"] if values["minutes"] is None else sys.maxsize
+    return range(values["first_seed"], values["first_seed"] + count)
+
+
+def _outcomes(
+    values: dict[str, Any], runs: Sequence[Run], began: float
+) -> Iterator[tuple[Run, Outcome]]:
+    """The outcomes as they come, in the order of the runs."""
+    batches = ((values, batch) for batch in _batches(values, runs, began))
     if values["jobs"] == 1:
         yield from itertools.chain.from_iterable(map(_run_batch, batches))
         return
@@ -135,45 +167,43 @@ def _outcomes(values: dict[str, Any], began: float) -> Iterator[Outcome]:
                 yield from outcomes
 
 
-def _batches(values: dict[str, Any], began: float) -> Iterator[tuple[int, int]]:
-    seed = values["first_seed"]
-    if values["minutes"] is not None:
-        while time.monotonic() - began < values["minutes"] * 60:
-            yield seed, BATCH
-            seed += BATCH
-        return
-    end = seed + values["seeds"]
-    for first in range(seed, end, BATCH):
-        yield first, min(BATCH, end - first)
+def _batches(values: dict[str, Any], runs: Sequence[Run], began: float) -> Iterator[Sequence[Run]]:
+    for first in range(0, len(runs), BATCH):
+        if values["minutes"] is not None and time.monotonic() - began >= values["minutes"] * 60:
+            return
+        yield runs[first : first + BATCH]
 
 
-def _run_batch(batch: tuple[dict[str, Any], int, int]) -> list[Outcome]:
-    values, first, count = batch
+def _run_batch(batch: tuple[dict[str, Any], Sequence[Run]]) -> list[tuple[Run, Outcome]]:
+    values, runs = batch
     cores = _cores(values)
-    return [
-        schedule.run(draw(seed, registered(), values["cluster_size"]), cores)
-        for seed in range(first, first + count)
-    ]
+
+    def outcome(one: Run) -> Outcome:
+        if isinstance(one, sweep.Case):
+            return sweep.run(one, cores)
+        return schedule.run(draw(one, registered(), values["cluster_size"]), cores)
+
+    return [(one, outcome(one)) for one in runs]
 
 
 # Words
 
 
-def _tell_violation(values: dict[str, Any], outcome: Outcome) -> None:
+def _tell_violation(values: dict[str, Any], one: Run, outcome: Outcome) -> None:
     if sys.stderr.isatty():
         print("\r\033[K", end="", file=sys.stderr)
-    replay = f"{PROGRAM} -seed={outcome.options.seed}"
+    replay = f"{PROGRAM} -{'case' if isinstance(one, sweep.Case) else 'seed'}={one}"
     for name in ("cluster_size", "planted_bug"):
         if values[name]:
             replay += f" -{name.replace('_', '-')}={values[name]}"
     print(f"{outcome.violation}\n  replay: {replay}\n", file=sys.stderr)
 
 
-def _tell_progress(values: dict[str, Any], report: Report, seconds: float) -> None:
+def _tell_progress(values: dict[str, Any], report: Report, runs: int, seconds: float) -> None:
     if values["minutes"] is not None:
         done = min(1.0, seconds / (values["minutes"] * 60))
     else:
-        done = report.schedules / values["seeds"]
+        done = report.schedules / runs
     bar = "#" * int(done * 30)
     line = (
         f"\r[{bar:<30}] {done:4.0%}  {report.schedules} schedules, "

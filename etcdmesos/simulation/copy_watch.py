@@ -6,6 +6,7 @@ It never reads the record.  Nothing is judged here: see `oracles/data.py`.
 from __future__ import annotations
 
 import itertools
+import math
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -69,6 +70,9 @@ class CopyWatch:
         self._destroyed: list[_Stored] = []
         """What the product destroyed while no quorum had a copy of its own."""
         self._declared_gone: set[DataDirectory] = set()
+        self._created: dict[DataDirectory, float] = {}
+        self._forgotten_since = math.inf
+        """A fault has destroyed what the record said of data that was created after this time."""
 
     # What the product does
 
@@ -81,6 +85,8 @@ class CopyWatch:
             self._world.see(f.LossAccepted(request=type(fact.event).__name__))
         if self._announced < len(self._clusters) - 1:
             self._look_at_members(fact)
+        if fact.step.model.phase == "healthy":
+            self._forgotten_since = math.inf
 
     def _look_at_members(self, fact: f.Stepped) -> None:
         """Ask `/members`, as a client does, whether a newer cluster serves."""
@@ -134,6 +140,8 @@ class CopyWatch:
 
     def applied(self, process: EtcdProcess) -> None:
         """A member has applied an entry."""
+        if process.directory is not None:
+            self._created.setdefault(process.directory, self._world.clock.now)
         if process.cluster_id in self._clusters or process.options.name == f.NAMESAKE:
             return
         token = process.options.token
@@ -151,6 +159,10 @@ class CopyWatch:
     def agent_gone(self, host: Host) -> None:
         """The operator has told Mesos that this machine never returns."""
         self._declared_gone |= {one.data for one in self._on_disks() if one.host is host}
+
+    def forgotten_since(self, time: float) -> None:
+        """A fault has put back the record of that time."""
+        self._forgotten_since = min(self._forgotten_since, time)
 
     def deleted(self, host: Host, path: str, content: OnDisk) -> None:
         """Something was deleted from a disk."""
@@ -211,6 +223,16 @@ class CopyWatch:
                 if isinstance(data, DataDirectory) and self._intact(data):
                     yield _Stored(host, path, data)
 
+    def _can_be_found(self, stored: _Stored) -> bool:
+        """Until the cluster is healthy again, data that the record has forgotten is known only
+        through the executor that runs on it."""
+        if stored.destroyed or self._created.get(stored.data, 0.0) < self._forgotten_since:
+            return True
+        folder = sandbox_of(stored.path)
+        containers = (one.container for one in self._world.executors.running)
+        held = any(folder in (one.sandbox, one.volume) for one in containers)
+        return held and not self._reach.absence(stored.host.name).lasts
+
     def _intact(self, data: DataDirectory) -> bool:
         written_off = data in self._declared_gone and data.holder is None
         return not data.empty and not data.damaged and not written_off
@@ -222,7 +244,7 @@ class CopyWatch:
 
     def _copies(self) -> Iterator[f.Copy]:
         for stored in (*self._on_disks(), *self._destroyed):
-            if self._in_use(stored.data):
+            if self._in_use(stored.data) and self._can_be_found(stored):
                 yield self._copy(stored)
         storage = self._world.storage
         if storage is None:
@@ -250,7 +272,7 @@ class CopyWatch:
 
     def _of_cluster(self, cluster: int, destroyed: tuple[_Stored, ...]) -> dict[int, _Stored]:
         """Its data directories by member."""
-        stored = (*destroyed, *self._on_disks())
+        stored = (*destroyed, *filter(self._can_be_found, self._on_disks()))
         return {one.data.member_id: one for one in stored if one.data.cluster_id == cluster}
 
     def _majority(self) -> tuple[str, ...]:

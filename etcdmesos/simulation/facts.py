@@ -40,6 +40,7 @@ __all__ = [
     "LossAccepted",
     "MembersChanged",
     "Obeyed",
+    "RecordReplaced",
     "Released",
     "SandboxCollected",
     "SchedulerStarted",
@@ -106,6 +107,13 @@ class Erased(Fact):
     """There is no record any more."""
 
     process: int
+
+
+@frozen(kw_only=True)
+class RecordReplaced(Fact):
+    """A fault has put an earlier record in the place of the saved one, or none."""
+
+    record: Record | None
 
 
 # Executors and etcd, as they really are
@@ -433,6 +441,8 @@ class Settled(Fact):
     """How many members of any kind."""
     data: Mapping[str, object] = {}
     """What lies in every data directory, by host and path."""
+    commits: bool = True
+    """Whether any cluster has a leader."""
     sound: bool = True
     """Whether a member that runs has data that can be read."""
     operator: bool = True

@@ -83,6 +83,11 @@ class Judge:
             for kind in one.kinds:
                 self._by_kind.setdefault(kind, []).append(one)
 
+    def keep_only(self, wanted: Callable[[Oracle], bool]) -> None:
+        """From now on, ask only these oracles."""
+        for kind, oracles in self._by_kind.items():
+            self._by_kind[kind] = [one for one in oracles if wanted(one)]
+
     def see(self, fact: Fact) -> None:
         """Raises Violation, quoting the invariant, if an oracle finds fault with the fact."""
         books, checks = self._books, self._books.checks

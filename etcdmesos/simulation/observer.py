@@ -97,6 +97,11 @@ class Observer:
         else:
             self._world.see(f.Stored(process=process, record=decode(data)))
 
+    def record_replaced(self, data: bytes | None, saved_at: float) -> None:
+        """A fault has put back the record of that time, or left none."""
+        self.copies.forgotten_since(saved_at)
+        self._world.see(f.RecordReplaced(record=None if data is None else decode(data)))
+
     # The Mesos master
 
     def obeyed(self, call: Call) -> None:
@@ -356,6 +361,7 @@ class Observer:
             alive=frozenset(alive),
             keys=self._keys_served(record),
             lost_majority=lost,
+            commits=self.copies.served()[1] is not None,
             voters=sum(not member.learner for member in listed) if listed else None,
             listed=len(listed) if listed else None,
             leaders=sum(self._leads(one, record) for one in world.schedulers),

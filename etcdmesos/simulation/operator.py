@@ -29,6 +29,7 @@ from etcdmesos.cluster.state.events import (
     RolloutAsked,
 )
 from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.cluster.tasks.launch import new_member, server_task
@@ -38,6 +39,7 @@ from etcdmesos.simulation.etcd.options import Version
 from etcdmesos.simulation.etcd.world import Alarm
 from etcdmesos.simulation.facts import NAMESAKE
 from etcdmesos.simulation.mesos.options import FrameworkInfo
+from etcdmesos.simulation.network import address_of
 from etcdmesos.statemachine.step import Event
 
 if TYPE_CHECKING:
@@ -80,12 +82,9 @@ class Workload:
         world = self._world
         world.clock.call_after(self._pause * (0.5 + world.random.random()), self._write)
         self._look()
-        if not self._announced:
+        url = self._address()
+        if not url:
             return
-        url = self._announced[world.random.randrange(len(self._announced))]
-        gone = [known for known in self._known if known not in self._announced]
-        if gone and self._random.random() < BEHIND:
-            url = self._random.choice(gone)
         self.sent += 1
         key = f"key-{self.sent}"
 
@@ -95,6 +94,17 @@ class Workload:
                 world.observer.acknowledged(key, answer)
 
         self._client.put(url, key, answered)
+
+    def _address(self) -> str:
+        """Where the next write goes; "" if the client knows no member to write to."""
+        world = self._world
+        gone = [known for known in self._known if known not in self._announced]
+        if not self._announced:
+            listening = [url for url in gone if world.network.listener(*address_of(url))]
+            tries = listening if world.options.static_clients else []
+            return self._random.choice(tries) if tries else ""
+        url = self._announced[world.random.randrange(len(self._announced))]
+        return self._random.choice(gone) if gone and self._random.random() < BEHIND else url
 
     def _look(self) -> None:
         """Ask the scheduler for the members that serve, if one answers."""
@@ -127,6 +137,7 @@ RESTORE_WAITED_FOR = {
     Code.LOST_AGAIN,
     Code.RESTORE_GIVEN_UP,
 }
+REBUILD_WAITED_FOR = {Code.FRAMEWORK_NAME_TAKEN, Code.RECORD_OUTDATED}
 AGAIN = 5.0
 """Seconds between two attempts to disarm an alarm."""
 
@@ -145,6 +156,7 @@ class Operator:
         self._wants_users: bool | None = None
         self._wants_members: int | None = None
         self._rolls = False
+        self._rebuilds = False
 
     def add(self, through: EtcdProcess, peer_url: str, *, learner: bool) -> None:
         """`etcdctl member add`, and nothing is ever started there."""
@@ -225,6 +237,32 @@ class Operator:
         if model is not None and size is not None and model.record.target_size != size:
             self._asked += 1
             self._world.scheduler.post(ResizeAsked(number=self._asked, size=size))
+
+    def defragment(self) -> None:
+        """`POST /defrag`, whatever comes of it."""
+        self._asked += 1
+        self._world.scheduler.post(e.DefragAsked(number=self._asked))
+
+    def rebuild_when_asked(self) -> None:
+        """From now on, restart the schedulers with -rebuild-record when the status asks for it."""
+        looks, self._rebuilds = self._rebuilds, True
+        if not looks:
+            self._see_to_record()
+
+    def _see_to_record(self) -> None:
+        world, waits = self._world, self._waits()
+        world.clock.call_after(LOOKS_EVERY, self._see_to_record)
+        model, mode = world.scheduler.model, world.settings.run_mode
+        if model is None or mode is RunMode.UNINSTALL:
+            return
+        size = world.settings.cluster_size
+        if waits & REBUILD_WAITED_FOR and model.settings.run_mode is not RunMode.REBUILD:
+            world.restart_schedulers(run_mode=RunMode.REBUILD)
+        elif Code.MORE_MEMBERS_THAN_WANTED in waits:
+            world.restart_schedulers(cluster_size=size + 1)
+            self.resize(self._wants_members or world.options.cluster_size)
+        elif mode is RunMode.REBUILD and model.phase == "healthy":
+            world.settings = evolve(world.settings, run_mode=RunMode.RUN)
 
     def back_up(self) -> None:
         """`POST /backup`, whatever comes of it."""

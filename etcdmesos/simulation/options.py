@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from etcdmesos.backups.manifest import Keep
 from etcdmesos.backups.source import Source
@@ -50,9 +50,9 @@ again unasked.  Nobody waits an hour for a simulated one."""
 
 VOLUMES_ROLE = "etcd"
 BESIDE_VOLUME = 512.0
+"""MiB of a sandbox that has no data in it."""
 CERTIFIED_FOR = 3600.0
 """Seconds that a member's certificate is good for."""
-"""MiB of a sandbox that has no data in it."""
 
 
 @frozen
@@ -103,6 +103,8 @@ class Options(Course):
     """Whether faults begin before the cluster was healthy once."""
     write_pause: float = 2.0
     """Between two writes of the clients."""
+    static_clients: bool = False
+    """Whether clients go on writing to the addresses that they know while none is announced."""
     auto_reseed: bool = True
     reseed_timeout: float = 240.0
     reseed_policy: ReseedPolicy = ReseedPolicy.TIMEOUT
@@ -129,6 +131,8 @@ class Options(Course):
     """Whether somebody orders a restore when that is waited for."""
     volume_size: float = 0.0
     """MiB of the persistent volume of each member; 0: their data is in their sandboxes."""
+    one_volume_per_agent: bool = False
+    """Whether an agent's disk is too small for a second volume."""
     outsiders: int = 0
     """Members of a living cluster that is to be taken in; 0: the cluster begins here."""
     neighbour: bool = False
@@ -138,10 +142,14 @@ class Options(Course):
 
     def agent_specs(self) -> tuple[AgentSpec, ...]:
         """What the agents are like, one after the other."""
+        spec = AgentSpec()
+        if self.one_volume_per_agent:
+            spec = evolve(spec, disk=2 * self.volume_size - 1.0)
         if not self.zones:
-            return (AgentSpec(),) * self.agents
+            return (spec,) * self.agents
         return tuple(
-            AgentSpec(
+            evolve(
+                spec,
                 region="region",
                 zone=f"zone-{number % self.zones}",
                 attributes=(("half", "ab"[number % 2]),),

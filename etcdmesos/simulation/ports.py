@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 from attrs import define, evolve, field
@@ -20,6 +21,7 @@ from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.state.commands import (
     AddLearner,
     CheckBackup,
+    Defragment,
     FindOutsiders,
     ListMembers,
     MoveLeader,
@@ -32,12 +34,14 @@ from etcdmesos.cluster.state.commands import (
     VerifyBackup,
 )
 from etcdmesos.cluster.state.events import (
+    MemberDefragmented,
     MemberProbed,
     MembersListed,
     OutsidersFound,
     ProgressMade,
     SnapshotPublished,
 )
+from etcdmesos.cluster.state.views import Defragmented
 from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember, MemberHealth, MemberList
 from etcdmesos.simulation.backups.storage import CLUSTER, Loan, Storage, TargetFrom
 from etcdmesos.simulation.clock import ProcessClock
@@ -50,6 +54,8 @@ __all__ = ["BackupPort", "EtcdPort", "RestorePort"]
 
 RECONFIGURES = (AddLearner, PromoteLearner, RemoveMember)
 TOKEN = "token of a user"  # noqa: S105 (of a simulated one)
+DEFRAGMENTS_FOR = 2.0
+"""Seconds."""
 CHANGE_TIMEOUT = 5.0
 """Seconds, as the real adapter's for the list and for changes."""
 
@@ -72,6 +78,7 @@ class EtcdPort:
         RemoveMember,
         MoveLeader,
         FindOutsiders,
+        Defragment,
     )
 
     def __attrs_post_init__(self) -> None:
@@ -94,6 +101,8 @@ class EtcdPort:
             self._list(command)
         elif isinstance(command, FindOutsiders):
             find_outsiders(self._patient, command, self._post)
+        elif isinstance(command, Defragment):
+            self._defragment(command)
         else:
             self._change(command)
 
@@ -116,6 +125,17 @@ class EtcdPort:
             self._patient.list_members(command.client_url, listed)
 
         self._patient.get(command.client_url, "\0", read)
+
+    def _defragment(self, command: Defragment) -> None:
+        """It takes a while, frees nothing, and fails if the member does not answer afterwards."""
+
+        def done(health: MemberHealth) -> Event:
+            size = health.db_size
+            sizes = Defragmented(member=command.member, before=size, after=size, quota=0)
+            return MemberDefragmented(sizes=sizes)
+
+        ask = partial(self._patient.status, command.client_url, self._told(command, done))
+        self._client.network.clock.call_after(DEFRAGMENTS_FOR, ask)
 
     def _progressed(self, command: ProbeProgress) -> Callable[[Any], Event]:
         token = TOKEN if self._user else ""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping
 
-from attrs import define, evolve, field, frozen
+from attrs import define, field, frozen
 
 from etcdmesos.cluster.moving.members import halved, outsiders
 from etcdmesos.cluster.state.settings import RunMode
@@ -22,7 +22,7 @@ from etcdmesos.simulation.oracles.writes import unfinished
 from etcdmesos.simulation.virtual_world import break_down
 from etcdmesos.simulation.world import World
 
-__all__ = ["Outcome", "Report", "run", "settle", "uninstall"]
+__all__ = ["Outcome", "Report", "healthy", "judged", "run", "settle", "uninstall"]
 
 
 FIRST_HEALTHY_WITHIN = 60.0
@@ -69,15 +69,29 @@ def run(
 ) -> Outcome:
     """Run the schedule of these options; `write` gets the trace."""
     world = World(options, cores, write)
-    violation = oracle = ""
-    try:
+
+    def story() -> None:
         world.start()
         _break(world)
         settle(world)
         _move_in(world)
         durable = world.books.durable
-        if options.volume_size and not (durable is not None and halved(durable)):
+        if (
+            options.volume_size
+            and durable is not None
+            and durable.framework_id
+            and not halved(durable)
+        ):
             uninstall(world)
+
+    return judged(world, story)
+
+
+def judged(world: World, story: Callable[[], None]) -> Outcome:
+    """Let a story happen in a world, and say how it went."""
+    violation = oracle = ""
+    try:
+        story()
     except Violation as broken:
         violation, oracle = str(broken), broken.oracle
         world.say("violation", violation)
@@ -86,7 +100,7 @@ def run(
     except ImpossibleWorld as error:
         violation, oracle = f"the simulation itself is wrong: {error}", "the_world_is_possible"
     return Outcome(
-        options=options,
+        options=world.options,
         violation=violation,
         oracle=oracle,
         simulated_seconds=world.clock.now,
@@ -100,12 +114,16 @@ def run(
 
 def _break(world: World) -> None:
     """Phase one: whatever the options want happens."""
+    for kind in (registered()[name] for name in world.options.faults):
+        if kind.opens:
+            world.inject(kind(pick=world.seed, seconds=world.options.fault_seconds))
     if not world.options.early:
-        world.clock.run_while(lambda: not _healthy(world), FIRST_HEALTHY_WITHIN)
+        world.clock.run_while(lambda: not healthy(world), FIRST_HEALTHY_WITHIN)
     break_down(world, world.options, registered())
 
 
-def _healthy(world: World) -> bool:
+def healthy(world: World) -> bool:
+    """Whether the scheduler says so."""
     model = world.scheduler.model
     return model is not None and model.phase == "healthy"
 
@@ -141,9 +159,7 @@ def _move_in(world: World) -> None:
 def uninstall(world: World) -> None:
     """Phase three: start schedulers to uninstall the cluster, and demand that nothing is left.
     Raises Violation."""
-    world.settings = evolve(world.settings, run_mode=RunMode.UNINSTALL)
-    for scheduler in world.schedulers:
-        scheduler.kill()
+    world.restart_schedulers(run_mode=RunMode.UNINSTALL)
     until = world.clock.now + UNINSTALLED_WITHIN
     world.clock.run_while(lambda: world.books.durable is not None, until)
     for scheduler in world.schedulers:
@@ -166,7 +182,7 @@ def _at_rest(world: World) -> bool:
     if settled.leaders != 1:
         return False
     strays = [one for one in settled.alive if model.record.owner(one) is None]
-    return not strays and not settled.unsaid
+    return (model.store.rebuilding or not strays) and not settled.unsaid
 
 
 # The summary of many schedules: what was simulated, what was visited, what was checked, how fast.

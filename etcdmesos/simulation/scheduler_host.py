@@ -131,6 +131,11 @@ class SchedulerHost(Supervised[Model, Record]):
         """The one that the running process has claimed, 0 for none."""
         return self._core.model.leadership.epoch if self._core and self._core.running else 0
 
+    @property
+    def rebuilds(self) -> bool:
+        """Whether the running process is rebuilding the record: it has no epoch until then."""
+        return self.model is not None and self.model.store.rebuilding
+
     def _make(self, clock: ProcessClock) -> CoreHost[Model, Record]:
         world = self._world
         self._watches = []

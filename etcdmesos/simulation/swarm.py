@@ -54,7 +54,13 @@ MAINTAINED = 0.1
 ON_VOLUMES = 0.15
 """How many have members with persistent volumes."""
 VOLUME_SIZES = (1024.0, 4096.0)
-"""MiB, of the 32 GiB that each agent has: volumes of a cluster that was lost are kept for a day."""
+"""MiB.  Where members have agents of their own, those have room for only one of the larger."""
+FORGETFUL = 0.1
+"""In how many worlds the record is lost or rolled back."""
+WITH_OUTAGES = 0.12
+"""How many have long outages and staggered power cuts."""
+FLAG_FORGOTTEN = 0.3
+"""In how many of the worlds with -adopt or -restore-from a scheduler's successor lacks the flag."""
 SET_BACK = 0.3
 """In how many of these the operator sets the living cluster back."""
 RESTORED, RESTORED_FROM = 0.6, 0.15
@@ -86,11 +92,14 @@ def draw(
     unhurried = UNHURRIED * fault_pause
     backing_up, backup_faults = _backing_up(seed, groups["backups"])
     restoring, restore_faults = _restoring(seed, groups["restores"]) if backing_up else ({}, {})
-    set_backs = _setting_back(seed, groups["set_backs"]) if backing_up else {}
+    set_backs = _sometimes(seed, "set back", SET_BACK, groups["set_backs"]) if backing_up else {}
     etcd_user, user_faults = _users(seed, groups["users"])
     kept, power_faults = _power(seed, groups["power"])
     volume_size, volume_faults = _volumes(seed, groups["volumes"])
     moved, outside_faults = _moved(seed, groups["outsiders"])
+    outsiders = size if moved and not restoring.get("restore_from") else 0
+    outages = _sometimes(seed, "outages", WITH_OUTAGES, groups["outages"])
+    flag_faults = _sometimes(seed, "flags", FLAG_FORGOTTEN, groups["flags"])
     return Options(
         seed=seed,
         cluster_size=size,
@@ -112,12 +121,15 @@ def draw(
             **restore_faults,
             **set_backs,
             **user_faults,
-            **_paused(seed, groups["operators"]),
+            **_sometimes(seed, "paused", PAUSED, groups["operators"]),
             **power_faults,
             **volume_faults,
             **_maintained(seed, groups["maintenance"]),
-            **_vanishing(seed, groups["vanishing"]),
+            **_sometimes(seed, "vanishing", VANISHING, groups["vanishing"]),
             **outside_faults,
+            **_sometimes(seed, "records", FORGETFUL, groups["records"]),
+            **outages,
+            **(flag_faults if outsiders or restoring.get("restore_from") else {}),
         },
         faults_wanted=random.randint(5, 12),
         fault_pause=fault_pause,
@@ -129,12 +141,20 @@ def draw(
         tls=_with_tls(seed, with_users=bool(user_faults)),
         keeps_sandboxes=kept,
         volume_size=volume_size,
-        outsiders=size if moved and not restoring.get("restore_from") else 0,
+        one_volume_per_agent=single and volume_size == max(VOLUME_SIZES),
+        outsiders=outsiders,
+        static_clients=bool(outages),
         **_reseeding(seed),
         **backing_up,
         **restoring,
         etcd_user=etcd_user,
     )
+
+
+def _sometimes(seed: int, subject: str, share: float, names: list[str]) -> dict[str, float]:
+    """These faults in a share of all worlds; the other worlds stay as they are."""
+    random = Random(f"{subject} {seed}")  # noqa: S311 (nothing secret)
+    return dict.fromkeys(names, OFTEN) if random.random() < share else {}
 
 
 def _reseeding(seed: int) -> dict[str, Any]:
@@ -199,11 +219,6 @@ def _restoring(seed: int, names: list[str]) -> tuple[dict[str, Any], dict[str, f
     return options, {**mix, **lost}
 
 
-def _setting_back(seed: int, names: list[str]) -> dict[str, float]:
-    random = Random(f"set back {seed}")  # noqa: S311 (nothing secret)
-    return dict.fromkeys(names, OFTEN) if random.random() < SET_BACK else {}
-
-
 def _users(seed: int, names: list[str]) -> tuple[bool, dict[str, float]]:
     """In some worlds etcd's users are switched on and off, and in half of those the scheduler knows
     one; the others stay what they were."""
@@ -214,20 +229,10 @@ def _users(seed: int, names: list[str]) -> tuple[bool, dict[str, float]]:
     return random.random() < 0.5, dict.fromkeys(names, often)
 
 
-def _paused(seed: int, names: list[str]) -> dict[str, float]:
-    random = Random(f"paused {seed}")  # noqa: S311 (nothing secret)
-    return dict.fromkeys(names, OFTEN) if random.random() < PAUSED else {}
-
-
 def _with_tls(seed: int, *, with_users: bool) -> bool:
     """Mostly together with etcd's users: each is easily taken for a fault of the other."""
     share = WITH_TLS if with_users else WITH_TLS / 10
     return Random(f"tls {seed}").random() < share  # noqa: S311 (nothing secret)
-
-
-def _vanishing(seed: int, names: list[str]) -> dict[str, float]:
-    random = Random(f"vanishing {seed}")  # noqa: S311 (nothing secret)
-    return dict.fromkeys(names, OFTEN) if random.random() < VANISHING else {}
 
 
 def _moved(seed: int, names: list[str]) -> tuple[bool, dict[str, float]]:

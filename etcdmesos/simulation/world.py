@@ -7,8 +7,12 @@ decides like a controller.
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable
 from functools import partial
+from typing import Any
+
+from attrs import evolve
 
 from etcdmesos.executor.settings import PROBE_INTERVAL
 from etcdmesos.simulation.backups.storage import PARTY, Storage
@@ -16,7 +20,7 @@ from etcdmesos.simulation.channel import Channels
 from etcdmesos.simulation.clock import ProcessClock
 from etcdmesos.simulation.etcd import EtcdWorld
 from etcdmesos.simulation.executor_host import ExecutorHosts
-from etcdmesos.simulation.facts import Fact
+from etcdmesos.simulation.facts import Fact, RecordReplaced
 from etcdmesos.simulation.judging import Judge
 from etcdmesos.simulation.mesos.options import EVERYBODY, FrameworkInfo, MesosOptions
 from etcdmesos.simulation.mesos.world import SimulatedMesos
@@ -24,11 +28,12 @@ from etcdmesos.simulation.narrator import Narrator
 from etcdmesos.simulation.observer import Observer, WatchedExecutor
 from etcdmesos.simulation.operator import Neighbour, Operator, Workload
 from etcdmesos.simulation.options import Cores, Options, real_cores
-from etcdmesos.simulation.oracles import Books, registered
+from etcdmesos.simulation.oracles import Books, needs_no_record, registered
 from etcdmesos.simulation.outsiders import Outsiders
 from etcdmesos.simulation.scheduler_host import SchedulerHost
 from etcdmesos.simulation.virtual_world import VirtualWorld
 from etcdmesos.simulation.zookeeper.client import Client
+from etcdmesos.simulation.zookeeper.record_history import RecordHistory
 from etcdmesos.simulation.zookeeper.service import Create, Transaction, ZooKeeper
 from etcdmesos.statemachine.ports import CommandPort, Post
 from etcdmesos.statemachine.step import Command, Event
@@ -60,6 +65,8 @@ class World(VirtualWorld):
         self.narrator = Narrator(self.trace)
         self.books = Books(self.settings)
         self._judge = Judge(self.books, registered())
+        self.listeners: list[Callable[[Fact], None]] = []
+        """Told of every fact that the oracles have accepted."""
         self.etcd = EtcdWorld(self.clock, self.network, self.hosts, self.random)
         self.operator = Operator(self)
         self.observer = Observer(self)
@@ -92,7 +99,8 @@ class World(VirtualWorld):
             disk.host.disk.on_delete = partial(self.observer.copies.deleted, disk.host)
             disk.delete = self.executors.collect
         self.mesos.on_gone = self.observer.copies.agent_gone
-        self.zookeeper = ZooKeeper(self.network, self.apart("zookeeper"), self._written)
+        self.records = RecordHistory(self)
+        self.zookeeper = ZooKeeper(self.network, self.apart("zookeeper"), self.records.written)
         self._connections = Channels(self.network)
         folder = f"/{self.settings.framework_name}"
         self.record_path, self.election_path = f"{folder}/record", f"{folder}/election"
@@ -137,6 +145,26 @@ class World(VirtualWorld):
     def see(self, fact: Fact) -> None:
         """Show a fact to the oracles.  Raises Violation."""
         self._judge.see(fact)
+        if isinstance(fact, RecordReplaced):
+            self._judge.keep_only(needs_no_record)
+        for listener in self.listeners:
+            listener(fact)
+
+    def when(self, kind: type[Fact], number: int, act: Callable[[], object]) -> None:
+        """Call `act` right after so many more facts of a kind, unless all faults have ended."""
+        seen = itertools.count(1)
+
+        def listen(fact: Fact) -> None:
+            if isinstance(fact, kind) and next(seen) == number and not self.healed:
+                self.clock.call_after(0.0, act)
+
+        self.listeners.append(listen)
+
+    def restart_schedulers(self, **flags: Any) -> None:
+        """Kill all schedulers.  Their supervisors start the next ones with these settings."""
+        self.settings = evolve(self.settings, **flags)
+        for scheduler in self.schedulers:
+            scheduler.kill()
 
     @property
     def steps(self) -> int:
@@ -146,7 +174,7 @@ class World(VirtualWorld):
     @property
     def scheduler(self) -> SchedulerHost:
         """The one in charge: of those that run, the one that took over last."""
-        return max(self.schedulers, key=lambda one: (one.running, one.epoch))
+        return max(self.schedulers, key=lambda one: (one.running, one.epoch, one.rebuilds))
 
     def mesos_ports(self, party: str, post: Post[Event]) -> tuple[CommandPort[Command], ...]:
         """What a scheduler process talks to Mesos through."""
@@ -159,10 +187,6 @@ class World(VirtualWorld):
         """What a scheduler process talks to ZooKeeper through."""
         timeout = self.options.session_timeout
         return Client(self.zookeeper, self._connections, clock, party, process, timeout)
-
-    def _written(self, process: int, path: str, data: bytes | None) -> None:
-        if path == self.record_path:
-            self.observer.stored(process, data)
 
     def heal(self) -> None:
         """End all faults: whatever can run, runs, and everybody reaches everybody."""

@@ -167,7 +167,7 @@ def test_seeds_draw_different_worlds() -> None:
 def test_every_fault_can_happen_and_heals(kind: type[Fault]) -> None:
     """Alone in a healthy cluster of three, it leaves a world that can exist and that ends well."""
     size = 4096.0 if kind.group == "volumes" else 0.0
-    outsiders = 3 if kind.group == "outsiders" else 0
+    outsiders = 3 if kind.group in ("outsiders", "flags") else 0
     world = World(Options(seed=1, backup_interval=60.0, volume_size=size, outsiders=outsiders))
     world.start()
     world.run(10.0)

@@ -12,6 +12,8 @@ from etcdmesos.simulation.faults import (  # noqa: F401 - their faults register 
     members,
     networks,
     operations,
+    outages,
+    records,
     recoveries,
     schedulers,
 )

@@ -29,6 +29,8 @@ class Fault(accidents.Fault):
 
     group: ClassVar[str] = ""
     """`swarm` draws the faults of one group together, and apart from all others."""
+    opens: ClassVar[bool] = False
+    """Whether it is injected once when the world starts, too."""
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()

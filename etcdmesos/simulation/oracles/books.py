@@ -243,6 +243,10 @@ def _erased(books: Books, _: f.Erased) -> None:
     books.durable = None
 
 
+def _record_replaced(books: Books, fact: f.RecordReplaced) -> None:
+    books.durable = fact.record
+
+
 def _etcd_started(books: Books, fact: f.EtcdStarted) -> None:
     books.running[fact.executor] = Running(
         fact.directory.partition(":")[0], fact.member, fact.generation, fact.volume
@@ -326,6 +330,7 @@ _NOTES: dict[type[f.Fact], Callable[[Books, Any], None]] = {
     f.Released: _released,
     f.Stored: _stored,
     f.Erased: _erased,
+    f.RecordReplaced: _record_replaced,
     f.EtcdStarted: _etcd_started,
     f.EtcdEnded: _etcd_ended,
     f.LearnerCaughtUp: _caught_up,

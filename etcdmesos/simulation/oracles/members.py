@@ -212,15 +212,24 @@ def serving_is_noted(_books: Books, fact: Stepped) -> Iterator[str]:
 
 @oracle(Invariant.BOOTSTRAP, EtcdStarted)
 def nothing_grows_beside_written_data(books: Books, fact: EtcdStarted) -> Iterator[str]:
-    """Once a client's write was acknowledged, no etcd of another cluster starts but the seed that
-    is on record; and none without data."""
+    """Once a client's write was acknowledged, no further cluster starts but the seed that is on
+    record; and no member of another cluster starts without data."""
     if fact.member == NAMESAKE:
         return  # another framework's, which may start once more after that was torn down
     known = any(fact.generation in of for of in (books.seeds, books.flips, books.restores.attempts))
+    known = known or fact.token in books.generation_of_token
     for key, write in books.acknowledged.items():
         if write.token != fact.token and (fact.founds or not known):
             yield f"{fact.member} founds {fact.token}, but {write.token} has acknowledged {key}"
             return
+
+
+@oracle(Invariant.BOOTSTRAP, EtcdStarted)
+def awaited_clusters_are_not_replaced(books: Books, fact: EtcdStarted) -> Iterator[str]:
+    """Where the first scheduler was started to adopt a cluster, none is bootstrapped, whatever
+    flags its successors have."""
+    if books.settings.adopt and fact.founds and fact.member != NAMESAKE:
+        yield f"{fact.member} bootstraps an empty cluster, and an existing one was to be adopted"
 
 
 @oracle(Invariant.BOOTSTRAP, Stepped)

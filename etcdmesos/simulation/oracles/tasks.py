@@ -85,7 +85,7 @@ def shutdowns_follow_a_kill(books: Books, fact: Released) -> Iterator[str]:
 def no_stray_survives(_books: Books, fact: Settled) -> Iterator[str]:
     """At rest, every task that really runs is one of the record."""
     model = fact.model
-    if model is None:
+    if model is None or model.store.rebuilding:
         return
     for task_id in sorted(fact.alive):
         if model.record.owner(task_id) is None:

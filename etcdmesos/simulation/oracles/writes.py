@@ -78,6 +78,11 @@ def unfinished(fact: Settled, model: Model) -> str:
         if None not in listed and listed != (wanted, wanted):
             return f"called healthy while etcd lists {fact.voters} voters, {fact.listed} members"
         return _still_moving(record)
+    if Code.REBUILDING_RECORD in {reason.code for reason in reasons(model, fact.now)}:
+        # A quorum must confirm the member list from which the record is rebuilt.
+        return "the record is not rebuilt, and the cluster serves" if fact.commits else ""
+    if fact.commits and not fact.lost_majority and _blocked_by_volumes(fact, model):
+        return ""
     if record.moves_out and record.uninstalling:
         serves = fact.keys is not None or fact.lost_majority
         return "" if serves else "the cluster has moved out, and does not serve"
@@ -109,6 +114,13 @@ def unfinished(fact: Settled, model: Model) -> str:
     sentence = why(model, fact.now)
     unnamed = [m.name for m in lost if not _wait_is_named(model, m, sentence)]
     return f"why() does not say that {', '.join(unnamed)} is lost" if unnamed else ""
+
+
+def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
+    """Whether the cluster cannot grow while volumes are kept, and the status says so."""
+    kept = any(left.until for left in model.record.volumes_left)
+    waits = Code.WAITING_FOR_ROOM in {reason.code for reason in reasons(model, fact.now)}
+    return kept and waits and model.phase == "degraded" and "volume" in why(model, fact.now)
 
 
 def _beside(record: Record) -> int:

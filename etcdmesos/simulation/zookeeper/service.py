@@ -290,6 +290,11 @@ class ZooKeeper:
             if session.client == client:
                 self._expire(session)
 
+    def expire_all_sessions(self) -> None:
+        """The servers start with other data, which has none of the sessions."""
+        for session in tuple(self._sessions.values()):
+            self._expire(session)
+
     # Connections
 
     def receive(self, request: Connect, exchange: Exchange) -> None:

@@ -9,6 +9,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Change, ChangeKind
 from etcdmesos.cluster.state.record import Step as MemberStep
+from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.oracles import registered
@@ -54,6 +55,7 @@ class Case:
     breaks: tuple[f.Fact, ...]
     says: str
     """Part of what it says of the second one."""
+    settings: Settings = make.SETTINGS
 
 
 CASES = {
@@ -202,6 +204,12 @@ CASES = {
         keeps=(f.WriteAcknowledged(key="k", token="t1"), make.etcd_started(1)),
         breaks=(f.WriteAcknowledged(key="k", token="t0"), make.etcd_started(1)),
         says="but t0 has acknowledged k",
+    ),
+    "awaited_clusters_are_not_replaced": Case(
+        keeps=(make.etcd_started(1),),
+        breaks=(make.etcd_started(1, founds=True),),
+        says="an existing one was to be adopted",
+        settings=evolve(make.OPTIONS, outsiders=3).settings(),
     ),
     "looks_around_before_a_bootstrap": Case(
         keeps=(
@@ -364,12 +372,14 @@ CASES |= {
 
 @pytest.mark.parametrize("name", [one.name for one in registered()])
 def test_an_oracle_accepts_what_keeps_its_invariant(name: str) -> None:
-    assert make.verdict(name, *CASES[name].keeps) == ""
+    assert make.verdict(name, *CASES[name].keeps, settings=CASES[name].settings) == ""
 
 
 @pytest.mark.parametrize("name", [name for name, case in CASES.items() if case.breaks])
 def test_an_oracle_refuses_what_breaks_its_invariant(name: str) -> None:
-    assert CASES[name].says in make.verdict(name, *CASES[name].breaks)
+    assert CASES[name].says in make.verdict(
+        name, *CASES[name].breaks, settings=CASES[name].settings
+    )
 
 
 def test_a_zone_of_another_agent_is_refused() -> None:

@@ -1,0 +1,71 @@
+"""Faults of what a scheduler remembers: a record that is lost or rolled back, and a lost flag."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from attrs import evolve, frozen
+
+from etcdmesos.simulation.facts import Stored
+from etcdmesos.simulation.faults.base import Fault, chosen
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+
+@frozen(kw_only=True)
+class RecordLost(Fault):
+    """ZooKeeper is wiped.  The operator starts a scheduler with -rebuild-record when the status
+    asks for it."""
+
+    group = "records"
+
+    def available(self, world: World) -> bool:
+        return _has_served(world)
+
+    def inject(self, world: World) -> None:
+        world.records.restore(None)
+        world.operator.rebuild_when_asked()
+
+
+@frozen(kw_only=True)
+class RecordRolledBack(Fault):
+    """ZooKeeper is restored from its own backup, which has any earlier record.  The operator starts
+    a scheduler with -rebuild-record when the status asks for it."""
+
+    group = "records"
+
+    def available(self, world: World) -> bool:
+        return _has_served(world) and bool(world.records.history)
+
+    def inject(self, world: World) -> None:
+        world.records.restore(chosen(world.records.history, self.pick))
+        world.operator.rebuild_when_asked()
+
+
+def _has_served(world: World) -> bool:
+    record = world.books.durable
+    return record is not None and record.served and world.outsiders is None
+
+
+@frozen(kw_only=True)
+class FlagForgotten(Fault):
+    """A scheduler with -adopt or -restore-from is killed once it has saved a record.  For a while
+    its successors lack that flag."""
+
+    group = "flags"
+    opens = True
+
+    def available(self, world: World) -> bool:
+        return bool(world.settings.adopt) or world.settings.restore.source is not None
+
+    def inject(self, world: World) -> None:
+        if world.books.durable is None:
+            world.when(Stored, 1 + self.pick % 3, lambda: self.inject(world))
+            return
+        if not self.available(world):
+            return
+        adopt, restore = world.settings.adopt, world.settings.restore
+        world.restart_schedulers(adopt=(), restore=evolve(restore, source=None))
+        seconds = 30.0 + self.seconds
+        world.undo_after(seconds, lambda: world.restart_schedulers(adopt=adopt, restore=restore))

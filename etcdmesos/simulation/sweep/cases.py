@@ -1,0 +1,148 @@
+"""The cases of the sweep, and how one is run."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache
+
+from attrs import frozen
+
+from etcdmesos.cluster.state.commands import Defragment, PrepareUpload, VerifyBackup
+from etcdmesos.errors import BadUsage
+from etcdmesos.simulation import schedule
+from etcdmesos.simulation.facts import Fact, Released, Stored
+from etcdmesos.simulation.faults import registered
+from etcdmesos.simulation.invariants import ImpossibleWorld
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.sweep.operations import OPERATIONS, Operation
+from etcdmesos.simulation.world import World
+
+__all__ = ["Case", "cases", "parse", "run"]
+
+LENGTHS = {"short": 3.0, "long": 200.0}
+"""Seconds.  A long fault outlasts every timeout of the scheduler in these worlds."""
+BOTH, SHORT = tuple(LENGTHS), ("short",)
+FAULTS: Mapping[str, tuple[str, ...]] = {
+    "SchedulerKilled": SHORT,
+    "SchedulerPaused": BOTH,
+    "MasterAway": BOTH,
+    "StoreAway": BOTH,
+    "PowerLost": BOTH,
+    "AllPowerLost": BOTH,
+    "MajorityCutOff": BOTH,
+    "EtcdPaused": BOTH,
+    "AllEtcdsKilled": SHORT,
+    "EverybodyEnds": SHORT,
+    "DiskLost": SHORT,
+    "RecordLost": SHORT,
+    "RecordRolledBack": SHORT,
+    "FlagForgotten": SHORT,
+}
+"""One fault for each part that can fail and each way in which it can, with its lengths."""
+BEFORE_THE_COMMANDS = ("SchedulerKilled", "SchedulerPaused")
+"""These hit before the commands of the saved step leave.  All others hit when they have arrived."""
+COMMANDS_ARRIVE = 0.1
+"""Seconds."""
+UNSAVED = (Defragment, PrepareUpload, VerifyBackup)
+"""Commands that no save precedes.  Each counts as one."""
+WRITES_FOR = 15.0
+"""Seconds for which clients write before an operation begins."""
+WITHIN = 600.0
+"""Seconds that an operation may take without a fault."""
+AFTERMATH = 10.0
+"""Seconds between the end of the fault and the end of all faults."""
+
+
+@frozen
+class Case:
+    """One fault at one save of one operation."""
+
+    operation: str
+    save: int
+    """From 1."""
+    fault: str
+    length: str
+
+    def __str__(self) -> str:
+        return f"{self.operation}/{self.save}/{self.fault}/{self.length}"
+
+
+def parse(text: str) -> Case:
+    """The case that prints as `text`, with any fault.  Raises BadUsage."""
+    parts = text.split("/")
+    if len(parts) != 4 or not parts[1].isdecimal():
+        raise BadUsage(f"{text!r} is no case: write one like reseed/4/MasterAway/long")
+    operation, save, fault, length = parts
+    for word, known in ((operation, OPERATIONS), (fault, registered()), (length, LENGTHS)):
+        if word not in known:
+            raise BadUsage(f"{word!r} must be one of {', '.join(known)}")
+    if not 1 <= int(save) <= saves(operation):
+        raise BadUsage(f"{operation} has the saves 1 to {saves(operation)}, not {save}")
+    return Case(operation, int(save), fault, length)
+
+
+def cases(operation: str) -> Iterator[Case]:
+    """All cases of one operation."""
+    world = World(OPERATIONS[operation].options)
+    flagged = registered()["FlagForgotten"](pick=0, seconds=0.0).available(world)
+    for save in range(1, saves(operation) + 1):
+        for fault, lengths in FAULTS.items():
+            if fault != "FlagForgotten" or flagged:
+                yield from (Case(operation, save, fault, length) for length in lengths)
+
+
+@cache
+def saves(name: str) -> int:
+    """How often the record is saved during that operation when nothing fails."""
+    operation = OPERATIONS[name]
+    world = World(operation.options)
+    seen = _begin(world, operation)
+    world.clock.run_while(lambda: not (seen and _done(world, operation)), world.clock.now + WITHIN)
+    if not _done(world, operation):
+        raise ImpossibleWorld(f"{name} does not finish although nothing fails")
+    return len(seen)
+
+
+def run(
+    case: Case, cores: Cores | None = None, write: Callable[[str], object] | None = None
+) -> schedule.Outcome:
+    """Run one case to a good end; `write` gets the trace."""
+    operation = OPERATIONS[case.operation]
+    world = World(operation.options, cores, write)
+
+    def story() -> None:
+        seen = _begin(world, operation)
+        world.clock.run_while(lambda: len(seen) < case.save, world.clock.now + WITHIN)
+        if case.fault not in BEFORE_THE_COMMANDS:
+            world.run(COMMANDS_ARRIVE)
+        # Each save hits another member.  Some faults happen only at multiples of 4.
+        seconds = LENGTHS[case.length]
+        world.inject(registered()[case.fault](pick=4 * case.save, seconds=seconds))
+        world.run(seconds + AFTERMATH)
+        schedule.settle(world)
+
+    return schedule.judged(world, story)
+
+
+def _begin(world: World, operation: Operation) -> list[Fact]:
+    """Start the world and the operation.  The list that is returned grows with each save."""
+    seen: list[Fact] = []
+
+    def note(fact: Fact) -> None:
+        unsaved = isinstance(fact, Released) and isinstance(fact.command, UNSAVED)
+        if unsaved or isinstance(fact, Stored):
+            seen.append(fact)
+
+    world.start()
+    if operation.begin is not None:
+        world.clock.run_while(lambda: not schedule.healthy(world), WITHIN)
+        world.run(WRITES_FOR)
+        operation.begin(world)
+    world.listeners.append(note)
+    return seen
+
+
+def _done(world: World, operation: Operation) -> bool:
+    record = world.books.durable
+    settled = operation.repeats or schedule.healthy(world)
+    return record is not None and settled and bool(operation.done(world, record))

@@ -1,0 +1,127 @@
+"""The operations that the sweep interrupts: their worlds, beginnings and ends."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING
+
+from attrs import evolve, frozen
+
+from etcdmesos.cluster.state.record import Record, Step
+from etcdmesos.simulation.faults.operations import MembersRolledOn
+from etcdmesos.simulation.faults.records import RecordLost
+from etcdmesos.simulation.options import Options
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+__all__ = ["OPERATIONS", "Operation", "lose_data"]
+
+PLAIN = Options(
+    seed=1,
+    elected=False,
+    agents=4,
+    keeps_sandboxes=True,
+    static_clients=True,
+    probe_interval=5.0,
+    ping_timeout=5.0,
+    session_timeout=20.0,
+    write_pause=4.0,
+    reseed_timeout=40.0,
+)
+"""Short timeouts and few probes make a case cheap."""
+BACKED_UP = evolve(PLAIN, backup_interval=1800.0, restore_automatic=True, restore_answered=True)
+ON_VOLUMES = evolve(BACKED_UP, agents=3, volume_size=4096.0, one_volume_per_agent=True)
+
+
+@frozen
+class Operation:
+    """What an operator requests, or what the scheduler does after a failure."""
+
+    options: Options
+    begin: Callable[[World], object] | None
+    """Called when the cluster is healthy and has taken writes.  None: it begins with the world."""
+    done: Callable[[World, Record], object]
+    """Whether it is over, given the saved record."""
+    repeats: bool = False
+    """Whether its last steps repeat for each member.  The sweep stops after the first one."""
+
+
+def lose_data(world: World, count: int) -> None:
+    """Delete the data of so many members, and kill their containers."""
+    for executor in world.executors.running[:count]:
+        assert executor.etcd is not None
+        executor.container.host.disk.delete(executor.etcd.options.data_directory)
+        executor.kill()
+
+
+def _restore_over_living(world: World) -> None:
+    world.operator.restore(world.operator.restorable()[-1].name, over_living=True)
+
+
+def _move_out(world: World) -> None:
+    assert world.outsiders is not None
+    world.outsiders.move_in()
+    world.clock.run_while(lambda: _record(world).move is not None, world.clock.now + 600.0)
+    world.outsiders.move_out()
+
+
+def _record(world: World) -> Record:
+    assert world.books.durable is not None
+    return world.books.durable
+
+
+def _has_grown(_world: World, record: Record) -> bool:
+    """Whether a new cluster has its second voter."""
+    voters = sum(member.step is Step.VOTER for member in record.members)
+    return bool(record.reseeds or record.restores) and voters > 1
+
+
+def _external(record: Record) -> int:
+    return sum(member.outside is not None for member in record.members)
+
+
+def _all_in_new_tasks(_world: World, record: Record) -> bool:
+    return not record.rollout and all(m.tasks[-1].id != f"{m.name}-1" for m in record.members)
+
+
+def _defragmented(world: World, _record: Record) -> bool:
+    model = world.scheduler.model
+    return model is not None and model.defrag is not None and not model.defrag.under_way
+
+
+def _backed_up_again(world: World, record: Record) -> bool:
+    backups = world.operator.restorable()
+    return sum(backup.cluster_id == record.cluster_id for backup in backups) > 1
+
+
+OPERATIONS: Mapping[str, Operation] = {
+    "bootstrap": Operation(PLAIN, None, lambda _, record: record.served),
+    "replace": Operation(
+        PLAIN, lambda world: world.operator.replace(0), lambda _, r: r.member("etcd-1") is None
+    ),
+    "restart": Operation(
+        PLAIN, lambda world: world.operator.restart(0), lambda _, r: r.owner("etcd-1-1") is None
+    ),
+    "grow": Operation(
+        PLAIN, lambda world: world.operator.resize(4), lambda _, r: len(r.members) == 4
+    ),
+    "shrink": Operation(
+        PLAIN, lambda world: world.operator.resize(1), lambda _, r: len(r.members) == 1
+    ),
+    "rollout": Operation(PLAIN, MembersRolledOn(pick=0, seconds=0.0).inject, _all_in_new_tasks),
+    "defrag": Operation(PLAIN, lambda world: world.operator.defragment(), _defragmented),
+    "backup": Operation(BACKED_UP, lambda world: world.operator.back_up(), _backed_up_again),
+    "pause": Operation(PLAIN, lambda world: world.operator.pause(10), lambda _, r: not r.pause),
+    "reseed": Operation(BACKED_UP, lambda world: lose_data(world, 2), _has_grown, repeats=True),
+    "restore": Operation(ON_VOLUMES, lambda world: lose_data(world, 3), _has_grown, repeats=True),
+    "restore-over-living": Operation(BACKED_UP, _restore_over_living, _has_grown, repeats=True),
+    "restore-from": Operation(evolve(BACKED_UP, restore_from=True), None, _has_grown, repeats=True),
+    "adopt": Operation(
+        evolve(PLAIN, outsiders=3), None, lambda _, r: _external(r) == 2, repeats=True
+    ),
+    "move-out": Operation(
+        evolve(PLAIN, outsiders=3), _move_out, lambda _, r: _external(r) and len(r.members) == 3
+    ),
+    "rebuild": Operation(BACKED_UP, RecordLost(pick=0, seconds=0.0).inject, lambda _, r: r.members),
+}

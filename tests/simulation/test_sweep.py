@@ -1,0 +1,45 @@
+"""A sample of the sweep keeps every invariant; `make sweep` runs all of it."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.errors import BadUsage
+from etcdmesos.simulation import sweep
+from etcdmesos.simulation.planted import registered
+
+EVERY = 29
+"""A prime, so that the sample has every fault, at different saves."""
+
+
+@pytest.mark.parametrize("operation", sweep.OPERATIONS)
+def test_a_sample_keeps_every_invariant(operation: str) -> None:
+    first = list(sweep.OPERATIONS).index(operation)
+    for case in list(sweep.cases(operation))[first::EVERY]:
+        assert sweep.run(case).violation == "", f"etcd-mesos-sim -case={case}"
+
+
+def test_a_case_injects_its_fault() -> None:
+    outcome = sweep.run(sweep.parse("replace/3/MasterAway/short"))
+    assert outcome.faults == {"MasterAway": 1}
+    assert outcome.writes > 0
+
+
+def test_a_case_finds_a_planted_bug() -> None:
+    cores = registered()["epoch_is_not_raised"].cores()
+    assert sweep.run(sweep.parse("pause/1/SchedulerKilled/short"), cores).violation
+
+
+@pytest.mark.parametrize(
+    ("text", "says"),
+    [
+        ("pause", "is no case"),
+        ("pause/x/MasterAway/long", "is no case"),
+        ("pause/99/MasterAway/long", "has the saves 1 to"),
+        ("nap/1/MasterAway/long", "'nap' must be one of bootstrap"),
+        ("pause/1/MasterAway/endless", "must be one of short, long"),
+    ],
+)
+def test_a_wrong_case_is_rejected(text: str, says: str) -> None:
+    with pytest.raises(BadUsage, match=says):
+        sweep.parse(text)
