@@ -136,6 +136,7 @@ check: $(VENV) ## style, types, layers, and pages made from the source that are 
 	@.venv/bin/ruff format --check .
 	@.venv/bin/mypy
 	@.venv/bin/lint-imports
+	@.venv/bin/python packaging/check_gate.py
 	@.venv/bin/python -m etcdmesos.cli.statecharts --check
 	@.venv/bin/python packaging/build_etcd_messages.py --check
 

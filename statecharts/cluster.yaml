@@ -185,13 +185,13 @@ automatic:
 
 reconcile:
   # What may be asked of the outside, phase by phase.
-  - {source: recovering, actions: [stop_watching, plan_putting_aside, plan_rebuild, keep_links, plan_restarts, plan_probes, plan_offers], why: "observe, and change nothing; but restart members that ended on their data, as a new master says nothing for minutes about agents that did not return"}
-  - {source: bootstrapping, actions: [keep_links, plan_volumes, restore_if_new, adopt_if_new, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
-  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, plan_volumes, plan_restarts, plan_maintenance, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_backups, plan_defrag], why: "watch the members, replace lost ones, and kill strays"}
-  - {source: reseeding, actions: [keep_links, plan_reseed, plan_kills, plan_probes, plan_offers, plan_backups], why: "the attempt alone decides about members"}
-  - {source: paused, actions: [keep_links, stop_watching, watch_pause, plan_kills, plan_probes, plan_offers, plan_backups], why: "watch, and change nothing; but kill strays, as one could serve as a second cluster"}
-  - {source: lost, actions: [keep_links, watch, plan_restarts, plan_kills, plan_volumes, plan_offers, look_at_backups, restore_if_lost], why: "restart members on their data, restore a backup, and kill strays"}
-  - {source: restoring, actions: [keep_links, plan_volumes, look_at_backups, plan_restore, plan_kills, plan_probes, plan_offers], why: one member is made from the backup}
+  - {source: recovering, actions: [stop_watching, stop_timers, plan_putting_aside, plan_rebuild, note_existing_cluster, keep_links, plan_restarts, plan_probes, plan_offers], why: "observe, and change nothing; but restart members that ended on their data, as a new master says nothing for minutes about agents that did not return"}
+  - {source: bootstrapping, actions: [note_existing_cluster, keep_links, plan_volumes, restore_if_new, adopt_if_new, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
+  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, plan_volumes, plan_restarts, plan_maintenance, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_backups, plan_backup_retention, plan_defrag], why: "watch the members, replace lost ones, and kill strays"}
+  - {source: reseeding, actions: [keep_links, restart_seed, plan_reseed, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_backups], why: "the attempt alone decides about members"}
+  - {source: paused, actions: [keep_links, stop_watching, watch_pause, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_backups, plan_backup_retention], why: "watch, and change nothing; but kill strays, as one could serve as a second cluster"}
+  - {source: lost, actions: [keep_links, watch, plan_restarts, plan_descriptions, plan_kills, plan_volumes, plan_offers, look_at_backups, restore_if_lost], why: "restart members on their data, restore a backup, and kill strays"}
+  - {source: restoring, actions: [keep_links, plan_volumes, look_at_backups, restart_seed, plan_restore, plan_descriptions, plan_kills, plan_probes, plan_offers], why: one member is made from the backup}
   - {source: uninstalling, actions: [keep_links, plan_uninstall, plan_kills, plan_volumes, plan_offers], why: "end its tasks, its framework and its record"}
 
 ignored:

@@ -25,9 +25,10 @@ events:
   hold_unconfirmed: Some executors have not confirmed in time that etcd is stopped.
   copy_needed: The best candidate has no snapshot yet.
   copied: It has one.
-  candidate_failed: A member cannot be the seed.
+  backup_preferred: A sound backup is newer than every survivor.
+  candidate_failed: A member, or a backup, cannot be the seed.
   seed_chosen: All others are dead, held, or given up as the policy allows; the best candidate is known.
-  seed_failed: The seed has ended, could not restore its snapshot, or did not serve in time.
+  seed_failed: The seed could not restore its snapshot, lost its data, or did not serve in time and took no writes.
   seed_verified: The seed is the only member and the leader of a new cluster, and commits writes.
   quorum_returned: The old quorum is back.
   given_up: No member can become the seed.
@@ -44,6 +45,7 @@ transitions:
   - {trigger: measured, source: measuring, dest: holding, why: etcd can only give a snapshot while it runs}
   - {trigger: hold_unconfirmed, source: holding, before: end_the_unconfirmed, why: "a member that may still vote is killed, and is no candidate"}
   - {trigger: candidate_failed, source: [holding, copying], dest: holding, before: rule_out, why: the next best one is tried}
+  - {trigger: backup_preferred, source: holding, before: choose_backup, why: the newest copy wins}
   - {trigger: copy_needed, source: holding, dest: copying, before: choose_candidate, why: the data itself is not touched}
   - {trigger: copied, source: copying, dest: holding, before: choose_again, why: another one may be better by now}
   - {trigger: seed_chosen, source: holding, dest: seeding, before: choose_seed, why: no two clusters can serve from here on}
@@ -55,18 +57,19 @@ transitions:
   - {trigger: given_up, source: [measuring, holding, copying], dest: releasing, before: [release, count_failure], why: members may form a quorum again}
   - {trigger: release_unconfirmed, source: releasing, before: leave_alone, why: a member that never answers is replaced as usual}
   - {trigger: released, source: releasing, dest: none, before: start_anew, why: all is as it was}
-  - {trigger: nobody_left, source: [measuring, holding, copying, seeding, releasing], dest: none, why: "members are restarted on their data, or a backup is restored"}
+  - {trigger: nobody_left, source: [measuring, holding, copying, releasing], dest: none, why: "members are restarted on their data, or a backup is restored"}
   - {trigger: cluster_restored, source: [measuring, holding, copying, seeding, releasing], dest: none, why: there is no survivor}
 
 impossible:
   - {trigger: begun, source: [measuring, holding, copying, seeding], why: an attempt is already under way}
   - {trigger: ordered, source: [none, releasing], why: an attempt is begun instead}
-  - {trigger: ordered, source: seeding, why: "it is refused: a seed is starting"}
+  - {trigger: ordered, source: seeding, why: "it is refused, or the seed is abandoned first"}
   - {trigger: measured, source: [none, holding, copying, seeding, releasing], why: no member was asked for a snapshot}
-  - {trigger: [hold_unconfirmed, copy_needed, seed_chosen], source: [none, measuring, copying, seeding, releasing], why: a seed is chosen only while all are held}
+  - {trigger: [hold_unconfirmed, backup_preferred, copy_needed, seed_chosen], source: [none, measuring, copying, seeding, releasing], why: a seed is chosen only while all are held}
   - {trigger: candidate_failed, source: [none, measuring, seeding, releasing], why: a seed is chosen only while all are held}
   - {trigger: copied, source: [none, measuring, holding, seeding, releasing], why: no copy was asked for}
   - {trigger: [seed_verified, seed_failed], source: [none, measuring, holding, copying, releasing], why: there is no seed}
   - {trigger: [quorum_returned, given_up], source: [none, seeding, releasing], why: "once a seed has started, the old quorum cannot be back"}
   - {trigger: [release_unconfirmed, released], source: [none, measuring, holding, copying, seeding], why: no member is being released}
+  - {trigger: nobody_left, source: seeding, why: the seed is restarted on its data or abandoned first}
   - {trigger: [nobody_left, cluster_restored], source: none, why: there is no attempt to end}

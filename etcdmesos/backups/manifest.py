@@ -12,6 +12,7 @@ import json
 import math
 import re
 from collections.abc import Iterable
+from functools import partial
 
 import cattrs
 from attrs import field, frozen, validators
@@ -130,6 +131,9 @@ class Manifest:
     be in it that never were."""
     restored_from: str = ""
     """The backup of another framework that the cluster was once made from; "" for none."""
+    unchanged_from: int = 0
+    """If nothing was written since a reseed: the former cluster's revision that this has.  Else
+    0."""
 
 
 _converter = cattrs.Converter()
@@ -154,6 +158,8 @@ def decode(data: bytes, cluster: str, name: str) -> Manifest:
 
 # Which backups may be deleted.  Whatever is in doubt stays.
 
+GENERATIONS_KEPT = 11
+"""The present one, and those before the last ten reseeds and restores."""
 YOUNG = 3600.0
 """Seconds.  Nothing younger is ever deleted (kops: cleanup.go)."""
 
@@ -216,13 +222,14 @@ def expired(
     `apart` is how many seconds there may be between two backups: what is more was a clock that
     jumped, or nobody took any, and makes none of them older.
 
-    Never the newest one that counts, nor the newest one that is not a survivor's, nothing younger
-    than an hour, and what was left unfinished only while there is a newer one that counts.
+    Never the newest one that counts, nor the newest one that is not a survivor's, of the last
+    generations.  Nothing younger than an hour, and what was left unfinished only while there is a
+    newer one that counts.
     """
     ours = newest_first(m for m in catalogue.backups if origin_in(m.name) == origin)
     if not ours:
         return ()
-    kept = {ours[0].name, *[manifest.name for manifest in ours if not manifest.survivor][:1]}
+    kept = _last_of_generations(ours)
     ages = _ages(ours, catalogue.read_at, apart)
     gone = [
         (manifest.taken_at, manifest.name)
@@ -237,6 +244,17 @@ def expired(
         and begun_at < ours[0].taken_at
     ]
     return tuple(name for _, name in sorted(gone))
+
+
+def _last_of_generations(ours: tuple[Manifest, ...]) -> set[str]:
+    """The newest backups of the present cluster, and those from before each reseed and restore."""
+    latest = sorted({manifest.generation for manifest in ours})[-GENERATIONS_KEPT:]
+    last: dict[tuple[int, bool], str] = {}
+    for manifest in ours:
+        outdone = manifest.survivor and (manifest.generation, False) in last
+        if manifest.generation in latest and not outdone:
+            last.setdefault((manifest.generation, manifest.survivor), manifest.name)
+    return set(last.values())
 
 
 def _ages(ours: tuple[Manifest, ...], read_at: float, apart: float) -> dict[str, float]:
@@ -266,7 +284,8 @@ def _unwanted(number: int, age: float, keep: Keep) -> bool:
 # Which of several backups is the newest: the one that has most.  Dates are those of the hosts'
 # clocks, and a clock may jump.  Of one framework's backups a later generation is newer, and within
 # a generation a higher revision.  Between frameworks those have nothing to do with each other: who
-# was made from the other's newest backup has more, and otherwise the dates decide.
+# was made from the other's newest backup has more, and otherwise the dates decide.  A cluster that
+# no client wrote to has nothing new: an empty one comes last, and a reseeded one ranks as its seed.
 
 
 def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
@@ -275,23 +294,34 @@ def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
     for manifest in backups:
         by_framework.setdefault(origin_in(manifest.name), []).append(manifest)
     for ours in by_framework.values():
-        ours.sort(key=_content, reverse=True)
+        generations = {manifest.generation for manifest in ours}
+        ours.sort(key=partial(_content, generations), reverse=True)
     ancestors = {m.restored_from for ours in by_framework.values() for m in ours}
 
-    def rank(ours: list[Manifest]) -> tuple[bool, float, str]:
+    def rank(ours: list[Manifest]) -> tuple[bool, bool, float, str]:
         newest = ours[0].name
         theirs = [one for one in ancestors if origin_in(one) == origin_in(newest)]
         went_on = not any(one == newest or is_newer(one, newest) for one in theirs)
-        return (went_on, *_date(ours[0]))
+        return (_written(ours[0]), went_on, *_date(ours[0]))
 
     in_order = sorted(by_framework.values(), key=rank, reverse=True)
     return tuple(manifest for ours in in_order for manifest in ours)
 
 
-def _content(manifest: Manifest) -> tuple[int, int, bool, float, str]:
+def _written(manifest: Manifest) -> bool:
+    """An etcd that was never written to is at revision 1."""
+    return (manifest.unchanged_from or manifest.revision) > 1
+
+
+def _content(generations: set[int], manifest: Manifest) -> tuple[int, int, bool, float, str]:
+    generation, revision = manifest.generation, manifest.revision
+    if manifest.unchanged_from:
+        earlier = (one for one in generations if one < manifest.generation)
+        generation, revision = max(earlier, default=generation), manifest.unchanged_from
+        if generation == manifest.generation:
+            revision = manifest.revision
     # Of two with the same revision, the one that a quorum vouched for.
-    vouched = not manifest.survivor
-    return (manifest.generation, manifest.revision, vouched, *_date(manifest))
+    return (generation, revision, not manifest.survivor, *_date(manifest))
 
 
 def _date(manifest: Manifest) -> tuple[float, str]:

@@ -6,13 +6,14 @@ They change nothing in the cluster, so they can run while too little is known fo
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection
 
 from attrs import evolve
 
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.rollout.given import launches_unread
+from etcdmesos.cluster.safety.copies import newer_than_record
+from etcdmesos.cluster.safety.origin import is_new, obstacle
 from etcdmesos.cluster.state.commands import (
     DeleteRecord,
     LoadRecord,
@@ -23,8 +24,7 @@ from etcdmesos.cluster.state.commands import (
     Teardown,
 )
 from etcdmesos.cluster.state.model import Context, Leadership, Model
-from etcdmesos.cluster.state.record import NOWHERE, Record, number_of
-from etcdmesos.mesos.tasks import ALIVE, TaskState
+from etcdmesos.mesos.tasks import TaskState
 
 
 def keep_links(context: Context) -> Context:
@@ -54,7 +54,7 @@ def keep_links(context: Context) -> Context:
     found = None if context.model.record.framework_id else obstacle(context.model)
     if found is not None:
         # A new framework that can't start a cluster yet need not be registered.
-        if found.code is Code.FRAMEWORK_NAME_TAKEN:
+        if found.code in (Code.FRAMEWORK_NAME_TAKEN, Code.CLUSTER_EXISTED):
             # By a scheduler that led meanwhile, perhaps: then the record is not ours any more.
             context = context.ask(LoadRecord(), every=context.model.settings.reconcile_most)
         return read_state(context)
@@ -162,9 +162,11 @@ def missing_link(model: Model) -> Reason | None:
     store, mesos, record = model.store, model.mesos, model.record
     if not model.leadership.held:
         return _standing_by(model.leadership)
+    if store.rebuilding:
+        return Reason(Code.REBUILDING_RECORD)
     if not store.loaded:
         return Reason(Code.WAITING_FOR_RECORD, said=store.reason)
-    if tasks := launched_later(model):
+    if tasks := newer_than_record(model):
         return Reason(Code.RECORD_OUTDATED, tasks=tasks)
     if mesos.subscribed or model.framework_is_over:
         return None
@@ -174,36 +176,6 @@ def missing_link(model: Model) -> Reason | None:
     # A new framework is not registered before it may begin a cluster.
     found = obstacle(model) if mesos.state is not None and not record.framework_id else None
     return found or Reason(Code.WAITING_FOR_MASTER, said=mesos.reason)
-
-
-_TASK = re.compile("(etcd-([0-9]{1,9}))-([0-9]{1,9})")
-
-
-def launched_later(model: Model) -> tuple[str, ...]:
-    """Running tasks that were launched after the record was written, which so is not the last one:
-    somebody put an old copy in its place.
-
-    Nothing is launched before it is on record, and no number is given twice.  By such a record the
-    living members would be strays, and be killed.
-    """
-    record = model.record
-    if record.uninstalling:
-        return ()
-    running = (task_id for task_id, status in model.tasks.items() if status.state in ALIVE)
-    return tuple(sorted(task_id for task_id in running if _is_later(record, task_id)))
-
-
-def _is_later(record: Record, task_id: str) -> bool:
-    found = _TASK.fullmatch(task_id)
-    if found is None:
-        return False
-    name, number, count = found[1], int(found[2]), int(found[3])
-    member = record.member(name)
-    if member is None:
-        return number >= record.next_member
-    if member.outside is not None or member.agent_id.startswith(NOWHERE):
-        return False
-    return count > (number_of(member.tasks[-1].id) if member.tasks else 0)
 
 
 def _standing_by(leadership: Leadership) -> Reason:
@@ -219,32 +191,9 @@ def unaccounted(model: Model) -> Reason | None:
 
     Its state is needed only for a new cluster, as another one of that name may exist.
     """
-    mesos, record = model.mesos, model.record
+    mesos = model.mesos
     if mesos.unaccounted:
         return Reason(Code.WAITING_FOR_TASK_STATES, tasks=tuple(sorted(mesos.unaccounted)))
-    if mesos.state is None and not record.members and not record.served:
+    if mesos.state is None and is_new(model.record):
         return Reason(Code.WAITING_FOR_MASTER_STATE)
-    return None
-
-
-def obstacle(model: Model) -> Reason | None:
-    """Why the master's state forbids to start a new cluster; None if it does not.
-
-    That matters only while the record is empty: another cluster of the same name may exist, and a
-    second one must not be started beside it (the original's defect 5).
-    """
-    state, record = model.mesos.state, model.record
-    if record.members or record.served:
-        return None
-    if state is None:
-        return Reason(Code.WAITING_FOR_MASTER_STATE)
-    listed = {framework.id for framework in state.frameworks}
-    if model.mesos.subscribed and record.framework_id not in listed:
-        return Reason(Code.FRAMEWORKS_HIDDEN, framework=record.framework_id)
-    if state.outstanding_agents:
-        return Reason(Code.WAITING_FOR_AGENTS, count=state.outstanding_agents)
-    for framework in state.frameworks:
-        tasks = tuple(sorted(task.id for task in framework.tasks))
-        if (tasks or framework.uses_agents) and framework.id != record.framework_id:
-            return Reason(Code.FRAMEWORK_NAME_TAKEN, framework=framework.id, tasks=tasks)
     return None

@@ -11,6 +11,7 @@ from attrs import evolve
 
 from etcdmesos.cluster import certificates, connections, operator_tasks, volumes
 from etcdmesos.cluster.backups import observe as backups
+from etcdmesos.cluster.backups import retention as backup_retention
 from etcdmesos.cluster.backups import schedule
 from etcdmesos.cluster.connections import missing_link, unaccounted
 from etcdmesos.cluster.defrag import running as defrag
@@ -19,27 +20,24 @@ from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.invariants.step import FENCED, check
 from etcdmesos.cluster.membership import bootstrap, maintenance, newcomers, reconcile, relaunch
 from etcdmesos.cluster.membership.own_data import members_awaited, next_restart
-from etcdmesos.cluster.membership.reconcile import changing
-from etcdmesos.cluster.membership.relaunch import renewing
 from etcdmesos.cluster.moving import adoption
 from etcdmesos.cluster.moving import stages as moving
-from etcdmesos.cluster.observe import etcd, mesos, operator, outcomes, store, tasks
+from etcdmesos.cluster.observe import copies, etcd, mesos, operator, outcomes, store, tasks
 from etcdmesos.cluster.placement import offers
-from etcdmesos.cluster.reseed import members, safety
+from etcdmesos.cluster.reseed import retention, safety
 from etcdmesos.cluster.reseed import stages as reseeding
-from etcdmesos.cluster.reseed.members import nobody_left
-from etcdmesos.cluster.reseed.stages import pending
+from etcdmesos.cluster.reseed.members import nobody_left, seed_of
 from etcdmesos.cluster.restore import setting_back
 from etcdmesos.cluster.restore import stages as restoring
-from etcdmesos.cluster.restore.permission import under_way
 from etcdmesos.cluster.rollout import running as rollout
 from etcdmesos.cluster.rollout.running import follow
+from etcdmesos.cluster.safety import origin
+from etcdmesos.cluster.safety.operations import Operation, blocker, in_progress
 from etcdmesos.cluster.state import events
 from etcdmesos.cluster.state.model import Context, Leadership, Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.cluster.tasks import launch
-from etcdmesos.cluster.volumes import with_left
+from etcdmesos.cluster.tasks import stopping
 from etcdmesos.statemachine import controller
 from etcdmesos.statemachine.controller import defined_in
 from etcdmesos.statemachine.definition import Definition, read
@@ -72,11 +70,9 @@ def to_end(context: Context) -> bool:
 
 
 def to_pause(context: Context) -> bool:
-    """A pause is on record, and no change is under way."""
-    if context.model.pause(context.now) is None:
-        return False
-    in_flight = reconfigures(context) or renewing(context.model, context.now)
-    return not (in_flight or reseeds(context) or restores(context))
+    """A pause is saved, and no more urgent operation is in progress."""
+    model, now = context.model, context.now
+    return model.pause(now) is not None and blocker(model, Operation.PAUSE, now) is None
 
 
 def pause_over(context: Context) -> bool:
@@ -93,7 +89,7 @@ def all_gone(context: Context) -> bool:
     """The cluster has served, all its members have ended, and none can be restarted on its data at
     once or is expected to be."""
     model, now = context.model, context.now
-    if not (model.record.served and nobody_left(model)):
+    if not (model.record.served and nobody_left(model)) or seed_of(model.record) is not None:
         return False
     return not members_awaited(model, now) and next_restart(model, now) is None
 
@@ -128,28 +124,27 @@ def late_to_join(context: Context) -> bool:
 
 def reconfigures(context: Context) -> bool:
     """A membership change is under way, or a learner has yet to be promoted."""
-    return changing(context.model)
+    return in_progress(context.model, Operation.MEMBERSHIP, context.now)
 
 
 def settled(context: Context) -> bool:
     """No membership change is under way, and there is no learner."""
-    return not changing(context.model)
+    return not reconfigures(context)
 
 
 def reseeds(context: Context) -> bool:
     """A reseed is on record, and there is something left to do for it."""
-    return pending(context.model)
+    return in_progress(context.model, Operation.RESEED, context.now)
 
 
 def reseed_over(context: Context) -> bool:
     """There is nothing left to do for a reseed."""
-    return not pending(context.model)
+    return not reseeds(context)
 
 
 def restores(context: Context) -> bool:
     """A restore is on record that was not given up."""
-    reseed = context.model.record.reseed
-    return under_way(context.model) is not None or (reseed is not None and reseed.sets_back)
+    return in_progress(context.model, Operation.RESTORE, context.now)
 
 
 def restore_over(context: Context) -> bool:
@@ -164,8 +159,9 @@ def over_living(context: Context) -> bool:
 
 ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(adoption, moving),
-    *(assessment, backups, bootstrap, certificates, connections, defrag, etcd, launch),
-    *(maintenance, members, mesos, newcomers, offers, operator, operator_tasks, outcomes),
+    *(assessment, backups, bootstrap, certificates, connections, defrag, etcd, stopping),
+    *(backup_retention, copies, origin, retention),
+    *(maintenance, mesos, newcomers, offers, operator, operator_tasks, outcomes),
     *(reconcile, relaunch, reseeding, restoring, rollout, safety, schedule, setting_back),
     *(store, tasks, volumes),
 )
@@ -211,9 +207,7 @@ class Controller(controller.Controller[Context, Model, Record]):
             # Exit only; everything else is left to the next scheduler.
             return Step(model=context.model, commands=exits)
         stored = context.event.record if isinstance(context.event, RecordLoaded) else before.record
-        if context.model.store.loaded and stored is not None:
-            unix, keep = context.model.unix_time(context.now), context.model.settings.keep_for
-            context = context.update(record=with_left(stored, context.model.record, unix, keep))
+
         record = context.model.record
         # etcd does not know schedulers, so only this protects it from an old one: its members are
         # changed right after a confirmed save, when no other scheduler can have taken over.

@@ -119,9 +119,12 @@ def raises_revisions(model: Model) -> bool:
     return restorer is not None and restorer.bumps
 
 
-def bump_beyond(model: Model, revision: int) -> int:
-    """By how much to raise revisions when a snapshot of `revision` is restored; 0 if the tool can't
-    raise them."""
+def bump_beyond(model: Model, revision: int, generation: int) -> int:
+    """By how much to raise revisions when a snapshot of `revision` is restored as that
+    generation; 0 if the tool can't raise them.  Each attempt gets higher ones, as clients may have
+    written to the seed of an earlier one."""
     if not raises_revisions(model):
         return 0
-    return max(0, highest_revision(model) - revision) + BUMP
+    return max(0, highest_revision(model) - revision) + BUMP * (
+        generation - model.record.generation
+    )

@@ -32,7 +32,7 @@ class Decision(Event):
 
 
 @frozen
-class Wait:
+class NotYet:
     """Nothing to decide before `until`, unless something happens; None if only an event matters."""
 
     until: float | None = None

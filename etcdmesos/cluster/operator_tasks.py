@@ -4,11 +4,11 @@ record of a cluster that runs.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from attrs import evolve, frozen
 
-from etcdmesos.cluster.connections import launched_later, read_state
+from etcdmesos.cluster.connections import read_state
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.moving.decisions import named
 from etcdmesos.cluster.moving.members import OURS, as_listed, outsider
@@ -16,11 +16,13 @@ from etcdmesos.cluster.moving.record import Move, MoveStage
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.restore.permission import end_loan
 from etcdmesos.cluster.rollout.given import as_reached
-from etcdmesos.cluster.state.commands import DeleteRecord, ListMembers, PutRecordAside, Teardown
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import StopTask
+from etcdmesos.cluster.safety.copies import generations, member_name, newer_than_record
+from etcdmesos.cluster.state.commands import ListMembers, PutRecordAside, Teardown
 from etcdmesos.cluster.state.events import UninstallAsked
 from etcdmesos.cluster.state.model import (
     Context,
-    KillAsked,
     MembershipView,
     Model,
     StoreLink,
@@ -38,11 +40,12 @@ from etcdmesos.cluster.state.record import (
 )
 from etcdmesos.cluster.state.settings import RunMode, Settings
 from etcdmesos.cluster.tasks.launch import Labels
-from etcdmesos.cluster.volumes import with_left
+from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.etcd.members import ListedMember, MemberList, addresses, place_of
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask
 from etcdmesos.mesos.tasks import ALIVE, DEAD, HEARSAY, MAY_RUN
 from etcdmesos.statemachine.context import SOON
+from etcdmesos.statemachine.step import RecordLoaded
 
 # The plan for uninstalling a cluster: end its tasks, then its framework, then delete its record.
 #
@@ -67,17 +70,23 @@ def plan_uninstall(context: Context) -> Context:
     if model.framework_is_over:
         if model.settings.run_mode is not RunMode.UNINSTALL:
             return context
-        return context.ask(DeleteRecord())
+        return gate.tear_down(context)
     left = tasks_left(model)
     limit = model.phase_since + 2 * (model.settings.grace + model.settings.kill_again)
     if left and context.now < limit:
-        return context.update(kills={**left, **model.kills}).wake_by(limit)
+        return _stop(context, left.values()).wake_by(limit)
     context = _leave_volumes(context)
     patience = limit + model.settings.member_timeout
     if context.model.record.volumes_left and context.now < patience:
         # A task that is back with its agent would keep its volume.
-        return context.update(kills={**left, **model.kills}).wake_by(patience)
-    return context.ask(Teardown())
+        return _stop(context, left.values()).wake_by(patience)
+    return gate.tear_down(context)
+
+
+def _stop(context: Context, tasks: Iterable[StopTask]) -> Context:
+    for task in tasks:
+        context = gate.stop_task(context, task)
+    return context
 
 
 def _leave_volumes(context: Context) -> Context:
@@ -86,25 +95,22 @@ def _leave_volumes(context: Context) -> Context:
     record = context.model.record
     if not any(member.volume for member in (*record.members, *record.lost_members)):
         return context
-    nobody = evolve(record, members=(), lost_members=())
-    alone = with_left(record, nobody, context.model.unix_time(context.now))
-    return context.update_record(
+    return leave_volumes(context, (*record.members, *record.lost_members)).update_record(
         members=tuple(evolve(member, volume=0.0) for member in record.members),
         lost_members=tuple(evolve(member, volume=0.0) for member in record.lost_members),
-        volumes_left=alone.volumes_left,
     )
 
 
-def tasks_left(model: Model) -> dict[str, KillAsked]:
+def tasks_left(model: Model) -> dict[str, StopTask]:
     """Tasks that may still run, without those out of reach: these are killed when their agents come
     back, as the framework has ended by then."""
     recorded = {
-        task.id: KillAsked.of(task)
+        task.id: StopTask.of(task)
         for member in model.record.members
         for task in member.tasks
         if not model.known_dead(task.id) and task.id not in model.out_of_reach
     }
-    return {**recorded, **model.kills}
+    return {**recorded, **{i: StopTask.of(status) for i, status in model.strays().items()}}
 
 
 def plan_putting_aside(context: Context) -> Context:
@@ -164,8 +170,13 @@ class Survivors:
 
 def plan_rebuild(context: Context) -> Context:
     """Read the master's state and etcd's list until the record can be rebuilt; then do so."""
-    told = context.model.settings.run_mode is RunMode.REBUILD
-    if told and context.model.store.loaded and launched_later(context.model):
+    model = context.model
+    told = model.settings.run_mode is RunMode.REBUILD and model.in_charge
+    if told and model.store.rebuilding:
+        # The step that loaded the new record saves its origin; nothing else is saved in it.
+        if not isinstance(context.event, RecordLoaded):
+            context = context.update(store=StoreLink(rebuilding=True))
+    elif told and newer_than_record(model):
         context = _without_outdated(context)
     if not (context.model.store.rebuilding and context.model.leadership.held):
         return context
@@ -185,12 +196,14 @@ def plan_rebuild(context: Context) -> Context:
     if isinstance(record, Reason):
         return context.wake_by(view.look_at)
     mesos = context.model.mesos
+    running = {i: status for i, status in context.model.tasks.items() if status.state in ALIVE}
     if mesos.subscribed:
         mesos = mesos.asking_for([task.id for m in record.members for task in m.tasks], context.now)
     return context.update(
         record=record,
-        tasks=ended_on_record(record),
-        kills={i: kill for i, kill in context.model.kills.items() if record.owner(i) is None},
+        tasks={**ended_on_record(record), **running},
+        kills={},
+        unexpected=frozenset(),
         mesos=mesos,
         leadership=evolve(context.model.leadership, epoch=record.epoch),
         store=StoreLink(loaded=True),
@@ -249,7 +262,8 @@ def survivors(model: Model) -> Survivors | Reason:
 def rebuilt(model: Model, found: Survivors, listing: MemberList) -> Record | Reason:
     """The rebuilt record of the cluster `found`, or why it can't be rebuilt."""
     settings, framework = model.settings, found.framework
-    generation = found.generation + SKIPPED_GENERATIONS
+    shown = [generation for _, generation in generations(model)]
+    generation = max([found.generation, *shown]) + SKIPPED_GENERATIONS
     everybody = [
         (task, labels)
         for task in (*framework.completed, *framework.tasks)
@@ -271,11 +285,12 @@ def rebuilt(model: Model, found: Survivors, listing: MemberList) -> Record | Rea
             members.append(member)
     numbers = [member.number for member in members]
     numbers += [labels.number for _, labels in everybody]
+    numbers += [int(member_name(name).removeprefix("etcd-")) for name in model.unexpected]
     record = Record(
         cluster_name=settings.cluster_name,
         framework_name=settings.framework_name,
         framework_id=framework.id,
-        epoch=max(labels.epoch for _, labels in everybody) + SKIPPED_EPOCHS,
+        epoch=max(model.record.epoch, *(labels.epoch for _, labels in everybody)) + SKIPPED_EPOCHS,
         target_size=settings.cluster_size,
         sizes_given=(settings.cluster_size,),
         generation=generation,

@@ -57,6 +57,47 @@ class Code(enum.Enum):
         "put the newest copy back, or have it rebuilt by -rebuild-record"
     )
 
+    CLUSTER_EXISTED = (
+        "not starting an empty cluster, as cluster {cluster} existed before and agents may have "
+        "its data: restore its record, or start the scheduler with -rebuild-record or "
+        "-restore-from; to start empty, first delete this record with -uninstall={cluster}"
+    )
+    ORIGIN_FLAG_MISSING = (
+        "not starting an empty cluster, as an earlier scheduler was started with {flag}: start "
+        "this one with {flag}, too; to start empty, first delete the record with "
+        "-uninstall={cluster}"
+    )
+
+    # What the gate waits for, besides
+    NOT_DECIDED = "that has not been decided"
+    OPERATION_IN_PROGRESS = "waiting for {operation} to finish"
+    ASKING_FOR_COPY = "asking {task} which data it holds"
+    STRAY_HAS_NEWEST_COPY = (
+        "{task} is no member any more, but is not stopped, as it has the newest copy of the data "
+        "(revision {revision}): copy it from {path}, and restore it"
+    )
+    DATA_NEEDS_ROOM = (
+        "{members} can be restarted without any loss: free resources on the agents, or accept the "
+        "loss with etcd-mesos-ctl {command}"
+    )
+    DISKS_FULL = (
+        "{members} will serve again without any loss once there is disk space: free some on {hosts}"
+    )
+    COPY_NEWER = (
+        "{holder} has revision {has}, and the best copy that can be used only {kept}: repair it, "
+        "or accept the loss with etcd-mesos-ctl reseed -member"
+    )
+    COPY_MAY_BE_NEWER = (
+        "{members} may have writes that {seed} lacks, and gave no snapshot: etcd-mesos-ctl reseed "
+        "goes on without them"
+    )
+    COPY_JUST_LOST = "{members} just ended or became unreachable, and may have the newest copy"
+    BACKUP_NEWER = "backup {backup} has revision {revision}, which no survivor has: checking it"
+    SEED_HAS_WRITES = "{member} is kept as the seed, as clients have written to it"
+    SEED_MAY_HAVE_WRITES = "{member} is kept as the seed, as clients may have written to it"
+    VOLUME_KEPT = "the volume of {member} is kept, as it may have writes that the cluster lacks"
+    VOLUME_MAY_BE_NEEDED = "the volume of {member} is kept until a quorum serves"
+
     # A lost record is rebuilt
     REBUILDING_RECORD = "rebuilding the record"
     WAITING_FOR_MEMBER_LIST = (

@@ -6,15 +6,17 @@ Mesos would keep both for ever, and any framework with that role could read the 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.state.commands import DestroyVolumes, Reconcile
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.copies import is_newer
+from etcdmesos.cluster.state.commands import Reconcile
 from etcdmesos.cluster.state.model import Context, Model, without
-from etcdmesos.cluster.state.record import LeftVolume, Record
+from etcdmesos.cluster.state.record import LeftVolume, Member, Record
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import Claim, Resource, claim_of, volume_id, without_volume
+from etcdmesos.mesos.resources import claim_of, volume_id
 
 SETTLED = 5.0
 """Seconds within which Mesos offers a volume that exists, again if it was not destroyed."""
@@ -31,36 +33,41 @@ ASKED_FOR = 600.0
 first minute of every hour, as its agent may be away for days, or for ever."""
 
 
-def with_left(before: Record, record: Record, unix: float, keep: float = 0.0) -> Record:
-    """`record` with the volumes of members that are on record in `before`, but no longer now.
-
-    After a reseed or restore, the volumes of the former cluster are kept for `keep` seconds: they
-    may have acknowledged writes that the new cluster lacks.  Not those of a living one that was set
-    back: a backup leads back, and agents may have no room for another volume meanwhile.
-    """
-    members = (*before.members, *before.lost_members)
-    if not any(member.volume for member in members):
-        return record
-    known = _accounted_for(record)
-    set_back = any(one.before and one.generation == record.generation for one in record.restores)
-    another = bool(before.lost_members) or before.generation != record.generation
-    # What is left while a restore goes on is of no use: of members without data, or without writes.
-    given_up = before.served and another and not set_back and not record.lost_members
-    gone = tuple(
+def leave_volumes(
+    context: Context, members: Iterable[Member], *, keep: float = 0.0, disposable: bool = False
+) -> Context:
+    """Note that `members` no longer need their volumes, whose data is kept for `keep` seconds."""
+    record, unix = context.model.record, context.model.unix_time(context.now)
+    known = {left.member for left in record.volumes_left}
+    gone = [
         LeftVolume(
             member=member.name,
-            framework_id=before.framework_id,
+            framework_id=record.framework_id,
             size=member.volume,
             agent_id=member.agent_id,
             hostname=member.hostname,
             since=unix,
-            until=unix + keep if given_up else 0.0,
+            until=unix + keep if keep else 0.0,
             started=bool(member.sandbox),
+            disposable=disposable or not member.sandbox,
         )
         for member in members
         if member.volume and member.tasks and member.name not in known
-    )
-    return _with_more(record, gone)
+    ]
+    return context.update(record=_with_more(record, gone)) if gone else context
+
+
+def note_volumes(context: Context, offers: Sequence[Offer]) -> Context:
+    """Note the volumes in `offers` that the record does not know."""
+    model = context.model
+    unix, record = model.unix_time(context.now), model.record
+    found = with_found(record, offers, unix, model.settings.keep_for)
+    if found is record:
+        return context
+    newer = {left.member for left in found.volumes_left if is_newer(record, left.member)}
+    if newer and not record.uninstalling:
+        return context.update(unexpected=model.unexpected | newer)
+    return context.update(record=found)
 
 
 def with_found(record: Record, offers: Iterable[Offer], unix: float, keep: float) -> Record:
@@ -146,45 +153,10 @@ def _ask_for_gone(context: Context) -> Context:
 
 
 def _destroy(context: Context, offer: Offer) -> Context:
-    record, unix = context.model.record, context.model.unix_time(context.now)
-    found = {left: _of(offer, record, left, unix) for left in record.volumes_left}
-    ours = [resource for resources in found.values() for resource in resources]
-    if not ours:
+    released = gate.release_resources(context, offer)
+    if released is None:
         return context
-    left = tuple(
-        evolve(left, asked=unix) if found[left] and not _kept(record, left, unix) else left
-        for left in found
-    )
-    volumes = tuple(resource for resource in ours if volume_id(resource))
-    rest = [without_volume(one) if volume_id(one) else one for one in ours]
-    return (
-        context.update_record(volumes_left=left)
-        .update(offers=without(context.model.offers, offer.id))
-        .emit(
-            DestroyVolumes(
-                offer_ids=(offer.id,),
-                volumes=volumes,
-                reserved=tuple(one for one in rest if claim_of(one) is not None),
-            )
-        )
-    )
-
-
-def _kept(record: Record, left: LeftVolume, unix: float) -> bool:
-    return unix < left.until and not record.uninstalling
-
-
-def _of(offer: Offer, record: Record, left: LeftVolume, unix: float) -> tuple[Resource, ...]:
-    """The resources in `offer` to release: that volume, and what was reserved with it.  While the
-    data is kept, only the latter, as another member may need it."""
-    kept = _kept(record, left, unix)
-    claim = Claim(framework_id=left.framework_id, cluster=record.cluster_name, member=left.member)
-    return tuple(
-        resource
-        for resource in offer.resources
-        if (volume_id(resource) == claim.volume_id and not kept)
-        or (claim_of(resource) == claim and not volume_id(resource))
-    )
+    return released.update(offers=without(context.model.offers, offer.id))
 
 
 def _forget(context: Context) -> Context:

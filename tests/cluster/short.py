@@ -9,11 +9,12 @@ from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.reseed.record import Reseed
 from etcdmesos.cluster.restore.record import Restore
 from etcdmesos.cluster.state import commands as c
-from etcdmesos.cluster.state.record import Change, Member, Record
+from etcdmesos.cluster.state.record import Change, Member, Origin, Record
 from etcdmesos.protocol.orders import (
     Backup,
     CancelBackup,
     CheckLog,
+    DescribeCopy,
     Discard,
     ReseedOrder,
     Seed,
@@ -39,6 +40,8 @@ def record(saved: Record) -> str:
         parts.append(f"failed {saved.failed_attempts}")
     if saved.served:
         parts.append(f"served as {saved.cluster_id}")
+    if saved.starts_from is not Origin.EMPTY:
+        parts.append(f"origin {saved.starts_from.value}")
     parts.append(" ".join(map(member, saved.members)) or "no members")
     if saved.change is not None:
         parts.append(change(saved.change))
@@ -111,7 +114,7 @@ def restore(recorded: Restore) -> str:
 
 def _order(message: c.SendMessage) -> str:
     order = decode(message.data)
-    if isinstance(order, Backup | CancelBackup | CheckLog):
+    if isinstance(order, Backup | CancelBackup | CheckLog | DescribeCopy):
         return f"order {order.epoch} {name_of(type(order))} {order.task_id}@{message.agent_id}"
     if isinstance(order, Discard):
         before = f" before {order.before}" if order.before else ""

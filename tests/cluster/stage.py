@@ -1,8 +1,8 @@
 """The stage of `scripts/*.txt`: each directive is something the outside does, in one line.
 
 The controller's answer is written down in the short form of `short.py`.  What recurs by itself
-(timers, probes and their answers) is played along silently, and shown only where it leads to more
-than another probe.
+(timers, probes, questions about copies) is played along silently, and shown only where it leads
+to more than another probe.
 """
 
 from __future__ import annotations
@@ -34,7 +34,14 @@ from etcdmesos.cluster.status.why import reasons
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Unavailability
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol.member_spec import MemberSpec
-from etcdmesos.protocol.orders import ExecutorState, LogReport, Report, SavedSnapshot, encode
+from etcdmesos.protocol.orders import (
+    CopyReport,
+    ExecutorState,
+    LogReport,
+    Report,
+    SavedSnapshot,
+    encode,
+)
 from etcdmesos.statemachine.controller import event_name
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import make, short
@@ -47,7 +54,7 @@ from tests.cluster.stage_restores import RestoreDirectives, restore_settings
 OF_THE_MASTER = {"unreachable", "unknown", "dropped", "error", "lost", "gone", "gone_by_operator"}
 """States that the master reports in its own words: nothing to acknowledge."""
 
-OF_THE_EXECUTOR = ("sandbox", "ended", "draining", "loading")
+OF_THE_EXECUTOR = ("sandbox", "ended", "draining", "loading", "down")
 """What an executor attaches to its word."""
 
 
@@ -104,6 +111,7 @@ class Stage(BackupDirectives, DefragDirectives, MovingDirectives, RestoreDirecti
         fails = step.save is not None and self.store != "ok"
         silent = (*RECURRING, c.ReadMaintenance)
         shown = [short.command(x) for x in step.commands if not isinstance(x, silent)]
+        shown = [line for line in shown if " describe_copy " not in line]
         if step.save is not None:
             if self.store in ("ok", "unknown-written"):
                 self.stored = step.save
@@ -432,6 +440,22 @@ class Stage(BackupDirectives, DefragDirectives, MovingDirectives, RestoreDirecti
         said = encode(LogReport(task_id=_task_id(task), obstacle=" ".join(obstacle)))
         agent, executor = self._agent_of(_task_id(task)), _task_id(task)
         self.feed(e.ExecutorSaid(agent_id=agent, executor_id=executor, data=said), task)
+
+    def do_copy(self, task: str, *options: str) -> None:
+        """An executor answers the last question about its data: `copy etcd-1 revision=120`,
+        `cluster_id=c2`, `generation=7`, `down="disk full"`."""
+        task_id, texts = _task_id(task), _options(options)
+        question = f" describe_copy {task_id}@"
+        assert any(question in short.command(x) for x in self.asked), f"{task} was not asked"
+        report = CopyReport(
+            task_id=task_id,
+            epoch=1,
+            generation=int(texts.pop("generation", "1")),
+            revision=int(texts.pop("revision", "100")),
+            **{"cluster_id": "c1", "sandbox": f"/sandbox/{task_id}", **texts},
+        )
+        said = e.ExecutorSaid(agent_id="a", executor_id=task_id, data=encode(report))
+        self.feed(said, f"{task} has revision {report.revision}")
 
     def do_seeded(self, name: str) -> None:
         """etcd of this member serves as a new cluster, of itself alone."""

@@ -10,10 +10,18 @@ from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.observe.tasks import take_task_update
 from etcdmesos.cluster.state.commands import DestroyVolumes, Reconcile
 from etcdmesos.cluster.state.events import OffersReceived, TaskUpdated, TimerFired
-from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink
+from etcdmesos.cluster.state.model import (
+    Context,
+    HeldOffer,
+    MemberView,
+    MesosLink,
+    Model,
+    ProgressView,
+    StoreLink,
+)
 from etcdmesos.cluster.state.record import Record, encode
 from etcdmesos.cluster.status.why import why
-from etcdmesos.cluster.volumes import IN_VAIN, SETTLED, plan_volumes, with_found, with_left
+from etcdmesos.cluster.volumes import IN_VAIN, SETTLED, leave_volumes, plan_volumes, with_found
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Resource, as_volume, reserved, volume_id
 from etcdmesos.mesos.tasks import TaskState
@@ -30,6 +38,20 @@ def record(*members: int, **changes: object) -> Record:
     return make.record(*kept, framework_id="fw", served=True, generation=1, **changes)
 
 
+def in_charge(record: Record, **changes: object) -> Model:
+    """Of a connected scheduler."""
+    model = Controller().start(make.settings())
+    links = {"store": StoreLink(loaded=True), "mesos": MesosLink(subscribed=True)}
+    return evolve(model, record=record, **{**links, **changes})
+
+
+def leaving(record: Record, *members: int, keep: float = 0.0) -> Record:
+    """`record` after those of the three members have left."""
+    context = Context(model=in_charge(record), event=TimerFired(), now=0.0)
+    gone = [member for member in MEMBERS if member.number in members]
+    return leave_volumes(context, gone, keep=keep).model.record
+
+
 def of_etcd_2(record: Record) -> Offer:
     """The volume of etcd-2 on agent b, and cpus."""
     claim = record.claim_of("etcd-2")
@@ -38,12 +60,14 @@ def of_etcd_2(record: Record) -> Offer:
     return evolve(make.offer("b-1", "b"), resources=(cpus, as_volume(disk, claim, "")))
 
 
-def destroyed(record: Record, now: float) -> tuple[list[str], list[str]]:
+def destroyed(record: Record, now: float, *, serving: bool = True) -> tuple[list[str], list[str]]:
     """(volumes that are destroyed, names of what is given back) when agent b offers the volume of
     etcd-2, and what was reserved with it."""
     offer = of_etcd_2(record)
-    model = Controller().start(make.settings())
-    model = evolve(model, record=record, offers={"b-1": HeldOffer(offer=offer, since=now)})
+    model = in_charge(record, offers={"b-1": HeldOffer(offer=offer, since=now)})
+    if serving:
+        views = {m.name: MemberView(latest=make.health(m.name), latest_at=now) for m in MEMBERS}
+        model = evolve(model, views=views, progress=ProgressView(made_at=now))
     context = plan_volumes(Context(model=model, event=TimerFired(), now=now))
     asked = [command for command in context.commands if isinstance(command, DestroyVolumes)]
     volumes = [volume_id(one) for command in asked for one in command.volumes]
@@ -52,16 +76,17 @@ def destroyed(record: Record, now: float) -> tuple[list[str], list[str]]:
 
 def test_the_volume_of_a_member_that_was_replaced_is_destroyed() -> None:
     """All that was reserved with it is free again."""
-    left = with_left(record(1, 2, 3), record(1, 3), 0.0, DAY)
+    left = leaving(record(1, 3), 2)
     assert destroyed(left, 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
 def test_volumes_on_machines_that_never_return_do_not_fill_the_record() -> None:
     """ZooKeeper takes 1 MB.  Whichever is offered after all is destroyed, like any other."""
-    now = record()
+    now = record(1, 3)
     for number in range(1, 4001):
         one = make.member(number, "b", volume=512.0, sandbox="/s")
-        now = with_left(evolve(now, members=(one,)), now, 0.0, DAY)
+        context = Context(model=in_charge(now), event=TimerFired(), now=0.0)
+        now = leave_volumes(context, [one]).model.record
     assert [left.member for left in now.volumes_left[-2:]] == ["etcd-3999", "etcd-4000"]
     assert len(encode(now)) < 100_000
     found = with_found(now, [of_etcd_2(now)], 0.0, DAY)
@@ -69,32 +94,31 @@ def test_volumes_on_machines_that_never_return_do_not_fill_the_record() -> None:
 
 
 def test_the_volume_of_a_member_on_record_is_never_destroyed() -> None:
-    """Nor that of one which comes back if a restore fails."""
-    assert destroyed(with_left(record(1, 2, 3), record(1, 2, 3), 0.0, DAY), 1.0) == ([], [])
+    """Nor that of one which comes back if a restore fails, even if a planner proposes it."""
+    assert destroyed(leaving(record(1, 2, 3), 2), 1.0) == ([], ["cpus"])
     restoring = evolve(record(), lost_members=record(1, 2, 3).members)
-    assert with_left(record(1, 2, 3), restoring, 0.0, DAY).volumes_left == ()
-    assert len(with_left(restoring, record(), 0.0, DAY).volumes_left) == 3
+    assert destroyed(leaving(restoring, 2), 1.0) == ([], ["cpus"])
+
+
+def test_without_a_quorum_no_volume_with_data_is_destroyed() -> None:
+    """It may have the only copy that is left."""
+    left = leaving(record(1, 3), 2)
+    assert destroyed(left, 1.0, serving=False) == ([], ["cpus"])
+    empty = evolve(left, volumes_left=(evolve(left.volumes_left[0], disposable=True),))
+    assert destroyed(empty, 1.0, serving=False) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
 def test_what_a_new_cluster_may_lack_is_kept_for_a_day() -> None:
     """Its cpus and memory are free at once: new members need them."""
-    left = with_left(record(1, 2, 3), evolve(record(1), generation=2), 0.0, DAY)
+    left = leaving(record(1), 2, 3, keep=DAY)
     assert destroyed(left, 1.0) == ([], ["cpus"])
     assert destroyed(left, DAY + 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
     assert destroyed(evolve(left, uninstalling=True), 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
-def test_what_a_cluster_had_that_was_set_back_makes_room_for_new_members() -> None:
-    """Or it would have a single member for a day, where each agent has room for one volume."""
-    restored = make.restored(2, "etcd-1", before="the way back")
-    set_back = evolve(record(1), generation=2, restores=(restored,))
-    left = with_left(record(1, 2, 3), set_back, 0.0, DAY)
-    assert destroyed(left, 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
-
-
 def test_what_was_destroyed_is_forgotten_without_another_offer() -> None:
     """An agent with nothing left to offer would keep an uninstall waiting."""
-    left = with_left(record(1, 2, 3), record(1, 3), 0.0, DAY)
+    left = leaving(record(1, 3), 2)
     asked = evolve(left, volumes_left=tuple(evolve(v, asked=10.0) for v in left.volumes_left))
     model = evolve(Controller().start(make.settings()), record=asked)
     # While nobody is subscribed, nothing is offered, destroyed or not.
@@ -117,7 +141,7 @@ def test_what_an_agent_still_has_of_a_member_that_is_forgotten_is_given_back() -
 
 
 def test_what_is_known_or_of_others_is_not_found() -> None:
-    for known in (record(1, 2, 3), with_left(record(1, 2, 3), record(1, 3), 0.0, DAY)):
+    for known in (record(1, 2, 3), leaving(record(1, 3), 2)):
         assert with_found(known, [of_etcd_2(known)], 5.0, DAY) is known
     others = record(1, cluster_name="another")
     assert with_found(others, [of_etcd_2(record())], 5.0, DAY) is others
@@ -126,7 +150,7 @@ def test_what_is_known_or_of_others_is_not_found() -> None:
 def test_a_volume_is_gone_with_its_agent() -> None:
     """Its agent is asked about as long as it offers nothing.  Mesos says of no agent that it is
     gone for good, but of every task that was there."""
-    left = with_left(record(1, 2, 3), record(1, 3), 0.0, DAY)
+    left = leaving(record(1, 3), 2)
     link = MesosLink(subscribed=True)
     model = evolve(Controller().start(make.settings()), record=left, mesos=link)
     context = plan_volumes(Context(model=model, event=TimerFired(), now=1.0))
@@ -141,7 +165,7 @@ def test_a_volume_is_gone_with_its_agent() -> None:
 def test_an_uninstall_waits_for_hosts_that_may_be_back_under_another_id() -> None:
     """They offer the volume of the agent that is gone; once the framework has ended, nobody could
     destroy it."""
-    left = evolve(with_left(record(1, 2, 3), record(1, 3), 0.0, DAY), uninstalling=True)
+    left = evolve(leaving(record(1, 3), 2), uninstalling=True)
     link = MesosLink(subscribed=True)
     model = Controller().start(make.settings())
     model = evolve(model, record=left, gone_agents=frozenset("b"), mesos=link)
@@ -153,7 +177,7 @@ def test_an_uninstall_waits_for_hosts_that_may_be_back_under_another_id() -> Non
 
 def test_an_uninstall_names_what_it_waits_for() -> None:
     """The member whose volume is left, and the machine."""
-    left = evolve(with_left(record(1, 2, 3), record(), 0.0, DAY), uninstalling=True)
+    left = evolve(leaving(record(), 1, 2, 3), uninstalling=True)
     model = evolve(Controller().start(make.settings()), record=left, phase="uninstalling")
     sentence = why(model, 1.0)
     for member in MEMBERS:
@@ -163,7 +187,7 @@ def test_an_uninstall_names_what_it_waits_for() -> None:
 
 def test_an_uninstall_ends_though_somebody_has_removed_a_volume() -> None:
     """The agent offers all but that.  At first another framework of the role may be holding it."""
-    left = evolve(with_left(record(1, 2, 3), record(1, 3), 0.0, DAY), uninstalling=True)
+    left = evolve(leaving(record(1, 3), 2), uninstalling=True)
     model = Controller().start(make.settings())
     rest = {"b-1": HeldOffer(offer=make.offer("b-1", "b"), since=0.0)}
     model = evolve(model, record=left, offers=rest, mesos=MesosLink(subscribed=True))

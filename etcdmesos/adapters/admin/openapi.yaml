@@ -363,6 +363,7 @@ components:
               proven: {type: boolean}
               by_operator: {type: boolean}
               past: {type: array, items: {type: string}, description: Where the data of the other members is}
+              backup: {type: string, description: "The backup that was used, as it was newer than every survivor"}
             required: [text, at]
         restore:
           description: The one under way, or given up

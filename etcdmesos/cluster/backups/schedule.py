@@ -10,10 +10,11 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import Manifest, expired, origin_in, origin_of
+from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
 from etcdmesos.cluster.cutover import published, revision_of
 from etcdmesos.cluster.health.assessment import CORRUPT, Assessment, assess, defragmenting, loading
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety.copies import backups
 from etcdmesos.cluster.state.commands import (
     AbandonBackup,
     DeleteBackup,
@@ -26,7 +27,6 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import BackupSettings
 from etcdmesos.cluster.state.views import BackupRun, BackupStage, Survivor
-from etcdmesos.cluster.status.backups import newest
 from etcdmesos.cluster.tasks.launch import message
 from etcdmesos.etcd.errors import lacks_access
 from etcdmesos.protocol import orders
@@ -80,16 +80,14 @@ differ."""
 
 
 def plan_backups(context: Context) -> Context:
-    """Read the list of backups, continue or begin a backup, or delete an old one: whatever is
-    due."""
+    """Read the list of backups, and continue or begin a backup: whatever is due."""
     settings = context.model.settings.backups
     if settings is None:
         return context
     context = _plan_calling_off(_plan_look(context, settings))
     if context.model.backups.run is not None:
         return _plan_run(context, settings)
-    context = _plan_beginning(context, settings)
-    return context if context.model.backups.run is not None else _plan_tidying(context, settings)
+    return _plan_beginning(context, settings)
 
 
 def look_at_backups(context: Context) -> Context:
@@ -254,6 +252,7 @@ def _count(context: Context, member: Member, run: BackupRun, settings: BackupSet
         tool=settings.tool,
         survivor=run.survivor is not None,
         restored_from=_ancestor(model.record),
+        unchanged_from=0 if run.survivor else _unchanged_from(model.record, report.revision),
     )
     ends_at = context.now + settings.limit_of(report.size)
     counting = evolve(run, stage=BackupStage.COUNTING, ends_at=ends_at)
@@ -266,6 +265,15 @@ def _count(context: Context, member: Member, run: BackupRun, settings: BackupSet
             )
         )
     )
+
+
+def _unchanged_from(record: Record, revision: int) -> int:
+    """The revision of the seed's snapshot, if nothing was written between the last reseed and
+    `revision`; else 0."""
+    for last in record.reseeds[-1:]:
+        if last.generation == record.generation and revision == last.revision + last.bump:
+            return last.revision
+    return 0
 
 
 def _ancestor(record: Record) -> str:
@@ -285,6 +293,18 @@ def _again(context: Context, run: BackupRun) -> Context:
         return context
     # A write through this one brings a token that it takes.
     return context.ask(ProbeProgress(member=member.name, **member.reached))
+
+
+def trouble(model: Model) -> Reason | None:
+    """What is wrong with backups; None when nothing is."""
+    view = model.backups
+    if model.settings.backups is None:
+        return None
+    if view.failures:
+        return Reason(Code.BACKUP_FAILED, failures=view.failures, said=view.failure)
+    if view.tidying:
+        return Reason(Code.OLD_BACKUPS_KEPT, said=view.tidying)
+    return None
 
 
 def with_run(context: Context, run: BackupRun) -> Context:
@@ -320,35 +340,6 @@ def _call_off(context: Context, run: BackupRun) -> Context:
         return context
     off = evolve(context.model.backups, called_off=(run.task_id, run.name))
     return context.update(backups=off).emit(AbandonBackup(name=run.name, way=run.way))
-
-
-# Old ones
-
-
-DELETED_AT_MOST = 3
-"""Of the oldest backups: one that is locked, say, holds up no others.  But where nothing may be
-deleted, there is no use in trying all."""
-
-
-def _plan_tidying(context: Context, settings: BackupSettings) -> Context:
-    """Delete old backups one by one; only by a list that was just read, and never during a reseed,
-    or when the cluster is about to be set back to one of them."""
-    view, order = context.model.backups, context.model.setting_back
-    if context.model.under_way(ReadCatalogue, DeleteBackup) or context.model.record.reseed:
-        return context
-    if view.catalogue is None or (order is not None and not order.failure):
-        return context
-    last = view.catalogue.newest
-    apart = 2 * (settings.interval + settings.limit_of(last.size if last else 0))
-    origin = origin_of(context.model.record.framework_id)
-    gone = expired(view.catalogue, settings.keep, origin, apart)
-    if view.tidying and not gone:
-        return context.update(backups=evolve(view, tidying=""))
-    for name in gone[:DELETED_AT_MOST]:
-        context = context.ask(DeleteBackup(name=name))
-        if context.model.under_way(DeleteBackup):
-            return context
-    return context
 
 
 # Backups before dangerous changes: the next step of a rollout, the removal of a member that may be
@@ -427,7 +418,7 @@ def _is_fresh(model: Model, now: float) -> bool:
     begun = view.last_begun
     if view.last is not None and view.last.cluster_id == cluster_id and begun is not None:
         return now - begun <= FRESH
-    made = newest(view)
+    made = next(iter(backups(model)), None)
     # Its time is from another host's clock: one far in the future is not trusted.
     return (
         made is not None

@@ -8,13 +8,15 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.health.assessment import NOSPACE, Assessment, assess, missed_anew, voters
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import DefragmentMember
 from etcdmesos.cluster.state.commands import Command, Defragment, DisarmAlarm
-from etcdmesos.cluster.state.events import CommandDone, MemberDefragmented
+from etcdmesos.cluster.state.events import CommandDone, DefragAsked, MemberDefragmented
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.views import BackupStage, DefragRun
-from etcdmesos.cluster.status.progress import obstacle
 from etcdmesos.statemachine.context import event_of
 
 BY_ITSELF_AGAIN = 600.0
@@ -22,7 +24,7 @@ BY_ITSELF_AGAIN = 600.0
 
 
 def begin(context: Context) -> Context:
-    """Begin to free space.  Allowed only while there is no obstacle."""
+    """Begin to free space.  Allowed only while the gate would permit it."""
     model, now = context.model, context.now
     run = DefragRun(
         began=now,
@@ -47,7 +49,7 @@ def plan_defrag(context: Context) -> Context:
     if run is None or not run.under_way or model.under_way(Defragment, DisarmAlarm):
         return context
     state = assess(model, context.now)
-    if (why_not := obstacle(model, context.now)) is not None:
+    if (why_not := gate.objection(model, DefragmentMember(), context.now)) is not None:
         give_up = run.since + model.settings.defrag_patience
         if context.now >= give_up:
             given_up = Reason(Code.DEFRAG_GIVEN_UP, because=(why_not,))
@@ -65,7 +67,7 @@ def _begin_by_itself(context: Context) -> Context:
         return context
     if run is not None and context.now < run.began + BY_ITSELF_AGAIN:
         return context.wake_by(run.began + BY_ITSELF_AGAIN)
-    return begin(context) if obstacle(model, context.now) is None else context
+    return begin(context) if gate.allows(model, DefragmentMember(), context.now) else context
 
 
 def _defragment(context: Context, run: DefragRun, state: Assessment) -> Context | None:
@@ -80,7 +82,7 @@ def _defragment(context: Context, run: DefragRun, state: Assessment) -> Context 
     member = next((m for m in followers or left if m.name != busy), None)
     if member is None:
         return context
-    return context.ask(Defragment(member=member.name, revision=run.revision, **member.reached))
+    return gate.defragment(context, member, run.revision)
 
 
 def _disarm(context: Context, run: DefragRun, state: Assessment) -> Context:
@@ -129,3 +131,34 @@ def take_defrag_outcome(context: Context, command: Command) -> Context:
     return _over(
         context, run, Reason(Code.DEFRAG_FAILED, member=command.member, said=said), failed=True
     )
+
+
+def objection_to_defrag(model: Model, now: float) -> str:
+    """Why the operator can't have space freed now; "" when he can."""
+    if (under_way := doing(model)) is not None:
+        return str(under_way)
+    if refused := refused_in(model.phase, DefragAsked):
+        return refused
+    if (why_not := gate.objection(model, DefragmentMember(), now)) is not None:
+        return f"not now: {why_not}; members do not answer while they are defragmented"
+    return ""
+
+
+def doing(model: Model) -> Reason | None:
+    """What is under way; None when nothing is."""
+    run = model.defrag
+    if run is None or not run.under_way:
+        return None
+    asked = member_asked(model)
+    coming = tuple(name for name in run.left if name != asked)
+    if not asked:
+        return Reason(Code.WAITING_TO_DEFRAGMENT, members=coming)
+    if asked not in run.left:
+        return Reason(Code.DISARMING_ALARM, alarm=NOSPACE)
+    return Reason(Code.DEFRAGMENTING, member=asked, members=coming)
+
+
+def member_asked(model: Model) -> str:
+    """The member with a command under way; "" if there is none."""
+    command = model.under_way(Defragment) or model.under_way(DisarmAlarm)
+    return "" if command is None else command.member

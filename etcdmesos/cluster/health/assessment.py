@@ -18,7 +18,7 @@ from etcdmesos.cluster.state.model import Context, MemberView, Model, without
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
 from etcdmesos.etcd.members import Alarm, MemberHealth
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
-from etcdmesos.protocol.member_spec import LOADING, said_with
+from etcdmesos.protocol.member_spec import LOADING, Down, said_with
 from etcdmesos.protocol.orders import COPIED, ExecutorState, Report
 
 # The conditions and plans of one step ask the same of the same model, many times over.
@@ -85,6 +85,14 @@ class Assessment:
 def voters(record: Record) -> tuple[Member, ...]:
     """The voters of the configuration in force, as recorded."""
     return tuple([m for m in record.members if m.role is Role.VOTER and m.step is not Step.ADDING])
+
+
+def learner(record: Record) -> Member | None:
+    """The member on its way to becoming a voter; there is at most one."""
+    for member in record.members:  # a loop, as this runs many times in each step
+        if member.role is Role.LEARNER:
+            return member
+    return None
 
 
 def serves(record: Record, health: MemberHealth) -> bool:
@@ -163,12 +171,18 @@ def busy_with_data(model: Model, member: Member) -> bool:
     """
     seen = not any(task.id in model.out_of_reach for task in member.tasks)
     rewrites = seen and _defragmented_by_us(model, member)
-    return rewrites or any(map(may_load_data, statuses(model, member)))
+    loads = any(map(may_load_data, statuses(model, member))) and down(model, member) is None
+    return rewrites or loads
+
+
+def down(model: Model, member: Member) -> Down | None:
+    """Why the executor of `member` runs without its etcd; None if it has not said so."""
+    return model.down.get(member.tasks[-1].id) if model.down and member.tasks else None
 
 
 def loading(model: Model, member: Member) -> bool:
     """Whether etcd of `member` may be reading its data, by its executor's word."""
-    return any(map(loads_data, statuses(model, member)))
+    return any(map(loads_data, statuses(model, member))) and down(model, member) is None
 
 
 def loads_data(status: TaskStatus) -> bool:

@@ -5,20 +5,23 @@ Written from the invariants of the charts, not from the plans that they check.
 
 from __future__ import annotations
 
+from etcdmesos.backups.manifest import GENERATIONS_KEPT, origin_in, origin_of
 from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
 from etcdmesos.cluster.restore.permission import under_way
 from etcdmesos.cluster.restore.record import Restore, RestoreStage
 from etcdmesos.cluster.state.commands import DeleteBackup, Launch, SendMessage
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Role
+from etcdmesos.cluster.state.record import ChangeKind, Member, Origin, Record, Role
 from etcdmesos.cluster.state.record import Step as MemberStep
 from etcdmesos.errors import InvariantBroken
+from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.orders import (
     Backup,
     CancelBackup,
     CheckLog,
+    DescribeCopy,
     Discard,
     ExecutorState,
     FetchBackup,
@@ -49,11 +52,25 @@ def check_backups(step: Step[Model, Record]) -> None:
 
 
 def _check_deletion(model: Model, name: str) -> None:
-    catalogue = model.backups.catalogue
+    catalogue, record = model.backups.catalogue, model.record
     if catalogue is None or catalogue.newest is None:
         raise InvariantBroken("a backup would be deleted before a newer one was verified")
     if name == catalogue.newest.name:
         raise InvariantBroken("the newest backup would be deleted")
+    if under_way(model) is not None or model.phase == "reseeding":
+        raise InvariantBroken("a backup would be deleted during a reseed or restore")
+    if any(name == restored.before for restored in record.restores):
+        raise InvariantBroken("the backup that undoes a restore would be deleted")
+    doomed = next((one for one in catalogue.backups if one.name == name), None)
+    if doomed is None:
+        return  # it was never finished
+    if origin_in(name) != origin_of(record.framework_id):
+        raise InvariantBroken("another framework's backup would be deleted")
+    ours = [one for one in catalogue.backups if origin_in(one.name) == origin_in(name)]
+    later = {one.generation for one in ours if one.generation > doomed.generation}
+    same = (one for one in ours if one.generation == doomed.generation and one != doomed)
+    if len(later) < GENERATIONS_KEPT and all(one.revision < doomed.revision for one in same):
+        raise InvariantBroken("the last backup before a reseed or restore would be deleted")
 
 
 def _check_order(model: Model, order: Backup | CancelBackup) -> None:
@@ -87,7 +104,7 @@ def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
     on from their own data."""
     restore = record.restore
     if spec.data_from:
-        if restore is not None and restore.stage is not RestoreStage.FAILED:
+        if restore is not None and restore.stage not in (RestoreStage.FAILED, RestoreStage.SEEDING):
             raise InvariantBroken("a member would go on from its data while a backup is restored")
         return
     if restore is None:
@@ -95,6 +112,8 @@ def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
             raise InvariantBroken(
                 "a cluster that has ever served is never bootstrapped empty again"
             )
+        if member.initial_state == "new" and record.starts_from is not Origin.EMPTY:
+            raise InvariantBroken("an empty cluster in the place of one that was waited for")
         return
     if restore.stage is not RestoreStage.FETCHING or len(record.members) != 1:
         raise InvariantBroken("one member is launched to be restored, once that is on record")
@@ -151,6 +170,9 @@ def _in_its_stage(restore: Restore, order: Order) -> bool:
 QUIET = (ExecutorState.HELD, ExecutorState.MEASURING, ExecutorState.SEEDING, ExecutorState.SEEDED)
 
 
+HARMLESS = (Backup, CancelBackup, CheckLog, DescribeCopy, NewCertificate)
+
+
 def check_orders(before: Model, step: Step[Model, Record]) -> None:
     """Raises InvariantBroken when an order of `step` must not be let out."""
     for command in step.commands:
@@ -163,7 +185,7 @@ def check_orders(before: Model, step: Step[Model, Record]) -> None:
                 _check(step.model, order)
             elif isinstance(order, Discard):
                 _check_discard(step.model, order)
-            elif not isinstance(order, Backup | CancelBackup | CheckLog | NewCertificate):
+            elif not isinstance(order, HARMLESS):
                 raise InvariantBroken("an order of a kind that nobody gives")
     _check_seed(before, step.model)
     _check_setting_back(before, step.model)
@@ -230,6 +252,7 @@ def _check_seed(before: Model, after: Model) -> None:
             return
     if not before.store.loaded:
         return  # read from the store: another scheduler recorded it
+    _check_newest(after, reseed)
     possible = [name for name in _voters(after.record) if not _accounted_for(after, name)]
     if reseed.proven and any(
         2 * len(set(possible) & config) > len(config) for config in _configurations(after.record)
@@ -239,6 +262,27 @@ def _check_seed(before: Model, after: Model) -> None:
         if reseed.proven or (reseed.unproven and _given_up(after, name)):
             continue
         raise InvariantBroken(f"a seed while {name} may serve, unproven and not given up by Mesos")
+
+
+def _check_newest(model: Model, reseed: Reseed) -> None:
+    """No held member has a snapshot with more than the seed's, unless the operator chose it."""
+    if reseed.living or reseed.member or reseed.chosen is None or reseed.point is not None:
+        return
+    for member in model.record.members:
+        report = model.reports.get(member.tasks[-1].id) if member.tasks else None
+        if report is None or report.snapshot is None or model.ended(member):
+            continue
+        ours = (report.generation, report.cluster_id) == (
+            reseed.generation,
+            model.record.cluster_id,
+        )
+        if ours and report.snapshot.revision > reseed.chosen.revision and _runs(model, member):
+            raise InvariantBroken(f"a seed with less than {member.name} has")
+
+
+def _runs(model: Model, member: Member) -> bool:
+    status = model.tasks.get(member.tasks[-1].id)
+    return status is not None and status.state is TaskState.RUNNING
 
 
 def _voters(record: Record) -> set[str]:

@@ -66,6 +66,7 @@ def check(before: Model, step: Step[Model, Record]) -> None:
     ends = any(isinstance(command, Teardown | DeleteRecord) for command in step.commands)
     if ends and not (model.store.loaded and model.record.uninstalling):
         raise InvariantBroken("the end of a cluster that is not on record")
+    _check_kills(before, step)
     _check_reconfiguration(step)
     _check_defragmentation(step)
     _check_launches(before, step)
@@ -87,6 +88,22 @@ def changes_the_cluster(change: Command, record: Record) -> bool:
     return not isinstance(change, SendMessage)
 
 
+def _check_kills(before: Model, step: Step[Model, Record]) -> None:
+    """A voter that serves is killed only for its restart, alone, and while all others serve."""
+    model, record = step.model, step.model.record
+    tasks = {c.task_id for c in step.commands if isinstance(c, Kill)}
+    tasks |= {c.executor_id for c in step.commands if isinstance(c, Shutdown)}
+    if not tasks or record.uninstalling or not record.served or record.reseed or record.restore:
+        return
+    serving = _seen_serving(model)
+    begun = (task for task in tasks - before.kills.keys() if task not in model.down)
+    for member in filter(None, map(record.owner, begun)):
+        others = [m for m in voters(record) if m != member]
+        spared = all(m.id in serving and not model.ending(m) for m in others)
+        if not (member.renewal and spared and has_quorum(len(others), len(others) + 1)):
+            raise InvariantBroken(f"{member.name} would be killed, and the cluster needs it")
+
+
 def _check_volumes(step: Step[Model, Record]) -> None:
     """Of members that are on record with a volume, nothing is destroyed."""
     record = step.model.record
@@ -96,6 +113,10 @@ def _check_volumes(step: Step[Model, Record]) -> None:
             owners = {volume_id(volume).partition(".")[0] for volume in command.volumes}
             if owners & members and not record.uninstalling:
                 raise InvariantBroken("the volume of a member on record is destroyed")
+            needed = {left.member for left in record.volumes_left if not left.disposable}
+            alone = record.served and all(map(step.model.ended, record.members))
+            if owners & needed and alone and not record.uninstalling:
+                raise InvariantBroken("a volume is destroyed that may have the only copy")
 
 
 def _check_reconfiguration(step: Step[Model, Record]) -> None:

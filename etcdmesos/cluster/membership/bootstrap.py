@@ -15,10 +15,8 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.connections import obstacle
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.health.assessment import quorum, statuses
-from etcdmesos.cluster.moving.members import awaited
 from etcdmesos.cluster.placement.constraints import tally
 from etcdmesos.cluster.placement.offered import excluded, places_for, room, usable
 from etcdmesos.cluster.placement.places import Place
@@ -26,11 +24,15 @@ from etcdmesos.cluster.placement.selection import AgentFailures, Failure, back_o
 from etcdmesos.cluster.reason import Code, Reason, of_an_end
 from etcdmesos.cluster.restore.permission import unable
 from etcdmesos.cluster.restore.record import RestoreStage
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import BootstrapEmpty
+from etcdmesos.cluster.safety.origin import awaits
 from etcdmesos.cluster.state.commands import Command, Launch
 from etcdmesos.cluster.state.model import Context, Model, without
-from etcdmesos.cluster.state.record import Member, Step
+from etcdmesos.cluster.state.record import Member, Origin, Step
 from etcdmesos.cluster.state.views import Terms
 from etcdmesos.cluster.tasks.launch import given_now, new_member, server_task
+from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.mesos.resources import sums
 from etcdmesos.mesos.tasks import MAY_RUN, TaskState
 from etcdmesos.statemachine.asking import apart, doubling
@@ -43,8 +45,6 @@ STOOD_STILL = 1.0
 def plan_bootstrap(context: Context) -> Context:
     """Gather places and launch all members, or give up the attempt under way if it is hopeless."""
     members = context.model.record.members
-    if context.model.record.restore is not None or awaited(context.model):
-        return context  # the cluster is made from a backup or taken in, never empty
     if not members:
         return _gather(context)
     if any(m.step is Step.REMOVING for m in members):
@@ -75,17 +75,19 @@ def gathering(model: Model, now: float) -> bool:
             return bool(record.lost_members) and not record.restore.by_operator
         launching = record.restore.stage is RestoreStage.LAUNCHING and not unable(model)
         return launching and now >= model.restoring.again_at
-    return not (record.served or awaited(model)) and now >= model.retry_at
+    return awaits(record, Origin.EMPTY) and now >= model.retry_at
 
 
 def _gather(context: Context) -> Context:
     model, now = context.model, context.now
+    if not gate.allows(model, BootstrapEmpty(), now):
+        return context.update(gang_since=None)
     if now < model.retry_at:
         return context.wake_by(model.retry_at)
     settings = model.settings
     size = model.record.target_size
     fitting = room(model, size, now)
-    if not fitting or obstacle(model):
+    if not fitting:
         return context.update(gang_since=None)  # plan_offers declines what is not needed
     if fitting == size:
         return _launch(context, places_for(model, usable(model, now), size, now))
@@ -296,7 +298,8 @@ def _finish_giving_up(context: Context) -> Context:
     wait = doubling(settings.retry_first, settings.retry_most, attempts)
     ended = [task.id for member in model.record.members for task in member.tasks]
     return (
-        context.update_record(members=(), failed_attempts=attempts, cluster_id="")
+        leave_volumes(context, model.record.members, disposable=True)
+        .update_record(members=(), failed_attempts=attempts, cluster_id="")
         .update(
             retry_at=context.now + wait,
             views={},

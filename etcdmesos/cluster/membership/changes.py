@@ -7,50 +7,55 @@ each: only the list says whether the change took place.  Which change is due is 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.health.assessment import Assessment
-from etcdmesos.cluster.membership.departure import may_leave, spare
+from etcdmesos.cluster.membership.departure import may_leave
+from etcdmesos.cluster.membership.failures import reason_to_replace
 from etcdmesos.cluster.membership.newcomers import barred
-from etcdmesos.cluster.membership.replacement import (
-    learner_limit,
-    may_remove,
-    reason_to_replace,
-    serving_ids,
-)
+from etcdmesos.cluster.membership.replacement import learner_limit
 from etcdmesos.cluster.moving.record import LeftOutside
 from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.placement.selection import Failure, back_off_from
 from etcdmesos.cluster.reason import Code, Reason, of_an_end
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import RemoveFromCluster
+from etcdmesos.cluster.safety.budget import serving_ids
 from etcdmesos.cluster.state.commands import (
     AddLearner,
     Launch,
     ListMembers,
     PromoteLearner,
-    RemoveMember,
 )
-from etcdmesos.cluster.state.model import Context, KillAsked, Model, without
+from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Role, Step
 from etcdmesos.cluster.tasks.launch import given_now, server_task, with_task
+from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.etcd.members import ListedMember, MemberList
-from etcdmesos.mesos.tasks import ALIVE
+from etcdmesos.mesos.tasks import TaskState, TaskStatus
 
 # Taking a removed member off the record, and learning from its end about its agent.
 
 
-def tasks_to_end(model: Model, members: Iterable[Member]) -> dict[str, KillAsked]:
-    """By id, the tasks of former `members` that may still run, to be killed.  Tasks thought to be
-    dead are killed as strays if they return."""
-    return {
-        task.id: KillAsked.of(task)
+def dismiss(context: Context, members: Sequence[Member], *, keep: float = 0.0) -> Context:
+    """Prepare for `members` to leave the record: their tasks become strays, and their volumes are
+    left, to be kept for `keep` seconds."""
+    # A task without any status yet was launched all the same.
+    launched = {
+        task.id: TaskStatus(
+            task_id=task.id,
+            agent_id=task.agent_id,
+            executor_id=task.executor_id,
+            state=TaskState.STAGING,
+        )
         for member in members
         for task in member.tasks
-        # A task without any status yet was launched all the same.
-        if (status := model.tasks.get(task.id)) is None or status.state in ALIVE
     }
+    context = context.update(tasks={**launched, **context.model.tasks})
+    return leave_volumes(context, members, keep=keep)
 
 
 def forget(context: Context, member: Member) -> Context:
@@ -65,12 +70,15 @@ def forget(context: Context, member: Member) -> Context:
         context = _note_left_outside(context, member)
     elif not planned:
         context = _learn_from(context, member)
-    return context.update_record(members=members, change=None).update(
-        kills={**model.kills, **tasks_to_end(model, [member])},
-        views=without(model.views, member.name),
-        joining_since=without(model.joining_since, member.name),
-        out_of_reach=without(model.out_of_reach, *ids),
-        abandoned=model.abandoned.difference(ids),
+    return (
+        dismiss(context, [member])
+        .update_record(members=members, change=None)
+        .update(
+            views=without(model.views, member.name),
+            joining_since=without(model.joining_since, member.name),
+            out_of_reach=without(model.out_of_reach, *ids),
+            abandoned=model.abandoned.difference(ids),
+        )
     )
 
 
@@ -251,18 +259,14 @@ def _finish_removal(
         if member is not None:
             return forget(context, member)
         return context.update_record(change=None)
-    serving = serving_ids(model, state, context.now)
-    if entry.name and not may_remove(entry, listing, serving):
-        return _give_up_removal(context, member)  # another one may have to go first
+    if not gate.allows(model, RemoveFromCluster(entry), context.now):
+        return _give_up_removal(context, member)  # it is needed, or another one has to go first
     if member is not None and member.step is not Step.REMOVING:
         return _give_up_removal(context, member)  # it was restarted on its data
-    serves = entry.id in serving
-    if member is not None and serves and not reason_to_replace(model, member, context.now):
-        unneeded = change.planned and may_leave(model.record, member)
-        if not (unneeded and spare(model, state, context.now)):
-            return _give_up_removal(context, member)  # it serves again, or is needed again
-    through = _through(model, state)
-    return context.ask(RemoveMember(member=change.member, id=entry.id, **through.reached))
+    serves = entry.id in serving_ids(model, context.now)
+    if member is not None and serves and not (change.planned and may_leave(model.record, member)):
+        return _give_up_removal(context, member)  # it serves again
+    return gate.remove_member(context, entry, change.member, _through(model, state))
 
 
 def _give_up_removal(context: Context, member: Member | None) -> Context:

@@ -23,9 +23,9 @@ from etcdmesos.cluster.health.assessment import (
     voters,
 )
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.permission import may_begin
 from etcdmesos.cluster.reseed.safety import quorum_gone
-from etcdmesos.cluster.restore.permission import automatic
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import BeginReseed, RestoreLost
 from etcdmesos.cluster.state.commands import Command, MoveLeader
 from etcdmesos.cluster.state.events import CommandDone
 from etcdmesos.cluster.state.model import Context, HandoverView, Model
@@ -81,28 +81,11 @@ def most_members(record: Record) -> int:
     return record.target_size + (replaced or joining)
 
 
-def spare(model: Model, state: Assessment, now: float) -> bool:
-    """Whether more members serve than are wanted, and every one answers."""
-    return len(voters(model.record)) > model.record.target_size and all_answer(model, state, now)
-
-
-def all_answer(model: Model, state: Assessment, now: float) -> bool:
-    """Whether every voter serves, has answered just now, and has the same data as the others."""
+def next_to_leave(model: Model, state: Assessment) -> Member | None:
+    """The member that leaves next; None unless there are more voters than wanted."""
     config = voters(model.record)
-    return (
-        state.serving
-        and len(state.agreeing) == len(config)
-        and not any(model.view(m.name).failing_since is not None for m in config)
-        and not any(defragmenting(model, m) for m in config)
-        and not any(m.id in corrupt(model, now) for m in config)
-    )
-
-
-def next_to_leave(model: Model, state: Assessment, now: float) -> Member | None:
-    """The member that leaves next; None when none does, or not yet."""
-    if not spare(model, state, now):
+    if len(config) <= model.record.target_size:
         return None
-    config = voters(model.record)
     zones = Counter((m.region, m.zone) for m in config)
 
     def order(member: Member) -> tuple[int, bool, int, int]:
@@ -249,11 +232,14 @@ def _outcome(model: Model, now: float, names: Sequence[str]) -> str:
     record = evolve(model.record, members=members)
     after = evolve(model, record=record, tasks={**model.tasks, **ends})
     if all(after.ended(member) for member in after.record.members):
-        what = automatic(after, now) or "it would be restored from its newest backup at once"
+        what = (
+            gate.objection(after, RestoreLost(), now)
+            or "it would be restored from its newest backup at once"
+        )
         return f"every member would be dead, and the cluster lost: {what}"
     if quorum_gone(after, now):
-        verdict = may_begin(after, now)
-        next_step = "the cluster would be reseeded at once" if verdict.granted else verdict.why
+        waits = gate.objection(after, BeginReseed(), now)
+        next_step = waits or "the cluster would be reseeded at once"
         return f"quorum would be lost: {next_step}"
     return f"{', '.join(names)} would be replaced one by one"
 

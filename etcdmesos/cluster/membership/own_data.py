@@ -20,7 +20,7 @@ from etcdmesos.cluster.membership.restart_terms import (
 )
 from etcdmesos.cluster.placement.places import Place, own_place
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.members import dead, nobody_left
+from etcdmesos.cluster.reseed.members import dead, nobody_left, seed_of
 from etcdmesos.cluster.reseed.safety import configurations, proven, quorum_gone
 from etcdmesos.cluster.restore.permission import under_way
 from etcdmesos.cluster.rollout.given import launches_unread, role_missed
@@ -158,6 +158,9 @@ def to_restart(model: Model, now: float) -> tuple[Member, ...]:
     While no quorum serves, these are all that left data, however long ago: agents may be away for
     days.
     """
+    if (seed := seed_of(model.record)) is not None:
+        watched = model.phase in ("reseeding", "restoring")
+        return (seed,) if watched and has_data(model, seed) and to_go_on(model, seed) else ()
     if not _may_restart(model, now):
         return ()
     missing = quorum_missing(model, now)
@@ -193,6 +196,8 @@ def _may_restart(model: Model, now: float) -> bool:
 def quorum_missing(model: Model, now: float) -> bool:
     """Whether there is no quorum: too many members have ended, quorum is lost for another reason,
     or restarted members do not serve yet."""
+    if seed_of(model.record) is not None:
+        return True
     if proven(configurations(model.record), dead(model), frozenset()):
         return model.record.served
     return quorum_gone(model, now) or (bool(model.restarts) and not assess(model, now).serving)

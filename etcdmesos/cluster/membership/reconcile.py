@@ -18,6 +18,7 @@ from etcdmesos.cluster.health.assessment import (
     electing,
     fresh_view,
     leader_ended,
+    learner,
     progressing,
     refuses,
     serves_others,
@@ -31,7 +32,6 @@ from etcdmesos.cluster.membership.replacement import (
     Blocked,
     Repair,
     lacks_member,
-    learner,
     next_change,
     vanished,
 )
@@ -177,11 +177,6 @@ def _let_go(
         return finish(context, change, listing, state) if off else context
     repair = vanished(context.model.record, listing)
     return context if repair is None else _start(context, repair)
-
-
-def changing(model: Model) -> bool:
-    """Whether a change is under way, or a learner has yet to be promoted."""
-    return model.record.change is not None or learner(model.record) is not None
 
 
 def place_wanted(model: Model, now: float) -> bool:

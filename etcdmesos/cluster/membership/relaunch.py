@@ -8,23 +8,31 @@ from attrs import evolve
 
 from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.health.assessment import Assessment, assess, has_quorum, missed_anew, voters
-from etcdmesos.cluster.membership.departure import all_answer
+from etcdmesos.cluster.health.assessment import (
+    Assessment,
+    assess,
+    has_quorum,
+    missed_anew,
+    voters,
+)
 from etcdmesos.cluster.membership.own_data import (
     Restartable,
     next_restart,
     to_restart,
 )
-from etcdmesos.cluster.membership.replacement import learner, reason_to_replace
 from etcdmesos.cluster.membership.restart_terms import amounts_for
 from etcdmesos.cluster.placement.places import Place, own_shortage
+from etcdmesos.cluster.reseed.members import seed_of
 from etcdmesos.cluster.restore.permission import under_way
 from etcdmesos.cluster.rollout.given import launched_with, of_restarted, role_missed
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.state.commands import Launch
-from etcdmesos.cluster.state.model import Context, KillAsked, Model, RestartView, without
+from etcdmesos.cluster.state.model import Context, Model, RestartView, without
 from etcdmesos.cluster.state.record import Member, Record, Step
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.launch import given_now, options_had, server_task, with_task
+from etcdmesos.cluster.tasks.stopping import stop_tasks
 from etcdmesos.statemachine.asking import doubling
 
 # Restarting a healthy member on its data, in a new task with the present flags.
@@ -52,11 +60,10 @@ def next_to_end(model: Model, state: Assessment, now: float) -> Member | None:
     """The next member to restart, the leader last; None when none is due yet."""
     record = model.record
     wanted = [m for m in voters(record) if m.renewal and not objection_to_restart(record, m)]
-    if not wanted or learner(record) is not None or not all_answer(model, state, now):
+    member = next(iter(in_turn(wanted, state)), None)
+    if member is None or model.ending(member) or model.ended(member):
         return None
-    if any(model.ending(member) for member in record.members):
-        return None
-    return in_turn(wanted, state)[0]
+    return member if gate.allows(model, StopTask.of(member.tasks[-1]), now) else None
 
 
 def in_turn(members: Iterable[Member], state: Assessment) -> list[Member]:
@@ -64,25 +71,11 @@ def in_turn(members: Iterable[Member], state: Assessment) -> list[Member]:
     return sorted(members, key=lambda member: (member.id == state.leader, member.number))
 
 
-def renewing(model: Model, now: float) -> bool:
-    """Whether a member is being restarted: between two tasks, and not given up."""
-    return any(
-        member.renewal
-        and (model.ended(member) or model.ending(member))
-        and reason_to_replace(model, member, now) is None
-        for member in model.record.members
-    )
-
-
 def end_task(context: Context, member: Member) -> Context:
-    """Kill its task.  `renewal` is on record, so a scheduler that takes over does the same."""
-    model = context.model
-    kills = {task.id: KillAsked.of(task) for task in member.tasks if not model.known_dead(task.id)}
-    return context.update(
-        kills={**model.kills, **kills},
-        # Earlier failures say nothing about the new task.
-        restarts=without(model.restarts, member.name),
-    )
+    """Kill its task.  `renewal` is saved, so a scheduler that takes over does the same."""
+    # Earlier failures say nothing about the new task.
+    context = context.update(restarts=without(context.model.restarts, member.name))
+    return stop_tasks(context, [member])
 
 
 def renewed(member: Member) -> Member:
@@ -105,6 +98,11 @@ def plan_restarts(context: Context) -> Context:
     while (found := next_restart(context.model, context.now)) is not None:
         context = _launch(context, found)
     return _note_shortages(context)
+
+
+def restart_seed(context: Context) -> Context:
+    """Restart a seed whose task has ended on its data: clients may have written to it."""
+    return context if seed_of(context.model.record) is None else plan_restarts(context)
 
 
 def _note_shortages(context: Context) -> Context:
@@ -183,7 +181,12 @@ def _launch(context: Context, found: Restartable) -> Context:
     )
     # What the member has shown is forgotten here.
     record = evolve(model.record.with_member(member), highest_revision=highest_revision(model))
-    task = server_task(member, place, record, settings, own_data=True)
+    if seed_of(record) == member:
+        # The seed's ID is not known yet, and the saved one is that of the data it set aside.
+        task = server_task(evolve(member, id=""), place, record, settings, own_data=True)
+        record = evolve(record, reseed=record.reseed and evolve(record.reseed, restarted=True))
+    else:
+        task = server_task(member, place, record, settings, own_data=True)
     counters = model.counters
     view = RestartView(tries=tries, at=context.now, again_at=again_at)
     # It has the whole time again, so one that is about to return is not removed.

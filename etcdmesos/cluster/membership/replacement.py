@@ -5,7 +5,7 @@ a quorum etcd commits nothing, not even the change that would repair it.  From t
 below, which are also etcd's own advice (etcd.io: FAQ, runtime configuration):
 
 - One change at a time, and the next one only after etcd has listed the result.
-- A dead voter is removed only if the healthy ones are a quorum of those that remain (`may_remove`).
+- A dead voter is removed only if the healthy ones are a quorum of those that remain (the gate).
 - It is removed before its replacement is added.  With three voters, one of them dead, a fourth
   would raise the quorum from two to three, and the two healthy ones could commit nothing without
   it.
@@ -22,38 +22,33 @@ below, which are also etcd's own advice (etcd.io: FAQ, runtime configuration):
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 from attrs import frozen
 
 from etcdmesos.cluster.backups.schedule import backup_awaited
 from etcdmesos.cluster.health.assessment import (
-    FRESH_INTERVALS,
     Assessment,
     assess,
-    busy_with_data,
     copying,
-    corrupt,
-    has_quorum,
     leader_ended,
-    silent_for,
-    statuses,
+    learner,
 )
 from etcdmesos.cluster.membership.departure import most_members, next_to_leave
 from etcdmesos.cluster.membership.departure import why as why_it_leaves
+from etcdmesos.cluster.membership.failures import reason_to_replace, reasons_to_replace
 from etcdmesos.cluster.membership.newcomers import barred
 from etcdmesos.cluster.membership.own_data import members_awaited as awaited_members
-from etcdmesos.cluster.membership.own_data import stays, wait_for
+from etcdmesos.cluster.membership.own_data import wait_for
 from etcdmesos.cluster.moving.record import Invitation
 from etcdmesos.cluster.placement.constraints import tally
 from etcdmesos.cluster.placement.offered import excluded, places_for, usable
 from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.placement.selection import avoided_at
-from etcdmesos.cluster.reason import Code, Reason, of_an_end
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import RemoveFromCluster
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Role, Step
 from etcdmesos.etcd.members import ListedMember, MemberList
-from etcdmesos.mesos.tasks import TaskState
 
 CAUGHT_UP = 0.9
 """The part of the leader's log that a learner must have; etcd's own threshold (readyPercent)."""
@@ -79,92 +74,9 @@ def next_repair(model: Model, listing: MemberList, state: Assessment, now: float
         _ghost(model.record, listing)
         or vanished(model.record, listing)
         or _of_the_learner(model, state, now)
-        or _dead_voter(model, listing, state, now)
+        or _dead_voter(model, listing, now)
         or _departure(model, listing, state, now)
     )
-
-
-def learner(record: Record) -> Member | None:
-    """The member on its way to becoming a voter; there is at most one."""
-    for member in record.members:  # a loop, as this runs many times in each step
-        if member.role is Role.LEARNER:
-            return member
-    return None
-
-
-def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None:
-    """Why `member` has to be replaced; None when it does not."""
-    name, settings = member.name, model.settings
-    if model.ended(member):
-        if stays(model, member, now):
-            return None
-        return of_an_end(name, model.tasks[member.tasks[-1].id])
-    if member.id in corrupt(model, now):
-        return Reason(Code.MEMBER_CORRUPT, member=name)
-    if member.step in (Step.VOTER, Step.REMOVING):
-        patience = _patience_with(model, member)
-        apart = now - model.apart_since.get(name, now)
-        # It may come back, so it stays as long as no replacement could be launched.
-        if apart >= patience and barred(model) is None:
-            return Reason(Code.MEMBER_NOT_IN_QUORUM, member=name, seconds=patience)
-        return None
-    away = [now - at for t in member.tasks if (at := model.out_of_reach.get(t.id)) is not None]
-    if away and min(silent_for(model, member, now), *away) >= settings.member_timeout:
-        return Reason(Code.MEMBER_TIMEOUT, member=name, seconds=settings.member_timeout)
-    if member.role is Role.VOTER and _late_to_start(model, member, now):
-        return Reason(Code.MEMBER_START_TIMEOUT, member=name, seconds=settings.bootstrap_limit)
-    return None
-
-
-def _late_to_start(model: Model, member: Member, now: float) -> bool:
-    """Whether `member`, which was never seen serving, had the time for it."""
-    if any(status.state is TaskState.RUNNING for status in statuses(model, member)):
-        return False  # its executor sees it serve before we do
-    restart = model.restarts.get(member.name)
-    since = max(model.attempt_since, restart.at if restart is not None else 0.0)
-    # Without the others nobody can join: after a loss of quorum it needs a moment.
-    together = now - model.apart_since.get(member.name, now) >= model.settings.watch_gap
-    return together and now >= since + model.settings.bootstrap_limit
-
-
-def _patience_with(model: Model, member: Member) -> float:
-    """How long a voter may be cut off from those that serve.
-
-    Not long once its agent has left for good: the agent kills its executors, but Mesos drops their
-    last status updates.  Longer while its etcd reads or rewrites all its data, and so answers
-    nobody: another member would have to get a copy of that first.
-    """
-    settings, patience = model.settings, model.settings.member_timeout
-    if any(task.id in model.abandoned for task in member.tasks):
-        patience = min(2 * settings.probe_patience, patience)
-    elif busy_with_data(model, member):
-        patience = max(patience, settings.bootstrap_limit + copying(model))
-    # Its last answer as one of those that serve is valid for this long.
-    return max(patience, FRESH_INTERVALS * settings.probe_interval)
-
-
-def reasons_to_replace(model: Model, now: float) -> Mapping[str, Reason]:
-    """By name, the members that have to be replaced, and why."""
-    found = {member.name: reason_to_replace(model, member, now) for member in model.record.members}
-    return {name: why for name, why in found.items() if why is not None}
-
-
-def may_remove(entry: ListedMember, listing: MemberList, serving: frozenset[str]) -> bool:
-    """Whether `entry` can be removed: the healthy voters that remain are a quorum of the rest.
-
-    `serving` holds the ids of healthy voters.  A learner counts towards no quorum.
-    """
-    if entry.learner:
-        return True
-    rest = [e for e in listing.members if not e.learner and e.id != entry.id]
-    return bool(rest) and has_quorum(sum(e.id in serving for e in rest), len(rest))
-
-
-def serving_ids(model: Model, state: Assessment, now: float) -> frozenset[str]:
-    """etcd's ids of the voters that serve and whose data is not corrupt."""
-    # As they say: one that was to be removed before it was ever seen has none on record.
-    healths = (model.view(name).latest for name in state.agreeing)
-    return frozenset(one.member_id for one in healths if one is not None) - corrupt(model, now)
 
 
 def entry_of(member: Member, listing: MemberList) -> ListedMember | None:
@@ -270,7 +182,7 @@ def _started(model: Model, member: Member, listing: MemberList) -> bool:
     return answered or (entry is not None and entry.name != "")
 
 
-def _dead_voter(model: Model, listing: MemberList, state: Assessment, now: float) -> Repair | None:
+def _dead_voter(model: Model, listing: MemberList, now: float) -> Repair | None:
     """The first voter that has to be replaced and can be removed; none while a learner has yet to
     start."""
     joining = learner(model.record)
@@ -281,10 +193,8 @@ def _dead_voter(model: Model, listing: MemberList, state: Assessment, now: float
             reasons_to_replace(model, now).get(member.name) if member.role is Role.VOTER else None
         )
         entry = entry_of(member, listing) if trouble is not None else None
-        if trouble is not None and entry is not None:
-            others = serving_ids(model, state, now) - {entry.id}
-            if may_remove(entry, listing, others):
-                return Repair(kind=ChangeKind.REMOVE, member=member, id=entry.id, why=trouble)
+        if trouble and entry and gate.allows(model, RemoveFromCluster(entry), now):
+            return Repair(kind=ChangeKind.REMOVE, member=member, id=entry.id, why=trouble)
     return None
 
 
@@ -292,11 +202,11 @@ def _departure(model: Model, listing: MemberList, state: Assessment, now: float)
     """The healthy member to remove, as more members serve than are wanted."""
     if learner(model.record) is not None:
         return None
-    member = next_to_leave(model, state, now)
+    member = next_to_leave(model, state)
     entry = entry_of(member, listing) if member is not None else None
-    if member is None or entry is None:
+    if member is None or entry is None or member.name not in state.agreeing:
         return None
-    if not may_remove(entry, listing, serving_ids(model, state, now) - {entry.id}):
+    if not gate.allows(model, RemoveFromCluster(entry), now):
         return None
     why = why_it_leaves(model, member)
     return Repair(kind=ChangeKind.REMOVE, member=member, id=entry.id, why=why, planned=True)

@@ -8,16 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.cluster.connections import obstacle
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.membership.departure import LARGEST
 from etcdmesos.cluster.membership.newcomers import barred, numbers
 from etcdmesos.cluster.moving.decisions import MOVE, Adopted, named, taken_in
-from etcdmesos.cluster.moving.members import awaited
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety.origin import awaits, obstacle
 from etcdmesos.cluster.state.commands import Command, FindOutsiders
 from etcdmesos.cluster.state.events import OutsidersFound
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import Origin
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.views import AdoptionView
 from etcdmesos.cluster.tasks.launch import etcd_options
@@ -37,10 +37,15 @@ SAME_FOR_ALL = {
 """Options that all members of a cluster must have alike, with etcd's defaults."""
 
 
+def adopts(model: Model) -> bool:
+    """Whether this scheduler is to adopt a cluster, and knows where that serves."""
+    return awaits(model.record, Origin.ADOPTED) and bool(model.settings.adopt)
+
+
 def adopt_if_new(context: Context) -> Context:
     """Look at the cluster that -adopt names, and take it in once nothing stands in the way."""
     model, view = context.model, context.model.adoption
-    if not awaited(model) or obstacle(model) is not None:
+    if not adopts(model) or obstacle(model) is not None:
         return context
     fresh = view.found is not None and view.found_at == context.now
     if view.found is not None and fresh and not any(objections(model, view.found, context.now)):

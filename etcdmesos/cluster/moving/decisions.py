@@ -16,7 +16,7 @@ from etcdmesos.cluster.decisions import Decision, Machine
 from etcdmesos.cluster.moving.members import outsider, with_client_url
 from etcdmesos.cluster.moving.record import Invitation, Move, MoveStage
 from etcdmesos.cluster.state.model import Context, MembershipView, MemberView, Model
-from etcdmesos.cluster.state.record import Member, Role, Step
+from etcdmesos.cluster.state.record import Member, Origin, Role, Step
 from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember
 from etcdmesos.statemachine.context import event_of
 
@@ -74,6 +74,7 @@ def taken_in(model: Model, found: FoundCluster, now: float) -> Model:
         attempted_generation=generation,
         cluster_id=found.cluster_id,
         served=True,
+        starts_from=Origin.EMPTY,
         members=tuple(_found(one, name, generation) for name, one in names.items()),
         target_size=max(record.target_size, len(names))
         if model.settings.cluster_size_given

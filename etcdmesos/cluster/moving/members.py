@@ -8,18 +8,11 @@ from attrs import evolve
 
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.moving.record import Outside
-from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
 from etcdmesos.etcd.members import ListedMember, addresses, from_elsewhere, is_local, place_of
 
 OURS = re.compile(r"etcd-\d+")
 """What members here are called."""
-
-
-def awaited(model: Model) -> bool:
-    """Whether a cluster is to be taken in, so that no empty one is begun."""
-    record = model.record
-    return bool(model.settings.adopt) and not (record.served or record.members or record.restores)
 
 
 def outsiders(record: Record) -> tuple[Member, ...]:

@@ -12,7 +12,7 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import decide, refused_in
-from etcdmesos.cluster.membership.replacement import learner
+from etcdmesos.cluster.health.assessment import learner
 from etcdmesos.cluster.moving.decisions import (
     MOVE,
     AllInside,

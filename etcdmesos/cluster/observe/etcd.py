@@ -7,16 +7,18 @@ from attrs import evolve
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.health.assessment import (
     assess,
+    learner,
     missed_anew,
     next_moment,
     next_probe_at,
     serves,
     serves_others,
 )
-from etcdmesos.cluster.membership.replacement import learner, strangers
+from etcdmesos.cluster.membership.replacement import strangers
 from etcdmesos.cluster.moving.members import as_listed, outsiders
+from etcdmesos.cluster.reseed.members import in_reach
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.model import Context, MemberView, ProgressView
+from etcdmesos.cluster.state.model import Context, MemberView, ProgressView, without
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.etcd.members import MemberHealth, MemberList
 from etcdmesos.statemachine.context import event_of
@@ -38,6 +40,8 @@ def take_health(context: Context) -> Context:
         probe_at=next_probe_at(context.model, event.member, context.now),
     )
     context = context.update(views={**context.model.views, event.member: seen})
+    if event.member in context.model.lost_at and member in in_reach(context.model):
+        context = context.update(lost_at=without(context.model.lost_at, event.member))
     if event.member in context.model.apart_since:
         context = _note_return(context, member)
     if serves(context.model.record, event.health):

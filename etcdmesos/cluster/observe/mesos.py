@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.cluster.safety.origin import is_new
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, without
 from etcdmesos.cluster.state.settings import RunMode
-from etcdmesos.cluster.volumes import with_found
+from etcdmesos.cluster.volumes import note_volumes
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 
@@ -112,7 +113,7 @@ def give_up_framework(context: Context) -> Context:
     message, record = event_of(context, e.FrameworkRefused).message, context.model.record
     removed = any(words in message.lower() for words in REMOVED)
     if removed and record.framework_id:
-        if record.members or record.served or record.uninstalling:
+        if not is_new(record) or record.uninstalling:
             return framework_removed(context, message)
         return not_subscribed(context.update_record(framework_id=""), message)
     return context.emit(
@@ -148,8 +149,7 @@ def take_offers(context: Context) -> Context:
     """Hold new offers until the plan has looked at them; note what is left in them of members."""
     model, new = context.model, event_of(context, e.OffersReceived).offers
     if model.store.loaded:
-        unix, keep = model.unix_time(context.now), model.settings.keep_for
-        context = context.update(record=with_found(model.record, new, unix, keep))
+        context = note_volumes(context, new)
     held = {offer.id: HeldOffer(offer=offer, since=context.now) for offer in new}
     return context.update(offers={**model.offers, **held})
 

@@ -9,15 +9,17 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.cluster.backups.schedule import trouble
+from etcdmesos.cluster.connections import missing_link
 from etcdmesos.cluster.decisions import decide, refused_in
 from etcdmesos.cluster.defrag import running as defrag
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.membership import departure, relaunch
 from etcdmesos.cluster.moving.members import halved
 from etcdmesos.cluster.observe.tasks import take_end
-from etcdmesos.cluster.reseed.decisions import RESEED, Ordered
+from etcdmesos.cluster.reseed.decisions import RESEED, Ordered, SeedFailed
 from etcdmesos.cluster.reseed.record import ReseedStage
-from etcdmesos.cluster.reseed.stages import begin
+from etcdmesos.cluster.reseed.stages import begin, objection_to_reseed
 from etcdmesos.cluster.rollout import running
 from etcdmesos.cluster.rollout.running import (
     UP_TO_DATE,
@@ -35,10 +37,6 @@ from etcdmesos.cluster.state.events import RolloutAsked
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import BY_OPERATOR, Pause, Step
 from etcdmesos.cluster.state.settings import RollingUpdate
-from etcdmesos.cluster.status import progress as telling
-from etcdmesos.cluster.status.backups import trouble
-from etcdmesos.cluster.status.dry_runs import objection_to_reseed
-from etcdmesos.cluster.status.why import why
 from etcdmesos.foreign_text import cut
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.units import iso
@@ -96,6 +94,8 @@ def take_reseed(context: Context) -> Context:
     if reseed is None or reseed.stage is ReseedStage.RELEASING:
         begun = begin(context, ORDERED, unproven=True, by_operator=True, member=member)
         return accepted(begun, said)
+    if reseed.stage is ReseedStage.SEEDING:
+        context = decide(RESEED, context, SeedFailed(why="was abandoned by the operator"))
     return accepted(decide(RESEED, context, Ordered(why=ORDERED, member=member)), said)
 
 
@@ -218,9 +218,9 @@ def take_move_leader(context: Context) -> Context:
 def take_defrag(context: Context) -> Context:
     """Begin to free space in etcd."""
     model = context.model
-    if not not_now(context) and (under_way := telling.doing(model)) is not None:
+    if not not_now(context) and (under_way := defrag.doing(model)) is not None:
         return accepted(context, str(under_way))
-    if objection := not_now(context) or telling.objection_to_defrag(model, context.now):
+    if objection := not_now(context) or defrag.objection_to_defrag(model, context.now):
         return refused(context, objection)
     context = defrag.begin(context)
     return accepted(context, "compacts all history, then defragments the members one by one")
@@ -237,7 +237,7 @@ def not_now(context: Context) -> str:
     model = context.model
     if model.in_charge:
         return ""
-    return f"not now: {why(model, context.now)}"
+    return f"not now: {missing_link(model)}"
 
 
 def accepted(context: Context, text: str) -> Context:

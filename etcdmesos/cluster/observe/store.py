@@ -7,13 +7,14 @@ from attrs import evolve
 from etcdmesos.cluster.membership.departure import with_size_given
 from etcdmesos.cluster.moving.members import halved
 from etcdmesos.cluster.rollout.given import as_reached
+from etcdmesos.cluster.safety.origin import awaits, with_origin
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, StoreLink, ended_on_record, still_known
-from etcdmesos.cluster.state.record import BY_DRAIN, Member, Pause, Record
+from etcdmesos.cluster.state.record import BY_DRAIN, Member, Origin, Pause, Record
 from etcdmesos.cluster.state.record import Step as MemberStep
 from etcdmesos.cluster.state.settings import AUTO_COMPACTION, RunMode, Settings
-from etcdmesos.cluster.volumes import with_found
+from etcdmesos.cluster.volumes import note_volumes
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 
@@ -51,8 +52,7 @@ def take_record(context: Context) -> Context:
     if loaded is None and settings.run_mode in (RunMode.UNINSTALL, RunMode.FORGET):
         reason = f"there is no record of cluster {settings.cluster_name}"
         return context.emit(c.Exit(status=2, reason=reason))
-    if settings.run_mode is RunMode.REBUILD and not (record.members or record.served):
-        return context.update(record=record, store=StoreLink(rebuilding=True))
+
     if ours and record.epoch > ours:
         return context.emit(
             c.Exit(status=1, reason="another scheduler has taken over this cluster")
@@ -68,30 +68,34 @@ def take_record(context: Context) -> Context:
     if settings.run_mode is RunMode.UNINSTALL:
         record = evolve(record, uninstalling=True)
     elif settings.run_mode is not RunMode.FORGET:
-        record = with_size_given(record, settings)
+        record = with_origin(with_size_given(record, settings), settings)
     if settings.auto_compaction:
         record = evolve(record, auto_compaction=settings.auto_compaction)
     record = as_reached(record, settings)
-    offers = [held.offer for held in context.model.offers.values()]
-    unix = context.model.unix_time(context.now)
-    record = with_found(record, offers, unix, settings.keep_for)
+
     # Of tasks that were never on record (their launch was not let out), nothing is remembered:
     # their names may be used now, for the first time.
     tasks = still_known(context.model.tasks, record)
     mesos = context.model.mesos
     context = context.emit(*[c.Acknowledge(status=one) for one in mesos.unacknowledged.values()])
-    return context.update(
+    context = context.update(
         mesos=evolve(mesos, unacknowledged={}),
         record=record,
         tasks={**ended_on_record(record), **tasks},
         # Whom a write that did not arrive made one of the past is not: the plans ask again.
         kills={i: kill for i, kill in context.model.kills.items() if record.owner(i) is None},
         leadership=evolve(leadership, epoch=record.epoch),
-        store=StoreLink(loaded=True, load_at=store.load_at, saves_failed=store.saves_failed),
+        store=StoreLink(
+            loaded=True,
+            rebuilding=settings.run_mode is RunMode.REBUILD and awaits(record, Origin.ESTABLISHED),
+            load_at=store.load_at,
+            saves_failed=store.saves_failed,
+        ),
         attempt_since=context.now,
         attempt_taken_over=context.model.attempt_taken_over or not ours,
         joining_since={},
     )
+    return note_volumes(context, [held.offer for held in context.model.offers.values()])
 
 
 def _on_this_clock(pause: Pause, now: float) -> Pause:

@@ -20,19 +20,21 @@ from etcdmesos.cluster.health.assessment import (
     serves_others,
     silent_for,
 )
+from etcdmesos.cluster.observe.copies import take_description, with_down
 from etcdmesos.cluster.reason import of_an_end
 from etcdmesos.cluster.reseed.members import dead
 from etcdmesos.cluster.reseed.safety import configurations, proven
 from etcdmesos.cluster.rollout.given import MACHINE
+from etcdmesos.cluster.safety.copies import is_newer, member_name
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.model import Context, KillAsked, Model, still_known, without
-from etcdmesos.cluster.state.record import BY_DRAIN, Member, Step
+from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, still_known, without
+from etcdmesos.cluster.state.record import BY_DRAIN, NOWHERE, Member, Step
 from etcdmesos.foreign_text import cut_name
 from etcdmesos.mesos.tasks import ALIVE, REFUSED, TaskState, TaskStatus
 from etcdmesos.protocol import orders
-from etcdmesos.protocol.member_spec import DRAINING, said_with
-from etcdmesos.protocol.orders import BadMessage, ExecutorState, LogReport, Report
+from etcdmesos.protocol.member_spec import DOWN, DRAINING, said_with
+from etcdmesos.protocol.orders import BadMessage, CopyReport, ExecutorState, LogReport, Report
 from etcdmesos.statemachine.context import event_of
 
 FORMER_TASKS = 20
@@ -54,22 +56,56 @@ def take_task_update(context: Context) -> Context:
         return context.update(mesos=heard.asking_for([status.task_id], context.now))
     known = context.model.tasks
     before = known.get(status.task_id)
+    if before is not None and status.over and status.task_id in context.model.down:
+        status = evolve(status, last_words=before.complaint)  # why it had to be killed
     if before is None:
         known = still_known(known, context.model.record, FORMER_TASKS)
     latest = status
     if before is not None and before.state is status.state and not status.uuid:
         latest = evolve(status, data=before.data)  # the master leaves out what executors said
     context = context.update(tasks={**known, status.task_id: latest}, mesos=heard)
-    context = _note_reach(context, status)
+    context = _note_down(_note_reach(_claim(context, status), status), status)
     member = context.model.record.owner(status.task_id)
     if member is None:
         return _take_stray(context, status)
+    if before is not None and before.state in TAKES_ORDERS and status.state not in TAKES_ORDERS:
+        lost_at = {member.name: context.now, **context.model.lost_at}
+        known_members = {n: at for n, at in lost_at.items() if context.model.record.member(n)}
+        context = context.update(lost_at=known_members)
     loaded = before is not None and may_load_data(before) and not may_load_data(latest)
     if loaded and not status.out_of_reach:
         context = missed_anew(context, member.name)  # how long it read its data says nothing
     if status.silent_end and (before is None or before.state is TaskState.STAGING):
         context = _ask_for_last_words(context, member, status)
     return _take_member_status(context, member, status)
+
+
+def _claim(context: Context, status: TaskStatus) -> Context:
+    """A rebuilt record may lack the task of a member: a running one of its name is that task.  Any
+    other that the record has yet to launch proves the record outdated."""
+    record = context.model.record
+    member = record.member(member_name(status.task_id))
+    if member is not None and member.agent_id.startswith(NOWHERE) and status.state in ALIVE:
+        made_up = member.tasks[-1]
+        task = evolve(
+            made_up,
+            id=status.task_id,
+            agent_id=status.agent_id,
+            executor_id=status.executor_id or status.task_id,
+        )
+        found = evolve(member, agent_id=task.agent_id, tasks=(task,))
+        context = context.update(out_of_reach=without(context.model.out_of_reach, made_up.id))
+        return context.update_member(evolve(found, sandbox=task.sandbox(record.framework_id)))
+    if record.owner(status.task_id) is None and is_newer(record, status.task_id):
+        return context.update(unexpected=context.model.unexpected | {status.task_id})
+    return context
+
+
+def _note_down(context: Context, status: TaskStatus) -> Context:
+    """What the executor says of its etcd; the master leaves that out of its own answers."""
+    if not (status.uuid or status.healthy or status.over):
+        return context
+    return with_down(context, status.task_id, said_with(status.data).get(DOWN, ""))
 
 
 def _acknowledge(context: Context, status: TaskStatus) -> Context:
@@ -93,13 +129,6 @@ def _take_late_word(context: Context, status: TaskStatus) -> Context:
     if status.over:
         return context.update(kills=without(context.model.kills, status.task_id))
     return context
-
-
-def _to_be_killed(context: Context, status: TaskStatus) -> Context:
-    if status.task_id in context.model.kills:
-        return context
-    kill = KillAsked(agent_id=status.agent_id, executor_id=status.executor_id or status.task_id)
-    return context.update(kills={**context.model.kills, status.task_id: kill})
 
 
 def _answers_an_accept(context: Context, status: TaskStatus) -> bool:
@@ -130,8 +159,8 @@ def _note_reach(context: Context, status: TaskStatus) -> Context:
 
 
 def _take_stray(context: Context, status: TaskStatus) -> Context:
-    """A task the record does not know: to be killed if anybody vouches for it, forgotten if Mesos
-    has no more to do with it.
+    """A task the record does not know: `plan_kills` sees to it while it runs, and it is forgotten
+    when it is over.
 
     One that is out of reach may be so for ever.  Mesos says that it runs when its agent is back.
     """
@@ -142,7 +171,7 @@ def _take_stray(context: Context, status: TaskStatus) -> Context:
             out_of_reach=without(context.model.out_of_reach, status.task_id),
         )
     if status.state in ALIVE:
-        return _to_be_killed(context, status)
+        return context
     return context.update(kills=without(context.model.kills, status.task_id))
 
 
@@ -292,6 +321,8 @@ def take_message(context: Context) -> Context:
         report = orders.decode(event.data)
     except BadMessage:
         return context
+    if isinstance(report, CopyReport):
+        return take_description(context, report, event.executor_id)
     if not isinstance(report, Report | LogReport):
         return context
     member = context.model.record.owner(report.task_id)
@@ -301,7 +332,8 @@ def take_message(context: Context) -> Context:
         logs = _of_members(context, context.model.logs)
         return context.update(logs={**logs, report.task_id: report.obstacle})
     reports = _of_members(context, context.model.reports)
-    context = context.update(reports={**reports, report.task_id: report})
+    lost_at = without(context.model.lost_at, member.name)
+    context = context.update(reports={**reports, report.task_id: report}, lost_at=lost_at)
     return _look_soon(_above(_note_cluster(context, report), report.epoch), member, report)
 
 

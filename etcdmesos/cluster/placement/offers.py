@@ -6,15 +6,15 @@ from collections.abc import Collection, Mapping, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.connections import obstacle
 from etcdmesos.cluster.membership.bootstrap import gathering
 from etcdmesos.cluster.membership.departure import leaving
+from etcdmesos.cluster.membership.failures import reasons_to_replace
 from etcdmesos.cluster.membership.own_data import due
 from etcdmesos.cluster.membership.reconcile import place_wanted
-from etcdmesos.cluster.membership.replacement import reasons_to_replace
 from etcdmesos.cluster.placement import places as placement
 from etcdmesos.cluster.placement.constraints import refusal
 from etcdmesos.cluster.placement.offered import MAINTENANCE, goes_down
+from etcdmesos.cluster.safety.origin import obstacle
 from etcdmesos.cluster.state.commands import Decline, ReadMasterState, Revive, Suppress
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Member, Record

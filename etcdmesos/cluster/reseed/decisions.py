@@ -10,7 +10,7 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.schedule import send_survivor
 from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind, succeed
 from etcdmesos.cluster.decisions import Decision, Machine
-from etcdmesos.cluster.membership.changes import tasks_to_end
+from etcdmesos.cluster.membership.changes import dismiss
 from etcdmesos.cluster.reseed.members import Candidate, held, report_of
 from etcdmesos.cluster.reseed.record import Chosen, Reseed, Reseeded, ReseedStage
 from etcdmesos.cluster.reseed.safety import quorum_is_back, stop_watching
@@ -72,10 +72,17 @@ class Copied(Decision):
 
 @frozen(kw_only=True)
 class CandidateFailed(Decision):
-    """A member cannot be the seed."""
+    """A member, or a backup, cannot be the seed."""
 
     member: str
     why: str
+
+
+@frozen(kw_only=True)
+class BackupPreferred(Decision):
+    """A sound backup is newer than every survivor."""
+
+    point: Point
 
 
 @frozen(kw_only=True)
@@ -153,18 +160,20 @@ def flip(context: Context, reseed: Reseed, seed: Member) -> Context:
         "reseeds": (*record.reseeds, _told(model, reseed, seed, context.now))[-LONGEST_HISTORY:],
         "reseed_count": record.reseed_count + 1,
     }
-    if reseed.point is not None:
+    if reseed.living and reseed.point is not None:
         told = _set_back(model, reseed, reseed.point, seed, context.now)
         history = {"restores": (*record.restores, told)[-LONGEST_HISTORY:]}
-    context = succeed(
-        context,
+    # After a restore over a living cluster a backup has their data, and agents may have no room for
+    # another volume.
+    keep = 0.0 if reseed.living else model.settings.keep_for
+    others = [member for member in record.members if member.name != seed.name]
+    return succeed(
+        dismiss(context, others, keep=keep),
         seed,
         reseed.generation,
         highest_revision=max(record.highest_revision, view.latest.revision),
         **history,
     )
-    past = [member for member in record.members if member.name != seed.name]
-    return context.update(kills={**tasks_to_end(model, past), **model.kills})
 
 
 def _told(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
@@ -181,6 +190,7 @@ def _told(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
         proven=reseed.proven,
         by_operator=reseed.by_operator,
         past=_past(model, seed),
+        backup=reseed.point.name if reseed.point is not None else "",
     )
 
 
@@ -237,6 +247,8 @@ def record_attempt(context: Context) -> Context:
 def record_order(context: Context) -> Context:
     """Note that the operator asked for the attempt under way."""
     ordered = event_of(context, Ordered)
+    if ordered.member and not _reseed(context).living:
+        context = context.update_reseed(point=None)  # the operator wants its own data
     return context.update_reseed(
         why=ordered.why, by_operator=True, unproven=True, member=ordered.member
     )
@@ -267,6 +279,11 @@ def choose_candidate(context: Context) -> Context:
     return context.update_reseed(seed=needed.member, proven=needed.proven)
 
 
+def choose_backup(context: Context) -> Context:
+    """Have the seed restore the backup instead of its own data."""
+    return context.update_reseed(point=event_of(context, BackupPreferred).point)
+
+
 def choose_again(context: Context) -> Context:
     """Forget the choice, so that the best candidate is chosen again."""
     return context.update_reseed(seed="")
@@ -281,7 +298,7 @@ def choose_seed(context: Context) -> Context:
         sha256=taken.sha256,
         revision=taken.revision,
         commit_index=best.commit_index,
-        bump=bump_beyond(model, taken.revision),
+        bump=bump_beyond(model, taken.revision, _reseed(context).generation),
     )
     report = report_of(model, best.member)
     if _reseed(context).point is None:
@@ -306,6 +323,7 @@ def put_seed_back(context: Context) -> Context:
         failed_seeds=(*reseed.failed_seeds, reseed.seed),
         seed="",
         chosen=None,
+        restarted=False,
     )
     return _asking_for_progress_anew(context)
 
@@ -316,7 +334,7 @@ def release(context: Context) -> Context:
     The order has a new generation, so that executors ignore older ones that arrive late.
     """
     why, point = event_of(context, Ended).why, _reseed(context).point
-    if point is not None:
+    if point is not None and _reseed(context).living:
         order = SettingBack(source=Source(name=point.name), since=context.now, failure=why)
         context = context.update(setting_back=order)
     if stopped := held(context.model):
@@ -385,6 +403,7 @@ RESEED: Machine[Context] = Machine(
             end_the_unconfirmed,
             rule_out,
             choose_candidate,
+            choose_backup,
             choose_again,
             choose_seed,
             take_over,

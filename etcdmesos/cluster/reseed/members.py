@@ -1,4 +1,4 @@
-"""The members in a reseed: what they are told, who is held, and which of them becomes the seed.
+"""The members in a reseed: who is held, and which of them becomes the seed.
 
 Found from the states of their tasks and their executors' reports.  A report is valid only for the
 attempt and the epoch that it answers.
@@ -6,24 +6,20 @@ attempt and the epoch that it answers.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
-from attrs import evolve, frozen
+from attrs import frozen
 
 from etcdmesos.cluster.health.assessment import STOPPED, copying, last_report, statuses
+from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.record import ReseedStage
-from etcdmesos.cluster.restore.record import Point
-from etcdmesos.cluster.state.commands import SendMessage
-from etcdmesos.cluster.state.model import Context, Model, OrderSent
-from etcdmesos.cluster.state.record import Member, Record, Role, Step
-from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.cluster.restore.record import Point, RestoreStage
+from etcdmesos.cluster.state.model import TAKES_ORDERS, Model
+from etcdmesos.cluster.state.record import Member, Record, Role, Step, number_of
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol import orders
-from etcdmesos.protocol.member_spec import oldest_to_keep
 from etcdmesos.protocol.orders import COPIED, ExecutorState, Order, Report, SavedSnapshot
-
-IN_REACH = (TaskState.STARTING, TaskState.RUNNING)
-"""Task states in which an executor takes orders."""
 
 OUT_OF_THE_WAY = (*STOPPED, ExecutorState.SEEDING, ExecutorState.SEEDED)
 """Executor states in which the member can't vote in the old cluster."""
@@ -51,7 +47,7 @@ def in_reach(model: Model) -> tuple[Member, ...]:
     return tuple(
         member
         for member in model.record.members
-        if any(status.state in IN_REACH for status in statuses(model, member))
+        if any(status.state in TAKES_ORDERS for status in statuses(model, member))
     )
 
 
@@ -89,6 +85,11 @@ def only_learners(model: Model) -> tuple[Member, ...]:
     ()."""
     reach = in_reach(model)
     return reach if all(learns(model, member) for member in reach) else ()
+
+
+def only_left(learners: Iterable[Member]) -> Reason:
+    """Why no new cluster is started from `learners` unless the operator asks for it."""
+    return Reason(Code.ONLY_LEARNERS_LEFT, members=tuple(member.name for member in learners))
 
 
 def silent(model: Model, member: Member) -> bool:
@@ -140,6 +141,47 @@ def not_released(model: Model) -> tuple[Member, ...]:
     )
 
 
+def pending(model: Model) -> bool:
+    """Whether there is anything left to do for the attempt on record; not if only members out of
+    reach have yet to be released."""
+    reseed = model.record.reseed
+    if reseed is None or reseed.stage is not ReseedStage.RELEASING:
+        return reseed is not None
+    reach = {member.name for member in in_reach(model)}
+    return any(member.name in reach for member in not_released(model))
+
+
+def seed_of(record: Record) -> Member | None:
+    """The member that was told to start as a new cluster, in a reseed or a restore."""
+    reseed, restore = record.reseed, record.restore
+    if reseed is not None and reseed.stage is ReseedStage.SEEDING:
+        return record.member(reseed.seed)
+    seeding = restore is not None and restore.stage is RestoreStage.SEEDING
+    return record.members[0] if seeding else None
+
+
+def seed_restarted(record: Record) -> bool:
+    """Whether the seed runs in a later task than the one that restored it.  Its executor then
+    knows nothing of the attempt."""
+    if record.reseed is not None:
+        return record.reseed.restarted
+    seed = seed_of(record)
+    return seed is not None and number_of(seed.tasks[-1].id) > 1
+
+
+def seed_started(model: Model, seed: Member) -> bool:
+    """Whether etcd was started on the restored data."""
+    return seed_restarted(model.record) or stands(model, seed, ExecutorState.SEEDED)
+
+
+def addressed(model: Model, member: Member) -> dict[str, Any]:
+    """The fields that every order to `member` has in the present reseed or restore."""
+    attempt = model.record.reseed or model.record.restore
+    assert attempt is not None
+    task_id, epoch = member.tasks[-1].id, model.record.epoch
+    return {"task_id": task_id, "epoch": epoch, "generation": attempt.generation}
+
+
 # Which member becomes the seed: the held ones, in the order in which they are tried.
 #
 # The member with the highest commit index has the most acknowledged writes, so it comes first.
@@ -173,15 +215,23 @@ def candidates(model: Model) -> list[Candidate]:
     reseed = model.record.reseed
     assert reseed is not None
     found = [
-        _candidate(member, report, learns(model, member), reseed.point)
+        candidate
         for member in model.record.members
         if member.name not in reseed.failures
         and reseed.member in ("", member.name)
-        and (report := report_of(model, member)) is not None
-        and report.standing in STOPPED
-        and report.cluster_id in ("", model.record.cluster_id)
+        and (candidate := candidate_of(model, member)) is not None
     ]
     return sorted(found, key=lambda one: one.order)
+
+
+def candidate_of(model: Model, member: Member) -> Candidate | None:
+    """`member` as a candidate; None unless it is held with data of this cluster."""
+    reseed, report = model.record.reseed, report_of(model, member)
+    if reseed is None or report is None or report.standing not in STOPPED:
+        return None
+    if report.cluster_id not in ("", model.record.cluster_id):
+        return None
+    return _candidate(member, report, learns(model, member), reseed.point)
 
 
 def _candidate(member: Member, report: Report, learns: bool, point: Point | None) -> Candidate:
@@ -201,85 +251,7 @@ def _candidate(member: Member, report: Report, learns: bool, point: Point | None
     )
 
 
-# The orders to executors in each stage of a reseed, and when they are sent again.
-#
-# Mesos delivers a message at most once, so an order is repeated until a report answers it.
-
-
-def send_orders(context: Context) -> Context:
-    """Send every member in reach its order, if that is due."""
-    view, reach = context.model.reseeding, {m.tasks[-1].id for m in in_reach(context.model)}
-    if not reach >= view.sent.keys():
-        sent = {task_id: one for task_id, one in view.sent.items() if task_id in reach}
-        context = context.update(reseeding=evolve(view, sent=sent))
-    for member in in_reach(context.model):
-        order = order_for(context.model, member)
-        if order is not None:
-            context = _send(context, member, order)
-    return context
-
-
-def _send(context: Context, member: Member, order: Order) -> Context:
-    view, task_id = context.model.reseeding, member.tasks[-1].id
-    sent = view.sent.get(task_id)
-    if sent is not None and sent.order == order and context.now < sent.again_at:
-        return context.wake_by(sent.again_at)
-    since = sent.since if sent is not None and sent.order == order else context.now
-    again = context.now + context.model.settings.order_again
-    noted = {**view.sent, task_id: OrderSent(order=order, since=since, again_at=again)}
-    return (
-        context.update(reseeding=evolve(view, sent=noted))
-        .wake_by(again)
-        .emit(message(member, order))
-    )
-
-
-def order_for(model: Model, member: Member) -> Order | None:
-    """The present order for `member`'s executor; None if there is none, or it is carried out."""
-    reseed, task = model.record.reseed, member.tasks[-1]
-    assert reseed is not None
-    in_force = model.record.generation
-    whose: dict[str, Any] = {
-        "task_id": task.id,
-        "epoch": model.record.epoch,
-        "generation": reseed.generation,
-    }
-    if reseed.stage is ReseedStage.MEASURING:
-        waited_for = to_measure(model, member)
-        token = model.progress.user_token
-        return orders.TakeSnapshot(**whose, user_token=token) if waited_for else None
-    if reseed.stage is ReseedStage.RELEASING:
-        released = stands(model, member, ExecutorState.UNHELD)
-        return None if released else orders.Release(**whose, in_force=in_force)
-    if member.name == reseed.seed and reseed.stage is ReseedStage.COPYING:
-        if reseed.point is None:
-            return orders.MeasureCopy(**whose)
-        return fetching(model, whose, reseed.point, copy_limit(model))
-    if member.name == reseed.seed and reseed.stage is ReseedStage.SEEDING:
-        chosen = reseed.chosen
-        if chosen is None or stands(model, member, ExecutorState.SEEDED):
-            return None
-        return seeding(model, whose, chosen.sha256, chosen.bump)
-    if stands(model, member, *STOPPED):
-        return None
-    return orders.Hold(**whose, in_force=in_force, at_once=reseed.point is not None)
-
-
-def fetching(
-    model: Model, whose: dict[str, Any], point: Point, seconds: float
-) -> orders.FetchBackup | None:
-    """The order to fetch the snapshot of `point` within `seconds`; None until it has an address."""
-    if not model.restoring.url:
-        return None
-    return orders.FetchBackup(
-        **whose,
-        url=model.restoring.url,
-        size=point.size,
-        sha256=point.sha256,
-        revision=point.revision,
-        seconds=seconds,
-        idle_seconds=model.settings.restore.idle,
-    )
+# How long each stage may take
 
 
 def measure_limit(model: Model) -> float:
@@ -307,26 +279,6 @@ def _longer(model: Model) -> float:
     return max(copying(model), max(saved, default=0) // COPIED)
 
 
-def seeding(model: Model, whose: dict[str, Any], sha256: str, bump: int) -> Order | None:
-    """The order to restore the snapshot of that hash as a cluster of the generation in `whose`."""
-    restorer = model.settings.artifacts.restorer
-    if restorer is None:
-        return None  # a scheduler without the tool took over; the stage ends by its time limit
-    return orders.Seed(
-        **whose,
-        token=model.record.token_of(whose["generation"]),
-        tool=restorer.tool,
-        snapshot_sha256=sha256,
-        bump_revision=bump,
-    )
-
-
-def unanswered(context: Context, member: Member, limit: float) -> bool:
-    """Whether the last order to `member` has been repeated for `limit` seconds."""
-    sent = context.model.reseeding.sent.get(member.tasks[-1].id)
-    return sent is not None and context.now >= sent.since + limit
-
-
 def to_measure(model: Model, member: Member) -> bool:
     """Whether the member's running etcd has yet to give a snapshot, and may do so."""
     report = report_of(model, member)
@@ -345,48 +297,3 @@ def failed(report: Report | None, kind: type[Order]) -> str:
     if report is None or report.failed != orders.name_of(kind):
         return ""
     return report.reason or "no reason given"
-
-
-# What reseeds leave in members' sandboxes: it is listed for the operator, and later deleted.
-#
-# Everything but the remains of the two newest attempts is deleted, once all members have served
-# for a day without a break.  Never while an attempt is on record.
-
-
-def plan_retention(context: Context) -> Context:
-    """Now and then, ask executors what they keep, or have them delete what is old."""
-    model = context.model
-    if not _tried(model.record) or model.record.reseed is not None or model.quorum_watch:
-        return context
-    if context.now < model.ask_kept_at:
-        return context.wake_by(model.ask_kept_at)
-    again = context.now + model.settings.ask_kept_again
-    asked = [_asked(model, member, context.now) for member in in_reach(model)]
-    return (
-        context.update(ask_kept_at=again)
-        .wake_by(again)
-        .emit(*(command for command in asked if command is not None))
-    )
-
-
-def _tried(record: Record) -> bool:
-    """Whether an attempt to reseed may have left anything."""
-    return bool(record.reseeds) or record.attempted_generation > record.generation
-
-
-def _asked(model: Model, member: Member, now: float) -> SendMessage | None:
-    report = last_report(model, member)
-    rested = model.phase == "healthy" and now - model.phase_since >= model.settings.keep_for
-    before = oldest_to_keep(report.kept) if report is not None and rested else 0
-    # A seed is told that it has become the cluster: until then it keeps everything needed to undo
-    # that.
-    judged = report is not None and report.standing is not ExecutorState.SEEDED
-    if judged and not before:
-        return None
-    order = orders.Discard(
-        task_id=member.tasks[-1].id,
-        epoch=model.record.epoch,
-        before=before,
-        in_force=model.record.generation,
-    )
-    return message(member, order)

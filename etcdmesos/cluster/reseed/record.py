@@ -58,7 +58,7 @@ class Reseed:
     member: str = ""
     """The member that the operator wants as the seed; "" for the best one."""
     failures: Mapping[str, str] = {}
-    """By member: why it can't be the seed."""
+    """By member or backup: why it can't be the seed."""
     disobedient: tuple[str, ...] = ()
     """Members whose executors did not confirm that etcd is stopped, and which are killed; or that
     did not confirm their release, and are left alone."""
@@ -70,14 +70,22 @@ class Reseed:
     proven: bool = False
     """When the seed was chosen, no second cluster could serve."""
     point: Point | None = None
-    """The backup that a living cluster is set back to; None after a loss of quorum."""
+    """The backup that the seed restores instead of its own data: the one that a living cluster is
+    set back to, or one that is newer than every survivor."""
     before: str = ""
-    """The backup of that cluster that was taken first, and leads back."""
+    """The backup of the living cluster that undoes this; "" after a loss of quorum."""
+    restarted: bool = False
+    """The seed's task ended, and another one was launched on its data."""
+
+    @property
+    def living(self) -> bool:
+        """Whether the cluster served when this began."""
+        return bool(self.before)
 
     @property
     def sets_back(self) -> bool:
         """Whether a living cluster is being set back, and that was not given up."""
-        return self.point is not None and self.stage is not ReseedStage.RELEASING
+        return self.living and self.stage is not ReseedStage.RELEASING
 
 
 @frozen(kw_only=True)
@@ -99,3 +107,5 @@ class Reseeded:
     by_operator: bool
     past: tuple[str, ...]
     """The other members: where each was, and where its data is until Mesos deletes it."""
+    backup: str = ""
+    """The backup that the seed restored, as it was newer than every survivor; "" for none."""

@@ -7,10 +7,15 @@ events of `statecharts/reseed.yaml`.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping
 
+from attrs import evolve
+
+from etcdmesos.backups.manifest import Manifest
+from etcdmesos.backups.source import Source
 from etcdmesos.cluster.cutover import raises_revisions
-from etcdmesos.cluster.decisions import Decision, Wait, decide
+from etcdmesos.cluster.decisions import Decision, NotYet, decide, refused_in
 from etcdmesos.cluster.health.assessment import STOPPED
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import decisions as d
@@ -24,94 +29,36 @@ from etcdmesos.cluster.reseed.members import (
     nobody_left,
     not_held,
     not_released,
+    only_left,
+    pending,
     report_of,
     seed_limit,
-    send_orders,
+    seed_of,
+    seed_started,
     stands,
-    unanswered,
     unmeasured,
 )
-from etcdmesos.cluster.reseed.permission import may_begin, may_seed, only_left
+from etcdmesos.cluster.reseed.orders import send_orders, unanswered
 from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
 from etcdmesos.cluster.reseed.safety import quorum_gone, watch
-from etcdmesos.cluster.restore.permission import end_loan, lend
-from etcdmesos.cluster.state.commands import ListMembers, ProbeProgress
-from etcdmesos.cluster.state.model import Context, KillAsked, Model, ReseedView
+from etcdmesos.cluster.reseed.seed import Failed, judge, plan_verification
+from etcdmesos.cluster.restore.permission import awaits_answer, end_loan, lend
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import (
+    BeginReseed,
+    ChooseSeed,
+    StopOldCluster,
+    Wait,
+)
+from etcdmesos.cluster.safety.recovery import newer_backup
+from etcdmesos.cluster.state.commands import CheckBackup
+from etcdmesos.cluster.state.events import ReseedAsked
+from etcdmesos.cluster.state.model import Context, Model, ReseedView
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.etcd.members import MemberHealth
+from etcdmesos.cluster.tasks.stopping import stop_tasks
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import ExecutorState
 from etcdmesos.statemachine.context import SOON
-
-# Does the seed serve as a new cluster?
-#
-# It has to report a new cluster ID and itself as the leader, list only itself as a member, and
-# commit a write.
-
-
-def unverified(model: Model, seed: Member) -> Reason | None:
-    """What `seed` has yet to show; None when it has shown everything."""
-    health, listing, progress = _shown(model, seed), model.membership.listing, model.progress
-    if health is None:
-        return Reason(Code.SEED_SILENT)
-    if health.learner or health.leader != health.member_id:
-        return Reason(Code.SEED_NOT_LEADING)
-    if listing is None or listing.cluster_id != health.cluster_id:
-        return Reason(Code.SEED_LIST_UNKNOWN)
-    if [(entry.id, entry.learner) for entry in listing.members] != [(health.member_id, False)]:
-        return Reason(Code.SEED_LISTS_OTHERS)
-    made = progress.made_by == seed.name and progress.made_at is not None
-    if not made or progress.failing_since is not None:
-        return Reason(Code.SEED_COMMITS_NOTHING, said=progress.failure)
-    return None
-
-
-def _shown(model: Model, seed: Member) -> MemberHealth | None:
-    """The seed's status, if it is that of the new cluster which its executor reported."""
-    view, report = model.view(seed.name), report_of(model, seed)
-    health = view.latest
-    if health is None or report is None or view.failing_since is not None:
-        return None
-    if health.cluster_id == model.record.cluster_id:
-        return None
-    return health if report.cluster_id in ("", health.cluster_id) else None
-
-
-def plan_verification(context: Context, seed: Member) -> Context:
-    """Ask the seed for its member list, and to commit a write, as soon as it leads."""
-    health = _shown(context.model, seed)
-    if health is None or health.leader != health.member_id:
-        return context
-    return _ask_for_progress(_ask_for_the_list(context, seed, health), seed)
-
-
-def _ask_for_the_list(context: Context, seed: Member, health: MemberHealth) -> Context:
-    view = context.model.membership
-    if view.listing is not None and view.listing.cluster_id == health.cluster_id:
-        return context
-    if context.now < view.ask_at:
-        return context.wake_by(view.ask_at)
-    return context.ask(ListMembers(client_url=seed.client_url))
-
-
-def _ask_for_progress(context: Context, seed: Member) -> Context:
-    progress = context.model.progress
-    probing = context.model.under_way(ProbeProgress)
-    if probing or (progress.made_by == seed.name and progress.failing_since is None):
-        return context
-    if context.now < progress.probe_at:
-        return context.wake_by(progress.probe_at)
-    return context.ask(ProbeProgress(member=seed.name, client_url=seed.client_url))
-
-
-def pending(model: Model) -> bool:
-    """Whether there is anything left to do for the attempt on record; not if only members out of
-    reach have yet to be released."""
-    reseed = model.record.reseed
-    if reseed is None or reseed.stage is not ReseedStage.RELEASING:
-        return reseed is not None
-    reach = {member.name for member in in_reach(model)}
-    return any(member.name in reach for member in not_released(model))
 
 
 def plan_reseed(context: Context) -> Context:
@@ -127,40 +74,74 @@ def plan_reseed(context: Context) -> Context:
     context = context if due.until is None else context.wake_by(due.until)
     if reseed.stage is ReseedStage.COPYING and reseed.point is not None:
         context = lend(context, reseed.point, _ends_at(context.model, copy_limit(context.model)))
-    return send_orders(_verify_the_seed(context, reseed))
+    return send_orders(_verify_the_seed(_check_the_backup(context, reseed)))
 
 
 def _enter(context: Context) -> Context:
-    """Measure the time of a stage from when this scheduler first saw it on record."""
-    reseed = context.model.record.reseed
+    """Measure for how long this scheduler has watched the present stage without a break."""
+    model, now, reseed = context.model, context.now, context.model.record.reseed
     stage = (reseed.generation, reseed.stage) if reseed is not None else None
-    if context.model.reseeding.stage == stage:
+    view = model.reseeding
+    if view.stage != stage:
+        context, view = end_loan(context), ReseedView(stage=stage, since=now)
+    elif now - view.seen_at > model.settings.watch_gap:
+        view = ReseedView(stage=stage, since=now)
+    context = context.update(reseeding=evolve(view, seen_at=now))
+    return context.wake_by(now + model.settings.watch_gap / 2)
+
+
+def stop_timers(context: Context) -> Context:
+    """Time in which this scheduler is not connected counts towards no timeout of a stage."""
+    model = context.model
+    if model.reseeding.stage is None and model.restoring.stage is None:
         return context
-    return end_loan(context).update(reseeding=ReseedView(stage=stage, since=context.now))
+    return context.update(
+        reseeding=evolve(model.reseeding, seen_at=-math.inf),
+        restoring=evolve(model.restoring, seen_at=-math.inf),
+    )
 
 
 def _end_the_disobedient(context: Context, reseed: Reseed) -> Context:
     """Shut down at once the executors that did not confirm that etcd is stopped."""
-    kills = {
-        task.id: KillAsked.of(task, since=context.now, again_at=context.now)
-        for member in in_reach(context.model)
-        if member.name in reseed.disobedient and reseed.stage is not ReseedStage.RELEASING
-        for task in member.tasks
-        if task.id not in context.model.kills and not context.model.known_dead(task.id)
-    }
-    return context.update(kills={**context.model.kills, **kills}) if kills else context
+    unconfirmed = (m for m in in_reach(context.model) if m.name in reseed.disobedient)
+    return stop_tasks(context, unconfirmed, force=True)
 
 
-def _verify_the_seed(context: Context, reseed: Reseed) -> Context:
+def _verify_the_seed(context: Context) -> Context:
     """Verify a seed that has started."""
-    seed = context.model.record.member(reseed.seed)
-    if reseed.stage is not ReseedStage.SEEDING or seed is None:
+    seed = seed_of(context.model.record)
+    started = seed is not None and seed_started(context.model, seed)
+    return plan_verification(context, seed) if seed is not None and started else context
+
+
+def _check_the_backup(context: Context, reseed: Reseed) -> Context:
+    """Have the backup read back that is newer than every survivor."""
+    backup = _better_backup(context.model) if reseed.stage is ReseedStage.HOLDING else None
+    if backup is None or awaits_answer(context.model):
         return context
-    return (
-        plan_verification(context, seed)
-        if stands(context.model, seed, ExecutorState.SEEDED)
-        else context
+    check = CheckBackup(
+        source=Source(name=backup.name),
+        origin="",
+        refused=(),
+        seconds=context.model.settings.restore.check_limit,
     )
+    return context.ask(check, every=context.model.settings.restore.again_first)
+
+
+def _better_backup(model: Model) -> Manifest | None:
+    best = next(iter(candidates(model)), None)
+    if best is None or best.snapshot is None or not_held(model):
+        return None
+    return newer_backup(model, best.snapshot.revision)
+
+
+def wants_backup(model: Model, source: Source) -> bool:
+    """Whether the reseed in progress waits for that backup to be checked."""
+    reseed = model.record.reseed
+    if not model.in_charge or reseed is None or reseed.stage is not ReseedStage.HOLDING:
+        return False
+    backup = _better_backup(model)
+    return backup is not None and source == Source(name=backup.name)
 
 
 def forget_the_released(context: Context) -> Context:
@@ -174,16 +155,16 @@ def forget_the_released(context: Context) -> Context:
 # What is due
 
 
-def _due(context: Context, reseed: Reseed) -> Decision | Wait:
+def _due(context: Context, reseed: Reseed) -> Decision | NotYet:
     model = context.model
-    if nobody_left(model):
+    if nobody_left(model) and reseed.stage is not ReseedStage.SEEDING:
         return d.NobodyLeft()
     if reseed.stage in (ReseedStage.MEASURING, ReseedStage.HOLDING, ReseedStage.COPYING):
-        if reseed.point is None and not quorum_gone(model, context.now):
+        if not reseed.living and not quorum_gone(model, context.now):
             return d.QuorumReturned(why="the old quorum is back")
         if model.settings.artifacts.restorer is None:
             return d.GivenUp(why="this scheduler cannot restore snapshots")
-        if reseed.point is not None and not raises_revisions(model):
+        if reseed.living and not raises_revisions(model):
             return d.GivenUp(why="this scheduler has no tool that raises revisions")
     return _DUE[reseed.stage](context, reseed)
 
@@ -197,46 +178,54 @@ def _hold_limit(model: Model) -> float:
     return model.settings.grace + model.settings.hold_patience
 
 
-def _measuring(context: Context, _: Reseed) -> Decision | Wait:
+def _measuring(context: Context, _: Reseed) -> Decision | NotYet:
     """Go on to the hold once every member that answers has given a snapshot or failed to."""
     ends_at = _ends_at(context.model, measure_limit(context.model))
-    return Wait(ends_at) if unmeasured(context.model) and context.now < ends_at else d.Measured()
+    return NotYet(ends_at) if unmeasured(context.model) and context.now < ends_at else d.Measured()
 
 
-def _holding(context: Context, reseed: Reseed) -> Decision | Wait:
+def _holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     """Go on to the best candidate once all members in reach are held and a seed may start."""
     model, limit = context.model, _hold_limit(context.model)
     reach = in_reach(model)
     running = not_held(model)
     asked = [m for m in running if m.name not in reseed.disobedient]
     if not all(unanswered(context, member, limit) for member in asked):
-        return Wait()  # `send_orders` sets the timer
+        return NotYet()  # `send_orders` sets the timer
     # No order arrives at all, it seems, and killing every member would end the cluster.
     if asked and len(running) == len(reach):
         return d.GivenUp(why="no executor confirmed that etcd is stopped")
     if asked:
         return d.HoldUnconfirmed(members=tuple(member.name for member in asked))
-    verdict = may_seed(model)
-    if verdict.granted and reach:
-        return _choose(model, reseed, proven=not verdict.unproven)
+    due = next_in_hold(model, reseed, context.now)
+    if isinstance(due, Decision):
+        return due
     # A living cluster is out of service for this: then there is nothing to wait for.
-    patience = model.settings.reseed_timeout if reseed.point is None else 0.0
-    ends_at = _ends_at(model, limit + patience)
-    if context.now < ends_at:
-        return Wait(ends_at)
-    return d.GivenUp(why=f"no seed could start: {verdict.why}")
+    patience = 0.0 if reseed.living else model.settings.reseed_timeout
+    ends_at = due.until or _ends_at(model, limit + patience)
+    # Another attempt tries the newer copy again.
+    if context.now < ends_at and due.reason.code not in (Code.COPY_NEWER, Code.COPY_JUST_LOST):
+        return NotYet(ends_at)
+    return d.GivenUp(why=f"no seed could start: {due.reason}")
 
 
-def _choose(model: Model, reseed: Reseed, *, proven: bool) -> Decision:
-    """Choose the best candidate as the seed, or have its data copied first if it gave no
-    snapshot."""
+def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
+    """Once all are held: choose the best candidate as the seed, or have its data copied first if
+    it gave no snapshot."""
+    stopped = gate.permit(model, StopOldCluster(), now)
+    if isinstance(stopped, Wait):
+        return stopped
+    if not in_reach(model):
+        return Wait(stopped.reason or Reason(Code.NO_SECOND_CLUSTER))
+    proven = not stopped.unproven
     best = next(iter(candidates(model)), None)
     if best is None:
         return d.GivenUp(why=_nobody(reseed))
     if best.learns and not reseed.by_operator:
         return d.GivenUp(why=str(only_left([best.member])))
     if best.snapshot is not None:
-        return d.SeedChosen(candidate=best, proven=proven)
+        verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.commit_index), now)
+        return verdict if isinstance(verdict, Wait) else d.SeedChosen(candidate=best, proven=proven)
     if best.learns and reseed.point is None:
         return d.CandidateFailed(member=best.member.name, why=UNSEEDABLE)
     return d.CopyNeeded(member=best.member.name, proven=proven)
@@ -254,7 +243,7 @@ def _nobody(reseed: Reseed) -> str:
     return f"no candidate was left ({said or 'no member could be stopped'})"
 
 
-def _copying(context: Context, reseed: Reseed) -> Decision | Wait:
+def _copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     """Choose again once the candidate has a snapshot, or rule it out if it gets none."""
     model, member = context.model, context.model.record.member(reseed.seed)
     limit = copy_limit(model)
@@ -269,7 +258,7 @@ def _copying(context: Context, reseed: Reseed) -> Decision | Wait:
     elif stands(model, member, ExecutorState.HELD) and _has_snapshot(model, member):
         return d.Copied()
     elif context.now < ends_at:
-        return Wait(ends_at)
+        return NotYet(ends_at)
     return d.CandidateFailed(member=reseed.seed, why=why or f"had no snapshot after {limit:g} s")
 
 
@@ -277,32 +266,27 @@ def _has_snapshot(model: Model, member: Member) -> bool:
     return any(one.member == member and one.snapshot for one in candidates(model))
 
 
-def _seeding(context: Context, reseed: Reseed) -> Decision | Wait:
+def _seeding(context: Context, _: Reseed) -> Decision | NotYet:
     """Finish once the new cluster is verified, or try the next candidate."""
-    model, member = context.model, context.model.record.member(reseed.seed)
-    if member is None or model.ended(member):
-        return d.SeedFailed(why="ended as the seed")
-    if why := failed(report_of(model, member), orders.Seed):
-        return d.SeedFailed(why=f"could not be restored: {why}")
-    limit = seed_limit(model)
-    missing, ends_at = unverified(model, member), _ends_at(model, limit)
-    if context.now >= ends_at:
-        return d.SeedFailed(why=f"did not serve as the seed within {limit:g} s: {missing}")
-    serves = stands(model, member, ExecutorState.SEEDED) and missing is None
-    return d.SeedVerified() if serves else Wait(ends_at)
+    model, seed = context.model, seed_of(context.model.record)
+    assert seed is not None
+    outcome = judge(model, seed, model.reseeding.since, seed_limit(model), context.now)
+    if isinstance(outcome, Failed):
+        return d.SeedFailed(why=outcome.why)
+    return outcome or d.SeedVerified()
 
 
-def _releasing(context: Context, _: Reseed) -> Decision | Wait:
+def _releasing(context: Context, _: Reseed) -> Decision | NotYet:
     """Finish once no member is held any more; one that never confirms it is replaced as usual."""
     model, limit = context.model, _hold_limit(context.model)
     left, reach = not_released(model), in_reach(model)
     deaf = [m.name for m in left if m in reach and unanswered(context, m, limit)]
     if len(deaf) == len(left):
         return d.Released()
-    return d.ReleaseUnconfirmed(members=tuple(deaf)) if deaf else Wait()
+    return d.ReleaseUnconfirmed(members=tuple(deaf)) if deaf else NotYet()
 
 
-_DUE: Mapping[ReseedStage, Callable[[Context, Reseed], Decision | Wait]] = {
+_DUE: Mapping[ReseedStage, Callable[[Context, Reseed], Decision | NotYet]] = {
     ReseedStage.MEASURING: _measuring,
     ReseedStage.HOLDING: _holding,
     ReseedStage.COPYING: _copying,
@@ -324,10 +308,10 @@ def watch_quorum(context: Context) -> Context:
     model = context.model
     if model.quorum_watch is None or pending(model):
         return context
-    verdict = may_begin(model, context.now)
-    if not verdict.granted:
-        return context if verdict.at is None else context.wake_by(verdict.at)
-    return begin(context, str(verdict.why), unproven=verdict.unproven)
+    verdict = gate.permit(model, BeginReseed(), context.now)
+    if isinstance(verdict, Wait):
+        return context if verdict.until is None else context.wake_by(verdict.until)
+    return begin(context, str(verdict.reason), unproven=verdict.unproven)
 
 
 def begin(
@@ -336,3 +320,32 @@ def begin(
     """Put an attempt on record."""
     begun = Begun(why=why, unproven=unproven, by_operator=by_operator, member=member)
     return decide(RESEED, context, begun).wake_by(context.now + SOON).check_again()
+
+
+def objection_to_reseed(model: Model, now: float, member: str) -> str:
+    """Why the operator can't have the cluster reseeded; "" when he can."""
+    if refused := refused_in(model.phase, ReseedAsked):
+        return refused
+    if member and (objection := _no_seed(model, member)):
+        return objection
+    if (blocked := gate.objection(model, BeginReseed(by_operator=True), now)) is not None:
+        return str(blocked)
+    seed = seed_of(model.record)
+    if seed is not None and not overdue(model, seed, now):
+        return f"a reseed is in progress: {Reason(Code.WAITING_FOR_SEED, member=seed.name)}"
+    return ""
+
+
+def overdue(model: Model, seed: Member, now: float) -> bool:
+    """Whether only the gate keeps the seed of the reseed from being abandoned."""
+    return model.ended(seed) or now >= _ends_at(model, seed_limit(model))
+
+
+def _no_seed(model: Model, name: str) -> str:
+    """Why the member of that name can't be the seed; "" when it may."""
+    member = model.record.member(name)
+    if member is None:
+        return f"there is no member {name}"
+    if model.ended(member):
+        return f"{name} is known dead"
+    return "" if member in in_reach(model) else f"{name} is out of reach"

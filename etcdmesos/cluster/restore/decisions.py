@@ -12,8 +12,9 @@ from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.reseed.decisions import RESEED, ClusterRestored
 from etcdmesos.cluster.restore.record import Point, Restore, Restored, RestoreStage
 from etcdmesos.cluster.state.model import Context, Model, ProgressView, ended_on_record, without
-from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member
+from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member, Origin
 from etcdmesos.cluster.state.views import RestoreView, Terms
+from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 
@@ -102,7 +103,7 @@ def flip(context: Context, restore: Restore, seed: Member) -> Context:
     assert view.latest is not None
     history = (*record.restores, _told(context, restore, seed))[-LONGEST_HISTORY:]
     return succeed(
-        context,
+        leave_volumes(context, record.lost_members, keep=context.model.settings.keep_for),
         seed,
         restore.generation,
         served=True,
@@ -174,6 +175,7 @@ def record_restore(context: Context) -> Context:
     )
     return context.update_record(
         restore=restore,
+        starts_from=Origin.EMPTY,
         lost_members=_with_their_ends(model),
         members=(),
         change=None,
@@ -194,8 +196,9 @@ def _with_their_ends(model: Model) -> tuple[Member, ...]:
 
 def choose_backup(context: Context) -> Context:
     """Record the backup to restore."""
-    point = event_of(context, BackupChosen).point
-    return context.update_restore(point=point, bump=bump_beyond(context.model, point.revision))
+    point, model = event_of(context, BackupChosen).point, context.model
+    bump = bump_beyond(model, point.revision, model.record.next_generation)
+    return context.update_restore(point=point, bump=bump)
 
 
 def refuse_backup(context: Context) -> Context:
@@ -231,7 +234,7 @@ def take_over(context: Context) -> Context:
 
 
 def end_member(context: Context) -> Context:
-    """Record that the member is given up, before its task is killed (`tasks/launch.py`)."""
+    """Record that the member is given up, before its task is killed (`tasks/stopping.py`)."""
     members = tuple(advance(m, "removal_begun") for m in context.model.record.members)
     agent_failures = back_off_from_failed(context.model, context.now)
     context = context.update(agent_failures=agent_failures).update_record(members=members)
@@ -241,6 +244,7 @@ def end_member(context: Context) -> Context:
 def forget_member(context: Context) -> Context:
     """Take the member off the record; its task is killed if it comes back."""
     ended = [task.id for member in context.model.record.members for task in member.tasks]
+    context = leave_volumes(context, context.model.record.members, disposable=True)
     return context.update_record(members=()).update(
         kills=without(context.model.kills, *ended), views={}, terms=Terms()
     )

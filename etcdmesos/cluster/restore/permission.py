@@ -17,6 +17,7 @@ from etcdmesos.cluster.restore.record import Point, Restore, RestoreStage
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, UnpublishSnapshot
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import Origin
 from etcdmesos.errors import BadUsage
 
 OLDER = "; to restore an older one, name it, or run etcd-mesos-ctl restore -older"
@@ -33,7 +34,7 @@ def objection_to_restore(model: Model) -> str:
     """Why the operator can't have a backup restored now; "" when he can."""
     if refused := refused_in(model.phase, RestoreAsked):
         return refused
-    if model.phase == "bootstrapping" and model.record.restore is None:
+    if model.phase == "bootstrapping" and model.record.origin is not Origin.BACKUP:
         return (
             "not now: a new cluster is being started; to make it from a backup, use -restore-from"
         )
@@ -93,28 +94,6 @@ def unfit(model: Model, source: Source) -> str:
     if backup is None:
         return ""
     return str(backup_unfit(model, backup.name, backup.size, backup.etcd_version) or "")
-
-
-def automatic_at(model: Model) -> float:
-    """When a cluster that was lost again may be restored automatically."""
-    settings, last = model.settings, model.record.restores[-1:]
-    if not last:
-        return 0.0
-    # The recorded time may be from a clock that was ahead; it can't be later than the loss.
-    restored_at = min(last[0].at - settings.wall_clock, model.phase_since)
-    return restored_at + settings.restore.not_again
-
-
-def automatic(model: Model, now: float) -> Reason | None:
-    """Why a lost cluster is not restored automatically; None when it is."""
-    settings, record = model.settings.restore, model.record
-    if not settings.automatic:
-        return Reason(Code.RESTORE_NOT_AUTOMATIC)
-    if record.restore is not None:
-        return Reason(Code.RESTORE_FAILED_BEFORE)
-    if now < automatic_at(model):
-        return Reason(Code.LOST_AGAIN)
-    return unable(model)
 
 
 # The address at which the member fetches the snapshot.

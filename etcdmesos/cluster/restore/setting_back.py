@@ -18,13 +18,14 @@ from etcdmesos.cluster.cutover import raises_revisions
 from etcdmesos.cluster.decisions import decide, refused_in
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.membership.newcomers import backup_unfit
-from etcdmesos.cluster.membership.reconcile import changing
-from etcdmesos.cluster.membership.relaunch import renewing
 from etcdmesos.cluster.moving.members import outsiders
+from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
 from etcdmesos.cluster.restore.permission import OLDER, awaits_answer, origin_wanted, unable
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.rollout.given import programs, quota_of
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import RestoreOverLiving
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
@@ -66,12 +67,6 @@ def _runs_our_executor(model: Model, member: Member) -> bool:
     return member.given.get("executor") == ours
 
 
-def wanted(model: Model) -> SettingBack | None:
-    """The order that is being prepared; None when there is none."""
-    order = model.setting_back
-    return None if order is None or order.failure else order
-
-
 def begin(context: Context, source: Source, *, older: bool) -> Context:
     """Prepare to set the cluster back to what `source` means."""
     order = SettingBack(source=source, older=older, since=context.now, seen_at=context.now)
@@ -88,7 +83,7 @@ def give_up(context: Context, why: str) -> Context:
 def plan_setting_back(context: Context) -> Context:
     """Have the backup checked, then the cluster backed up, and then begin."""
     model, now = context.model, context.now
-    order = wanted(model)
+    order = model.restore_prepared()
     if order is None:
         return context
     if model.quorum_watch is not None or now - order.seen_at > model.settings.watch_gap:
@@ -99,16 +94,19 @@ def plan_setting_back(context: Context) -> Context:
     context = context.update(setting_back=order).wake_by(now + model.settings.watch_gap / 2)
     if order.point is None:
         return _check(context, order)
-    if changing(model) or renewing(model, now):
-        # That may take long, and the backup that leads back is to have all that is written until
-        # the members are stopped.
+    waits = gate.objection(context.model, RestoreOverLiving(), now)
+    if waits is None:
+        assert model.backups.last is not None
+        return stop_members(context, order.point, model.backups.last.name)
+    if waits.code is not Code.BACKING_UP_FIRST:
+        # That may take long, and the backup that undoes the restore is to have all that is written
+        # until the members are stopped.
         return context.update(setting_back=evolve(order, saving_since=None))
     if order.saving_since is None:
         return _save(context, order)
     if model.backups.failed > order.failed_before:
         return give_up(context, f"it could not be backed up first: {model.backups.failure}")
-    before = _saved(model, order.saving_since)
-    return context if before is None else stop_members(context, order.point, before)
+    return context
 
 
 def _check(context: Context, order: SettingBack) -> Context:
@@ -131,14 +129,6 @@ def _save(context: Context, order: SettingBack) -> Context:
     return context.update(setting_back=order, backups=evolve(view, asked=True))
 
 
-def _saved(model: Model, since: float) -> str | None:
-    """The backup of this cluster that was begun since then; None if there is none yet."""
-    made, begun = model.backups.last, model.backups.last_begun
-    if made is None or begun is None or begun < since:
-        return None
-    return made.name if made.cluster_id == model.record.cluster_id else None
-
-
 def stop_members(context: Context, point: Point, before: str) -> Context:
     """Begin to make the cluster anew out of `point`; the backup `before` leads back."""
     why = f"the operator sets the cluster back to {point.name}"
@@ -152,7 +142,7 @@ def stop_members(context: Context, point: Point, before: str) -> Context:
 
 def take_point(context: Context, point: Point) -> Context:
     """The backup was read back, and is sound."""
-    order = wanted(context.model)
+    order = context.model.restore_prepared()
     assert order is not None
     model = context.model
     unfit = backup_unfit(model, point.name, point.size, point.etcd_version)
@@ -181,7 +171,7 @@ def _outgrown(model: Model, point: Point) -> str:
 
 def take_damage(context: Context, name: str, reason: str) -> Context:
     """The backup `name` is damaged for good, or there is none ("")."""
-    order = wanted(context.model)
+    order = context.model.restore_prepared()
     assert order is not None
     if name and order.source.newest and order.older:
         return context.update(setting_back=evolve(order, refused=(*order.refused, name)))

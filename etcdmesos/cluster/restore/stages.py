@@ -7,34 +7,26 @@ made here are the events of `statecharts/restore.yaml`.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any
 
 from attrs import evolve
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.connections import obstacle
-from etcdmesos.cluster.decisions import Decision, Wait, decide
+from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.membership.bootstrap import nobody_vouched_for
-from etcdmesos.cluster.membership.own_data import next_restart, out_of_use
+from etcdmesos.cluster.membership.own_data import next_restart
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.placement.offered import places_for, usable
-from etcdmesos.cluster.reseed.members import (
-    failed,
-    fetching,
-    in_reach,
-    report_of,
-    seeding,
-    stands,
-)
+from etcdmesos.cluster.reseed.decisions import RESEED, BackupPreferred, CandidateFailed
+from etcdmesos.cluster.reseed.members import failed, in_reach, report_of, seed_started
+from etcdmesos.cluster.reseed.orders import fetching
 from etcdmesos.cluster.reseed.record import ReseedStage
-from etcdmesos.cluster.reseed.stages import plan_reseed, plan_verification, unverified
+from etcdmesos.cluster.reseed.seed import Failed, judge, plan_verification
+from etcdmesos.cluster.reseed.stages import plan_reseed, wants_backup
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore import setting_back
 from etcdmesos.cluster.restore.decisions import RESTORE, Begun
 from etcdmesos.cluster.restore.permission import (
     OLDER,
-    automatic,
-    automatic_at,
     awaits_answer,
     end_loan,
     lend,
@@ -46,16 +38,20 @@ from etcdmesos.cluster.restore.permission import (
 )
 from etcdmesos.cluster.restore.record import Point, Restore, RestoreStage
 from etcdmesos.cluster.restore.setting_back import objection_to_setting_back
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import RestoreLost, Wait
+from etcdmesos.cluster.safety.origin import awaits, obstacle
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.record import Member, Origin
 from etcdmesos.cluster.state.views import RestoreView
 from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.errors import BadUsage
 from etcdmesos.protocol import orders
-from etcdmesos.protocol.orders import ExecutorState, Order
+from etcdmesos.protocol.orders import Order
 from etcdmesos.statemachine.context import SOON, event_of
 
 # The orders to the executor of the one member that is restored, and when they are sent again.
@@ -77,7 +73,7 @@ def fetched(model: Model, member: Member, restore: Restore) -> bool:
 def send_order(context: Context, member: Member, restore: Restore, ends_at: float) -> Context:
     """Send the member its order, if that is due; it has to be carried out by `ends_at`."""
     view = context.model.restoring
-    order = _order(context.model, member, restore, ends_at - context.now)
+    order = _order(context, member, restore, ends_at)
     if order is None:
         return context
     if context.now < view.order_at:
@@ -87,19 +83,12 @@ def send_order(context: Context, member: Member, restore: Restore, ends_at: floa
     return told.emit(message(member, order))
 
 
-def _order(model: Model, member: Member, restore: Restore, seconds: float) -> Order | None:
-    point = restore.point
+def _order(context: Context, member: Member, restore: Restore, ends_at: float) -> Order | None:
+    model, point = context.model, restore.point
     assert point is not None
-    whose: dict[str, Any] = {
-        "task_id": member.tasks[-1].id,
-        "epoch": model.record.epoch,
-        "generation": restore.generation,
-    }
     if restore.stage is RestoreStage.FETCHING:
-        return fetching(model, whose, point, seconds)
-    if restore.stage is not RestoreStage.SEEDING or stands(model, member, ExecutorState.SEEDED):
-        return None
-    return seeding(model, whose, point.sha256, restore.bump)
+        return fetching(model, member, point, ends_at - context.now)
+    return gate.seed_order(model, member, point.sha256, restore.bump, context.now)
 
 
 def plan_restore(context: Context) -> Context:
@@ -114,7 +103,7 @@ def plan_restore(context: Context) -> Context:
     if restore.stage in _BEFORE_THE_MEMBER and unable(context.model):
         return context  # another scheduler may be able to
     due = d.DataReturned() if _data_returned(context) else _DUE[restore.stage](context, restore)
-    if isinstance(due, Wait):
+    if isinstance(due, NotYet):
         context = context if due.until is None else context.wake_by(due.until)
         return _carry_out(context, restore)
     context = decide(RESTORE, context, due)
@@ -132,43 +121,45 @@ def _data_returned(context: Context) -> bool:
     model, restore = context.model, context.model.record.restore
     if restore is None or restore.by_operator or restore.stage not in _BEFORE_THE_MEMBER:
         return False
+    if any(task.id in model.strays() for m in model.record.lost_members for task in m.tasks):
+        return True
     found = next_restart(evolve(d.go_back(context).model, phase="lost"), context.now)
     return found is not None and found.member.name not in model.restarts
 
 
 def _enter(context: Context) -> Context:
-    """Measure the time of a stage from when this scheduler first saw it on record."""
-    restore, view = context.model.record.restore, context.model.restoring
-    stage = None
-    if restore is not None:
-        stage = (restore.attempts, restore.generation, restore.stage)
-    if view.stage == stage:
-        return context
-    # Keep the pause before the next attempt.
-    fresh = RestoreView(stage=stage, since=context.now, again_at=view.again_at)
-    return end_loan(context).update(restoring=fresh)
+    """Measure for how long this scheduler has watched the present stage without a break."""
+    model, now, restore = context.model, context.now, context.model.record.restore
+    stage = None if restore is None else (restore.attempts, restore.generation, restore.stage)
+    view = model.restoring
+    if view.stage != stage or now - view.seen_at > model.settings.watch_gap:
+        # Keep the pause before the next attempt.
+        context = end_loan(context)
+        view = RestoreView(stage=stage, since=now, again_at=view.again_at)
+    context = context.update(restoring=evolve(view, seen_at=now))
+    return context.wake_by(now + model.settings.watch_gap / 2)
 
 
 # What is due
 
 
-def _choosing(context: Context, _: Restore) -> Decision | Wait:
+def _choosing(context: Context, _: Restore) -> Decision | NotYet:
     """`chosen`, `unsound` or `again` decide, once the answer arrives."""
     busy, again_at = awaits_answer(context.model), context.model.restoring.again_at
-    return Wait() if busy or context.now >= again_at else Wait(again_at)
+    return NotYet() if busy or context.now >= again_at else NotYet(again_at)
 
 
-def _launching(context: Context, _: Restore) -> Decision | Wait:
+def _launching(context: Context, _: Restore) -> Decision | NotYet:
     """Launch one member without data, as soon as there is room for it."""
     model, now = context.model, context.now
     if now < model.restoring.again_at:
-        return Wait(model.restoring.again_at)
+        return NotYet(model.restoring.again_at)
     places = () if obstacle(model) else places_for(model, usable(model, now), 1, now)
-    return d.PlaceFound(places=places) if places else Wait()
+    return d.PlaceFound(places=places) if places else NotYet()
 
 
-def _fetching(context: Context, restore: Restore) -> Decision | Wait:
-    """Wait until the member has the snapshot."""
+def _fetching(context: Context, restore: Restore) -> Decision | NotYet:
+    """NotYet until the member has the snapshot."""
     model, member = context.model, context.model.record.members[0]
     if model.ended(member):
         return d.MemberFailed(why=_end_of(model, member))
@@ -180,35 +171,30 @@ def _fetching(context: Context, restore: Restore) -> Decision | Wait:
         limit = model.settings.bootstrap_limit
         starts_by = model.restoring.since + limit
         if context.now < starts_by:
-            return Wait(starts_by)
+            return NotYet(starts_by)
         return d.MemberFailed(why=f"{member.name} did not start within {limit:g} s")
     ends_at = _ends_at(model, restore)
     if context.now < ends_at:
-        return Wait(ends_at)
+        return NotYet(ends_at)
     said = f": {model.restoring.failure}" if model.restoring.failure else ""
     return d.MemberFailed(why=f"{member.name} did not fetch the backup in time{said}")
 
 
-def _seeding(context: Context, restore: Restore) -> Decision | Wait:
+def _seeding(context: Context, restore: Restore) -> Decision | NotYet:
     """Finish once the new cluster is verified."""
-    model, member = context.model, context.model.record.members[0]
-    if model.ended(member):
-        return d.MemberFailed(why=_end_of(model, member))
-    if why := failed(report_of(model, member), orders.Seed):
-        return d.MemberFailed(why=f"{member.name} on {member.hostname}: {why}")
-    missing, ends_at = unverified(model, member), _ends_at(model, restore)
-    if context.now >= ends_at:
-        return d.MemberFailed(why=f"{member.name} did not serve in time: {missing}")
-    serves = stands(model, member, ExecutorState.SEEDED) and missing is None
-    return d.SeedVerified() if serves else Wait(ends_at)
+    model, seed = context.model, context.model.record.members[0]
+    outcome = judge(model, seed, model.restoring.since, _limit(model, restore), context.now)
+    if isinstance(outcome, Failed):
+        return d.MemberFailed(why=f"{seed.name} on {seed.hostname} {outcome.why}")
+    return outcome or d.SeedVerified()
 
 
-def _ending(context: Context, restore: Restore) -> Decision | Wait:
-    """Wait until the member has ended, or Mesos has given it up."""
-    return d.MemberGone(why=restore.failure) if nobody_vouched_for(context.model) else Wait()
+def _ending(context: Context, restore: Restore) -> Decision | NotYet:
+    """NotYet until the member has ended, or Mesos has given it up."""
+    return d.MemberGone(why=restore.failure) if nobody_vouched_for(context.model) else NotYet()
 
 
-_DUE: Mapping[RestoreStage, Callable[[Context, Restore], Decision | Wait]] = {
+_DUE: Mapping[RestoreStage, Callable[[Context, Restore], Decision | NotYet]] = {
     RestoreStage.CHOOSING: _choosing,
     RestoreStage.LAUNCHING: _launching,
     RestoreStage.FETCHING: _fetching,
@@ -217,11 +203,15 @@ _DUE: Mapping[RestoreStage, Callable[[Context, Restore], Decision | Wait]] = {
 }
 
 
-def _ends_at(model: Model, restore: Restore) -> float:
-    """The latest time for the backup to be fetched or, in the next stage, to be restored."""
+def _limit(model: Model, restore: Restore) -> float:
+    """How long it may take to fetch the backup or, in the next stage, to restore it."""
     settings = model.settings.restore
     assert restore.point is not None
-    return model.restoring.since + settings.limit + restore.point.size / settings.slowest
+    return settings.limit + restore.point.size / settings.slowest
+
+
+def _ends_at(model: Model, restore: Restore) -> float:
+    return model.restoring.since + _limit(model, restore)
 
 
 def _end_of(model: Model, member: Member) -> str:
@@ -241,9 +231,7 @@ def _carry_out(context: Context, restore: Restore) -> Context:
     if restore.stage not in (RestoreStage.FETCHING, RestoreStage.SEEDING):
         return context
     member, ends_at = context.model.record.members[0], _ends_at(context.model, restore)
-    if restore.stage is RestoreStage.SEEDING and stands(
-        context.model, member, ExecutorState.SEEDED
-    ):
+    if restore.stage is RestoreStage.SEEDING and seed_started(context.model, member):
         return plan_verification(context, member)
     if restore.stage is RestoreStage.FETCHING:
         if member not in in_reach(context.model):
@@ -263,7 +251,8 @@ def _make_room(context: Context) -> Context:
     full_at = max(model.restoring.since, model.restoring.again_at) + 2 * model.settings.refuse
     if context.now < full_at:
         return context.wake_by(full_at)
-    return context.update_record(
+    empty = [member for member in lost if member.data_gone]
+    return leave_volumes(context, empty, disposable=True).update_record(
         lost_members=tuple(evolve(one, volume=0.0) if one.data_gone else one for one in lost)
     )
 
@@ -322,27 +311,18 @@ def begin(
 def restore_if_new(context: Context) -> Context:
     """Restore a new cluster that was started with -restore-from; it is tried only once."""
     settings, record = context.model.settings.restore, context.model.record
-    if settings.source is None or not fresh(context):
+    if settings.source is None or not awaits(record, Origin.BACKUP):
         return context
     if record.restore is not None and record.restore.source == settings.source:
         return context  # given up, which status shows
     return begin(context, settings.source, "-restore-from is set", older=settings.older)
 
 
-def fresh(context: Context) -> bool:
-    """Whether this cluster is new: it never served, and no member was launched."""
-    record = context.model.record
-    return not (record.served or record.members or record.restores)
-
-
 def restore_if_lost(context: Context) -> Context:
-    """Restore a lost cluster from its newest backup, if -restore-policy allows that; not while its
-    members could be restarted on their data if this scheduler had their etcd and role."""
-    if out_of_use(context.model, context.now) is not None:
-        return context
-    if automatic(context.model, context.now):
-        at = automatic_at(context.model)
-        return context.wake_by(at) if context.now < at else context
+    """Restore a lost cluster from its newest backup, if -restore-policy and the gate allow that."""
+    verdict = gate.permit(context.model, RestoreLost(), context.now)
+    if isinstance(verdict, Wait):
+        return context if verdict.until is None else context.wake_by(verdict.until)
     older = context.model.settings.restore.older
     return begin(context, Source(), "-restore-policy=auto is set", older=older)
 
@@ -360,7 +340,7 @@ def _at(context: Context, stage: RestoreStage) -> Restore | None:
 
 def _prepared(context: Context, source: Source) -> bool:
     """Whether a living cluster is to be set back to this backup, once it was checked."""
-    order = setting_back.wanted(context.model)
+    order = context.model.restore_prepared()
     return order is not None and order.point is None and order.source == source
 
 
@@ -369,6 +349,8 @@ def take_checked(context: Context) -> Context:
     event = event_of(context, e.BackupChecked)
     if _prepared(context, event.source):
         return setting_back.take_point(context, event.point)
+    if wants_backup(context.model, event.source):
+        return decide(RESEED, context, BackupPreferred(point=event.point))
     restore = _at(context, RestoreStage.CHOOSING)
     if restore is None or restore.source != event.source:
         return context
@@ -380,6 +362,9 @@ def take_damaged(context: Context) -> Context:
     event = event_of(context, e.BackupDamaged)
     if _prepared(context, event.source):
         return setting_back.take_damage(context, event.name, event.reason)
+    if wants_backup(context.model, event.source):
+        damaged = CandidateFailed(member=event.source.name, why=event.reason)
+        return decide(RESEED, context, damaged)
     restore = _at(context, RestoreStage.CHOOSING)
     if restore is None or restore.source != event.source:
         return context
@@ -444,7 +429,7 @@ def take_set_back_asked(context: Context) -> Context:
     model = context.model
     if objection := not_now(context) or objection_to_setting_back(model, context.now):
         return refused(context, objection)
-    if (order := setting_back.wanted(model)) is not None:
+    if (order := model.restore_prepared()) is not None:
         return refused(context, f"the cluster is being set back to {order.source}")
     source, older = _asked_for(context)
     if isinstance(source, str):

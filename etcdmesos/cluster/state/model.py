@@ -15,7 +15,7 @@ from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.placement.selection import AgentFailures, Attempts
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.reseed.record import ReseedStage
-from etcdmesos.cluster.state.record import Member, Pause, Record, RecordedTask
+from etcdmesos.cluster.state.record import Member, Pause, Record
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.views import (
     AdoptionView,
@@ -28,11 +28,15 @@ from etcdmesos.cluster.state.views import (
 from etcdmesos.etcd.members import MemberHealth, MemberList
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
-from etcdmesos.mesos.tasks import TaskState, TaskStatus
-from etcdmesos.protocol.orders import Order, Report
+from etcdmesos.mesos.tasks import ALIVE, TaskState, TaskStatus
+from etcdmesos.protocol.member_spec import Down
+from etcdmesos.protocol.orders import CopyReport, Order, Report
 from etcdmesos.statemachine.context import Stateful, StepContext
 
 V = TypeVar("V")
+
+TAKES_ORDERS = (TaskState.STARTING, TaskState.RUNNING)
+"""Task states in which an executor takes orders."""
 
 
 @frozen(kw_only=True)
@@ -169,17 +173,23 @@ class ProgressView:
 
 @frozen(kw_only=True)
 class KillAsked:
-    """A task to be killed: when Mesos was first asked to, and when to ask again."""
+    """A task that Mesos was asked to kill, and when to ask again."""
 
     agent_id: str
     executor_id: str
-    since: float | None = None
     again_at: float = 0.0
 
-    @classmethod
-    def of(cls, task: RecordedTask, **when: float) -> Self:
-        """For `task`."""
-        return cls(agent_id=task.agent_id, executor_id=task.executor_id, **when)
+
+@frozen(kw_only=True)
+class Questioned:
+    """How often an executor was asked to describe its copy, and when to ask again."""
+
+    times: int = 0
+    again_at: float = 0.0
+
+
+QUESTIONS = 2
+"""An executor that does not answer so many is of an earlier version."""
 
 
 @frozen(kw_only=True)
@@ -275,7 +285,8 @@ class ReseedView:
     stage: tuple[int, ReseedStage] | None = None
     """The generation and the stage."""
     since: float = 0.0
-    """When this scheduler entered it."""
+    """Since when this scheduler has watched it without a break."""
+    seen_at: float = 0.0
     sent: Mapping[str, OrderSent] = {}
     """By task id."""
 
@@ -358,7 +369,18 @@ class Model(Stateful):
     restarts: Mapping[str, RestartView] = {}
     """By member name: restarts on a member's own data."""
     kills: Mapping[str, KillAsked] = {}
-    """By task id: tasks to be killed that are not known to be dead."""
+    """By task id: tasks that are being killed, and are not known to be dead."""
+    copies: Mapping[str, CopyReport] = {}
+    """By task id: which data each executor holds."""
+    questioned: Mapping[str, Questioned] = {}
+    """By task id: the requests for that."""
+    down: Mapping[str, Down] = {}
+    """By task id: why etcd does not run, although its executor does."""
+    lost_at: Mapping[str, float] = {}
+    """By member name: when this scheduler saw it end or become unreachable, if it has not answered
+    since."""
+    unexpected: frozenset[str] = frozenset()
+    """Tasks and members' volumes that Mesos showed before the record had launched them."""
     attempt_since: float = 0.0
     """When the bootstrap under way was launched, or taken over."""
     attempt_taken_over: bool = False
@@ -421,7 +443,29 @@ class Model(Stateful):
         """Agents that can't take a member, as a former one may still run there."""
         if not self.settings.single_instance_per_agent:
             return frozenset()
-        return frozenset(kill.agent_id for kill in self.kills.values())
+        ending = frozenset(kill.agent_id for kill in self.kills.values())
+        return ending.union(status.agent_id for status in self.strays().values())
+
+    def strays(self) -> dict[str, TaskStatus]:
+        """By id, the running tasks that belong to no member."""
+        return {
+            task_id: status
+            for task_id, status in self.tasks.items()
+            if status.state in ALIVE and self.record.owner(task_id) is None
+        }
+
+    def awaits_description(self, task_id: str, now: float) -> bool:
+        """Whether the task's executor may still say which data it holds."""
+        asked = self.questioned.get(task_id, Questioned())
+        status = self.tasks.get(task_id)
+        if task_id in self.copies or status is None or status.state not in TAKES_ORDERS:
+            return False
+        return asked.times < QUESTIONS or now < asked.again_at
+
+    def restore_prepared(self) -> SettingBack | None:
+        """The request to restore over the living cluster, until members are stopped for it."""
+        order = self.setting_back
+        return None if order is None or order.failure else order
 
     def known_dead(self, task_id: str) -> bool:
         """Whether the task is proven to have ended."""

@@ -88,6 +88,16 @@ class Role(enum.Enum):
     LEARNER = "learner"
 
 
+class Origin(enum.Enum):
+    """Where a cluster's data comes from."""
+
+    EMPTY = "empty"
+    BACKUP = "backup"
+    ADOPTED = "adopted"
+    ESTABLISHED = "established"
+    """It has served, or a cluster of its name existed before this record."""
+
+
 class Purpose(enum.Enum):
     """What a task of a member is for; there may be other kinds later."""
 
@@ -255,6 +265,8 @@ class LeftVolume:
     """Until when its data is kept (Unix time), as a new cluster may lack some of it."""
     started: bool = True
     """Whether its member ever ran; if not, the volume may not have been created."""
+    disposable: bool = False
+    """It has no data that any cluster could need."""
     asked: float = 0.0
     """When Mesos was last asked to destroy it (Unix time); 0: not yet."""
 
@@ -335,6 +347,8 @@ class Record:
     cluster_id: str = ""
     served: bool = False
     """Whether a member of this generation was ever seen serving, so that its data may matter."""
+    starts_from: Origin = Origin.EMPTY
+    """The origin while there is neither a cluster nor a restore to tell it."""
     highest_revision: int = 0
     members: tuple[Member, ...] = ()
     """The members of the present cluster or attempt, by number."""
@@ -425,6 +439,12 @@ class Record:
         return None
 
     @property
+    def origin(self) -> Origin:
+        if self.served:
+            return Origin.ESTABLISHED
+        return self.starts_from if self.restore is None else Origin.BACKUP
+
+    @property
     def moves_out(self) -> bool:
         return self.move is not None and self.move.stage is MoveStage.OUT
 
@@ -475,7 +495,14 @@ _converter.register_unstructure_hook(
     Rollout, make_dict_unstructure_fn(Rollout, _converter, without_backup=_later)
 )
 _converter.register_unstructure_hook(
-    Reseed, make_dict_unstructure_fn(Reseed, _converter, point=_later, before=_later)
+    Reseed,
+    make_dict_unstructure_fn(Reseed, _converter, point=_later, before=_later, restarted=_later),
+)
+_converter.register_unstructure_hook(
+    Reseeded, make_dict_unstructure_fn(Reseeded, _converter, backup=_later)
+)
+_converter.register_unstructure_hook(
+    LeftVolume, make_dict_unstructure_fn(LeftVolume, _converter, disposable=_later)
 )
 
 
@@ -503,7 +530,10 @@ def _read_restored(stored: Stored, kind: type[Restored]) -> Restored:
 _converter.register_unstructure_hook(Restored, _write_restored)
 _converter.register_structure_hook(Restored, _read_restored)
 _converter.register_unstructure_hook(
-    Record, make_dict_unstructure_fn(Record, _converter, move=_later, left_outside=_later)
+    Record,
+    make_dict_unstructure_fn(
+        Record, _converter, move=_later, left_outside=_later, starts_from=_later
+    ),
 )
 
 

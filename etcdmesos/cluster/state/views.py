@@ -178,7 +178,8 @@ class RestoreView:
     stage: tuple[int, int, RestoreStage] | None = None
     """The number of attempts, the generation and the stage."""
     since: float = 0.0
-    """When this scheduler entered it."""
+    """Since when this scheduler has watched it without a break."""
+    seen_at: float = 0.0
     again_at: float = 0.0
     """The earliest time for the next command or attempt."""
     url: str = field(default="", repr=False)

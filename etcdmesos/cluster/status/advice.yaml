@@ -23,6 +23,18 @@ reasons:
   record_outdated: >-
     ZooKeeper, or the folder with the record, was restored from a backup.  Without a newer copy, [have it
     rebuilt](#the-record-is-lost)
+  cluster_existed, origin_flag_missing: >-
+    The scheduler [never starts an empty cluster](reliability.md#the-newest-copy-is-kept) in the place of one that it was waiting for.  The text names
+    your choices
+  data_needs_room, disks_full: >-
+    No data is lost yet, so the scheduler does not reseed.  Free resources or disk space on these agents.  `etcd-mesos-ctl
+    reseed` accepts the loss instead
+  copy_newer, copy_may_be_newer: >-
+    The member with the newest copy cannot become the seed: `etcd-mesos-ctl logs` says why.  Repair that, or name another
+    member with `etcd-mesos-ctl reseed -member`
+  seed_has_writes, seed_may_have_writes: >-
+    The scheduler cannot verify the new cluster.  Repair the network or the agent.  `etcd-mesos-ctl reseed` discards the
+    seed of a reseed with its writes, and tries the next member
   waiting_for_offers, too_few_offers, waiting_for_room: >-
     The text says what excludes agents: make room on them, lower `-sandbox-*-limit`, add agents, or loosen
     `-constraints`.  If it names nothing, there are fewer agents than members, and each runs one.  What is free on an agent

@@ -6,22 +6,11 @@ from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.backups.manifest import Manifest, newest_first
+from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.commands import DeleteBackup
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.views import BackupRun, BackupView
-
-
-def trouble(model: Model) -> Reason | None:
-    """What is wrong with backups; None when nothing is."""
-    view = model.backups
-    if model.settings.backups is None:
-        return None
-    if view.failures:
-        return Reason(Code.BACKUP_FAILED, failures=view.failures, said=view.failure)
-    if view.tidying:
-        return Reason(Code.OLD_BACKUPS_KEPT, said=view.tidying)
-    return None
 
 
 def remedy(model: Model) -> Reason | None:

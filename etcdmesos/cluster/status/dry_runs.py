@@ -12,18 +12,17 @@ from etcdmesos.backups.source import LATEST, NoSuchBackup, Unsound
 from etcdmesos.cluster.cutover import highest_revision, published, raises_revisions, revision_of
 from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.health.assessment import assess
-from etcdmesos.cluster.reason import sentence
 from etcdmesos.cluster.reseed.members import (
     dead,
     held,
     in_reach,
     learns,
     only_learners,
+    only_left,
     out_of_reach,
 )
-from etcdmesos.cluster.reseed.permission import obstacle, only_left
-from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.reseed.safety import configurations, may_still_serve, proven, quorum_gone
+from etcdmesos.cluster.reseed.stages import objection_to_reseed
 from etcdmesos.cluster.restore.permission import (
     known_backup,
     objection_to_restore,
@@ -31,10 +30,10 @@ from etcdmesos.cluster.restore.permission import (
     unfit,
 )
 from etcdmesos.cluster.restore.setting_back import objection_to_setting_back
-from etcdmesos.cluster.state.events import ReseedAsked, RestoreAsked
+from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.status.recovery import of_the_attempt, to_copy
+from etcdmesos.cluster.status.recovery import to_copy
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import iso
 
@@ -63,30 +62,6 @@ def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, A
         **calculation,
         "lines": [*_calculated(model, now, others), *_steps_of_a_reseed(model, member, refused)],
     }
-
-
-def objection_to_reseed(model: Model, now: float, member: str) -> str:
-    """Why the operator can't have the cluster reseeded; "" when he can."""
-    if refused := refused_in(model.phase, ReseedAsked):
-        return refused
-    if member and (objection := _no_seed(model, member)):
-        return objection
-    if (blocked := obstacle(model, now)) is not None:
-        return str(blocked)
-    reseed = model.record.reseed
-    if reseed is not None and reseed.stage is ReseedStage.SEEDING:
-        return f"a reseed is under way: {sentence(of_the_attempt(model))}"
-    return ""
-
-
-def _no_seed(model: Model, name: str) -> str:
-    """Why the member of that name can't be the seed; "" when it may."""
-    member = model.record.member(name)
-    if member is None:
-        return f"there is no member {name}"
-    if model.ended(member):
-        return f"{name} is known dead"
-    return "" if member in in_reach(model) else f"{name} is out of reach"
 
 
 def _calculated(model: Model, now: float, others: list[str]) -> list[str]:

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from attrs import Factory, field, frozen
 
+from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.health import assessment
 from etcdmesos.cluster.health.assessment import (
     FRESH_INTERVALS,
@@ -27,7 +28,6 @@ from etcdmesos.cluster.reason import Code, Reason, of_a_task, of_an_end
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.cluster.state.views import RISES, WINDOW
-from etcdmesos.cluster.status.backups import trouble
 from etcdmesos.cluster.status.progress import remedy
 from etcdmesos.cluster.status.recovery import of_the_loss
 from etcdmesos.etcd.errors import distrusts

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.certificates.contents import members_name
-from etcdmesos.cluster.membership.replacement import learner
+from etcdmesos.cluster.health.assessment import learner
 from etcdmesos.cluster.moving.adoption import objections
 from etcdmesos.cluster.moving.members import outsiders
 from etcdmesos.cluster.moving.record import MoveStage

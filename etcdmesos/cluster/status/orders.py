@@ -12,9 +12,8 @@ from attrs import fields, frozen
 
 from etcdmesos.backups.source import shown
 from etcdmesos.cluster.health.assessment import assess
-from etcdmesos.cluster.restore.permission import under_way
-from etcdmesos.cluster.restore.setting_back import wanted
 from etcdmesos.cluster.rollout.running import UNDONE, outdated
+from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.commands import AnswerOperator, MoveLeader
 from etcdmesos.cluster.state.events import OperatorAsked
 from etcdmesos.cluster.state.model import Model
@@ -206,10 +205,9 @@ def _reseeded(order: Order, _before: Model, after: Model, _now: float) -> End | 
     return "it was given up", True
 
 
-def _restored(order: Order, _before: Model, after: Model, _now: float) -> End | None:
+def _restored(order: Order, _before: Model, after: Model, now: float) -> End | None:
     record, living = after.record, after.setting_back
-    sets_back = record.reseed is not None and record.reseed.sets_back
-    if under_way(after) is not None or wanted(after) is not None or sets_back:
+    if in_progress(after, Operation.RESTORE, now) or after.restore_prepared() is not None:
         return None
     if record.restores and record.restores[-1].at >= order.at - ROUNDED:
         return of_a_restore(record.restores[-1]), False

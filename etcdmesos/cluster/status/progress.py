@@ -11,25 +11,23 @@ from typing import Any
 from attrs import frozen
 
 from etcdmesos.cluster.decisions import refused_in
-from etcdmesos.cluster.health.assessment import NOSPACE, assess, voters
+from etcdmesos.cluster.defrag.running import doing, member_asked, objection_to_defrag
+from etcdmesos.cluster.health.assessment import NOSPACE, assess, learner, voters
 from etcdmesos.cluster.membership.departure import departing
-from etcdmesos.cluster.membership.reconcile import changing
 from etcdmesos.cluster.membership.relaunch import in_turn
-from etcdmesos.cluster.membership.replacement import learner
 from etcdmesos.cluster.operator_tasks import tasks_left
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.restore.permission import under_way as restore_under_way
 from etcdmesos.cluster.restore.record import RestoreStage
-from etcdmesos.cluster.restore.setting_back import wanted
 from etcdmesos.cluster.rollout.running import (
     UNDONE,
     missing_backup,
     objection_to_rollout,
     outdated,
 )
-from etcdmesos.cluster.state.commands import Defragment, DisarmAlarm
-from etcdmesos.cluster.state.events import DefragAsked, RolloutAsked
+from etcdmesos.cluster.safety.operations import Operation, in_progress
+from etcdmesos.cluster.state.events import RolloutAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Rollout, Step
 from etcdmesos.cluster.state.settings import RunMode
@@ -75,7 +73,7 @@ def _membership(model: Model, now: float) -> Progress | None:
     change, joining = record.change, learner(record)
     if change is not None and change.kind is ChangeKind.REMOVE and not change.member:
         return Progress("removing a member that is not ours", (f"remove {change.id}",), 0)
-    if (planned := _planned(model)) is not None:
+    if (planned := _planned(model, now)) is not None:
         return planned
     leaving = next((m.name for m in record.members if m.step is Step.REMOVING), "")
     missing = len(record.members) < record.target_size and assess(model, now).serving
@@ -88,10 +86,14 @@ def _membership(model: Model, now: float) -> Progress | None:
     return _defrag(model) or _set_back(model) or _updating(model, now)
 
 
-def _planned(model: Model) -> Progress | None:
+def _planned(model: Model, now: float) -> Progress | None:
     """A healthy member is being replaced, or the cluster resized."""
     record, joining = model.record, learner(model.record)
-    if record.moves_out and not changing(model) and not any(m.leaves_alone for m in record.members):
+    if (
+        record.moves_out
+        and not in_progress(model, Operation.MEMBERSHIP, now)
+        and not any(m.leaves_alone for m in record.members)
+    ):
         return None  # the operator starts the next one
     going = next((m.name for m in record.members if m.step is Step.REMOVING), "")
     away = next((m.name for m in record.members if m.leaving and going in ("", m.name)), "")
@@ -137,7 +139,7 @@ def _defrag(model: Model) -> Progress | None:
     if run is None or not run.under_way:
         return None
     # The one being defragmented now comes first, and the leader last.
-    left = sorted(run.left, key=lambda name: name != _asked(model))
+    left = sorted(run.left, key=lambda name: name != member_asked(model))
     names = (*(one.member for one in run.done), *left)
     steps = (*(f"defragment {name}" for name in names), "let clients write again")
     return Progress("freeing space in etcd", steps, len(run.done))
@@ -197,7 +199,7 @@ def _restore(model: Model, _now: float) -> Progress | None:
 
 def _set_back(model: Model) -> Progress | None:
     """A living cluster is set back to a backup; first that is prepared."""
-    order, reseed = wanted(model), model.record.reseed
+    order, reseed = model.restore_prepared(), model.record.reseed
     if order is None and not (reseed is not None and reseed.sets_back):
         return None
     steps = (
@@ -238,53 +240,6 @@ _PHASES: Mapping[str, Callable[[Model, float], Progress | None]] = {
 # Freeing space in etcd, as it is shown to people and their tools.
 
 
-def obstacle(model: Model, now: float) -> Reason | None:
-    """Why no member may be defragmented at `now`; None when one may."""
-    record, listing = model.record, model.membership.listing
-    if record.change is not None or learner(record) is not None:
-        return Reason(Code.MEMBERSHIP_CHANGING)
-    if not assess(model, now).healthy or any(map(model.ending, record.members)):
-        return Reason(Code.NOT_ALL_HEALTHY, size=model.record.target_size)
-    if listing is not None and listing.refusal:
-        return Reason(Code.ETCD_ACCESS_DENIED, said=listing.refusal)
-    for member in voters(record):
-        latest = model.view(member.name).latest
-        if latest is not None and latest.defragmenting:
-            return Reason(Code.DEFRAGMENTING, member=member.name)
-    return None
-
-
-def objection_to_defrag(model: Model, now: float) -> str:
-    """Why the operator can't have space freed now; "" when he can."""
-    if (under_way := doing(model)) is not None:
-        return str(under_way)
-    if refused := refused_in(model.phase, DefragAsked):
-        return refused
-    if (why_not := obstacle(model, now)) is not None:
-        return f"not now: {why_not}; members do not answer while they are defragmented"
-    return ""
-
-
-def doing(model: Model) -> Reason | None:
-    """What is under way; None when nothing is."""
-    run = model.defrag
-    if run is None or not run.under_way:
-        return None
-    asked = _asked(model)
-    coming = tuple(name for name in run.left if name != asked)
-    if not asked:
-        return Reason(Code.WAITING_TO_DEFRAGMENT, members=coming)
-    if asked not in run.left:
-        return Reason(Code.DISARMING_ALARM, alarm=NOSPACE)
-    return Reason(Code.DEFRAGMENTING, member=asked, members=coming)
-
-
-def _asked(model: Model) -> str:
-    """The member with a command under way; "" if there is none."""
-    command = model.under_way(Defragment) or model.under_way(DisarmAlarm)
-    return "" if command is None else command.member
-
-
 def remedy(model: Model) -> Reason:
     """What is done, or to be done, about NOSPACE."""
     run = model.defrag
@@ -322,7 +277,7 @@ def defrag_stats(model: Model) -> dict[str, Any] | None:
     return {
         "began": iso(model.unix_time(run.began)),
         "under_way": run.under_way,
-        "member": _asked(model),
+        "member": member_asked(model),
         "left": list(run.left),
         "done": [_told(one) for one in run.done],
         "outcome": str(run.outcome or ""),

@@ -7,7 +7,6 @@ from typing import Any
 
 from attrs import asdict
 
-from etcdmesos.cluster.connections import obstacle
 from etcdmesos.cluster.cutover import left_behind
 from etcdmesos.cluster.health.assessment import (
     has_quorum,
@@ -16,18 +15,25 @@ from etcdmesos.cluster.health.assessment import (
     statuses,
     voters,
 )
-from etcdmesos.cluster.membership.reconcile import changing
 from etcdmesos.cluster.placement.constraints import tally
 from etcdmesos.cluster.placement.offered import excluded
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.members import not_held, not_released, unmeasured
-from etcdmesos.cluster.reseed.permission import may_begin, may_seed
 from etcdmesos.cluster.reseed.record import Reseed, Reseeded, ReseedStage
 from etcdmesos.cluster.reseed.safety import watched
-from etcdmesos.cluster.reseed.stages import unverified
+from etcdmesos.cluster.reseed.seed import unverified
+from etcdmesos.cluster.reseed.stages import next_in_hold, overdue
 from etcdmesos.cluster.restore.permission import awaits_answer, unable
 from etcdmesos.cluster.restore.record import Point, Restore, Restored, RestoreStage
-from etcdmesos.cluster.restore.setting_back import wanted
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import (
+    BeginReseed,
+    DiscardSeed,
+    RestoreOverLiving,
+    StopOldCluster,
+    Wait,
+)
+from etcdmesos.cluster.safety.origin import is_new, obstacle
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.mesos.tasks import TaskState
@@ -43,13 +49,13 @@ def of_the_loss(model: Model, now: float) -> tuple[Reason, ...]:
     """For how long quorum has been lost, and what is done about it; () while it is not."""
     if model.quorum_watch is None:
         return ()
-    verdict = may_begin(model, now)
-    soon = (Reason(Code.RESEEDING_SOON),) if verdict.granted else ()
+    verdict = gate.permit(model, BeginReseed(), now)
+    soon = () if isinstance(verdict, Wait) else (Reason(Code.RESEEDING_SOON),)
     since = model.record.quorum_lost_at or model.unix_time(model.quorum_watch.since)
     if (committed := model.progress.made_at) is not None:
         since = min(since, model.unix_time(committed))  # Mesos takes longer to notice
     lost = Reason(Code.QUORUM_LOST, since=iso(since), seconds=watched(model, now))
-    return (lost, *soon, verdict.why)
+    return (lost, *soon, *filter(None, [verdict.reason]))
 
 
 GIVEN_UP = 180.0
@@ -82,7 +88,7 @@ def before_the_loss_is_reported(model: Model, now: float) -> Iterator[Reason]:
         yield Reason(Code.MESOS_TO_REPORT, members=running)
 
 
-def of_the_attempt(model: Model) -> tuple[Reason, ...]:
+def of_the_attempt(model: Model, now: float) -> tuple[Reason, ...]:
     """What the attempt under way is waiting for."""
     reseed = model.record.reseed
     if reseed is None:
@@ -93,26 +99,30 @@ def of_the_attempt(model: Model) -> tuple[Reason, ...]:
         return (abandoned, Reason(Code.WAITING_FOR_RELEASE, members=left))
     tried = (Reason(Code.SEED_FAILED, member=m, said=why) for m, why in reseed.failures.items())
     begun = Reason(Code.RESEEDING, generation=reseed.generation, said=reseed.why)
-    if reseed.point is not None:
+    if reseed.living and reseed.point is not None:
         begun = Reason(Code.SETTING_BACK, **_of_the_point(reseed.point))
-    return (begun, *_STAGES[reseed.stage](model, reseed), *tried)
+    return (begun, *_STAGES[reseed.stage](model, reseed, now), *tried)
 
 
 def _names(members: Iterable[Member]) -> tuple[str, ...]:
     return tuple(member.name for member in members)
 
 
-def _measuring(model: Model, _reseed: Reseed) -> Iterator[Reason]:
+def _measuring(model: Model, _reseed: Reseed, _now: float) -> Iterator[Reason]:
     left = _names(unmeasured(model))
     yield Reason(Code.WAITING_FOR_SNAPSHOTS, members=left) if left else Reason(Code.HOLDING_SOON)
 
 
-def _holding(model: Model, _reseed: Reseed) -> Iterator[Reason]:
-    left = _names(not_held(model))
-    yield Reason(Code.WAITING_FOR_HOLD, members=left) if left else may_seed(model).why
+def _holding(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
+    if left := _names(not_held(model)):
+        yield Reason(Code.WAITING_FOR_HOLD, members=left)
+        return
+    due = next_in_hold(model, reseed, now)
+    verdict = due if isinstance(due, Wait) else gate.permit(model, StopOldCluster(), now)
+    yield from filter(None, [verdict.reason])
 
 
-def _copying(model: Model, reseed: Reseed) -> Iterator[Reason]:
+def _copying(model: Model, reseed: Reseed, _now: float) -> Iterator[Reason]:
     if reseed.point is None:
         yield Reason(Code.WAITING_FOR_COPY, member=reseed.seed)
         return
@@ -120,17 +130,24 @@ def _copying(model: Model, reseed: Reseed) -> Iterator[Reason]:
     yield Reason(Code.WAITING_FOR_FETCH, member=reseed.seed, **about)
 
 
-def _seeding(model: Model, reseed: Reseed) -> Iterator[Reason]:
+def _seeding(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
     seed = model.record.member(reseed.seed)
     missing = unverified(model, seed) if seed is not None else None
     yield Reason(Code.WAITING_FOR_SEED, member=reseed.seed)
     if missing is not None:
         yield missing
+    if seed is not None and overdue(model, seed, now):
+        yield from _kept(model, DiscardSeed(seed, model.reseeding.since), now)
     if not reseed.proven:
         yield Reason(Code.OLD_MEMBERS_MAY_SERVE)
 
 
-_STAGES: Mapping[ReseedStage, Callable[[Model, Reseed], Iterator[Reason]]] = {
+def _kept(model: Model, act: DiscardSeed, now: float) -> Iterator[Reason]:
+    if (reason := gate.objection(model, act, now)) is not None:
+        yield reason
+
+
+_STAGES: Mapping[ReseedStage, Callable[[Model, Reseed, float], Iterator[Reason]]] = {
     ReseedStage.MEASURING: _measuring,
     ReseedStage.HOLDING: _holding,
     ReseedStage.COPYING: _copying,
@@ -141,9 +158,10 @@ _STAGES: Mapping[ReseedStage, Callable[[Model, Reseed], Iterator[Reason]]] = {
 def of_a_reseeding(one: Reseeded) -> str:
     """One that succeeded, and which writes may be missing since."""
     by = "as the operator asked" if one.by_operator else f"as {one.why}"
+    source = f"backup {one.backup}, which no survivor could match" if one.backup else one.member
     safe = "" if one.proven else "; a second cluster may have served until its members were killed"
     return (
-        f"{iso(one.at)}: reseeded from {one.member}, {by}; acknowledged writes after revision "
+        f"{iso(one.at)}: reseeded from {source}, {by}; acknowledged writes after revision "
         f"{one.revision} may be missing; the highest revision ever seen was {one.highest_revision}"
         f"{safe}"
     )
@@ -209,7 +227,7 @@ def of_the_restore(model: Model, now: float) -> tuple[Reason, ...]:
     """What the restore under way is waiting for."""
     restore = model.record.restore
     if restore is None:
-        return of_the_attempt(model)  # a living cluster is set back
+        return of_the_attempt(model, now)  # a living cluster is set back
     begun = Reason(Code.RESTORING, source=str(restore.source), said=restore.why)
     failed = Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=restore.failure)
     before = (failed,) if restore.failure else ()
@@ -243,16 +261,16 @@ def _of_the_point(point: Point) -> dict[str, str | int]:
     return {"backup": point.name, "revision": point.revision}
 
 
-def before_setting_back(model: Model) -> Iterator[Reason]:
+def before_setting_back(model: Model, now: float) -> Iterator[Reason]:
     """What an order to set a living cluster back is waiting for."""
-    order = wanted(model)
+    order = model.restore_prepared()
     if order is None:
         return
     yield Reason(Code.SET_BACK_SOON, source=str(order.source))
     if order.point is None:
         yield Reason(Code.CHECKING_BACKUP)
     else:
-        yield Reason(Code.MEMBERSHIP_CHANGING if changing(model) else Code.BACKING_UP_FIRST)
+        yield from filter(None, [gate.objection(model, RestoreOverLiving(), now)])
 
 
 def _launching(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
@@ -266,10 +284,12 @@ def _fetching(model: Model, restore: Restore, _now: float) -> Iterator[Reason]:
     yield Reason(Code.WAITING_FOR_FETCH, member=_name(model), said=said, **_point(restore))
 
 
-def _seeding_a_backup(model: Model, restore: Restore, _now: float) -> Iterator[Reason]:
+def _seeding_a_backup(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
     yield Reason(Code.WAITING_FOR_RESTORED, member=_name(model), **_point(restore))
-    if (missing := unverified(model, model.record.members[0])) is not None:
+    seed = model.record.members[0]
+    if (missing := unverified(model, seed)) is not None:
         yield missing
+        yield from _kept(model, DiscardSeed(seed, model.restoring.since), now)
 
 
 def _ending(model: Model, _restore: Restore, _now: float) -> Iterator[Reason]:
@@ -393,7 +413,7 @@ def restore_news(event: Event, before: Model, after: Model) -> Iterator[tuple[st
 def _unused(after: Model) -> Iterator[tuple[str, bool]]:
     """That -restore-from has no effect, as this is no new cluster."""
     record, source = after.record, after.settings.restore.source
-    if source is None or not (record.served or record.members or record.restores):
+    if source is None or is_new(record):
         return
     last = record.restores[-1:]
     known = f"it was restored from {last[0].source}" if last else "it is not new"

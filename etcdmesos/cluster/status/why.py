@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from etcdmesos.cluster.connections import missing_link, obstacle, unaccounted
+from etcdmesos.cluster.connections import missing_link, unaccounted
+from etcdmesos.cluster.defrag.running import doing
 from etcdmesos.cluster.health.assessment import (
     Assessment,
     assess,
     has_quorum,
+    learner,
     refuses,
     silent_for,
     statuses,
@@ -23,20 +25,23 @@ from etcdmesos.cluster.membership.bootstrap import hopeless
 from etcdmesos.cluster.membership.departure import WHY, leaving
 from etcdmesos.cluster.membership.departure import why as why_it_leaves
 from etcdmesos.cluster.membership.own_data import out_of_use
-from etcdmesos.cluster.membership.replacement import blocked, learner
-from etcdmesos.cluster.moving.members import awaited, outsiders
+from etcdmesos.cluster.membership.replacement import blocked
+from etcdmesos.cluster.moving.adoption import adopts
+from etcdmesos.cluster.moving.members import outsiders
 from etcdmesos.cluster.operator_tasks import obstacle_to_rebuild, tasks_left
 from etcdmesos.cluster.placement import offered
 from etcdmesos.cluster.placement.constraints import tally
 from etcdmesos.cluster.reason import Code, Reason, sentence
-from etcdmesos.cluster.restore.permission import automatic
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import BootstrapEmpty, RestoreLost
+from etcdmesos.cluster.safety.origin import obstacle
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.backups import remedy
 from etcdmesos.cluster.status.findings import findings
 from etcdmesos.cluster.status.moving import of_the_adoption, of_the_move
-from etcdmesos.cluster.status.progress import doing, of_the_rollout
+from etcdmesos.cluster.status.progress import of_the_rollout
 from etcdmesos.cluster.status.recovery import (
     before_setting_back,
     before_the_loss_is_reported,
@@ -47,6 +52,7 @@ from etcdmesos.cluster.status.recovery import (
     to_copy,
     unseen,
 )
+from etcdmesos.cluster.tasks.stopping import strays_kept
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
 
@@ -84,7 +90,7 @@ def _recovering(model: Model, _now: float) -> Iterator[Reason]:
 
 def _bootstrapping(model: Model, now: float) -> Iterator[Reason]:
     members = model.record.members
-    if awaited(model) and obstacle(model) is None:
+    if adopts(model) and obstacle(model) is None:
         yield from of_the_adoption(model)
     elif (failed := of_the_failure(model)) is not None:
         yield failed
@@ -124,7 +130,7 @@ def _apart(model: Model, now: float) -> Iterator[Reason]:
 
 
 def _gathering(model: Model, now: float) -> Iterator[Reason]:
-    if (reason := obstacle(model)) is not None:
+    if (reason := gate.objection(model, BootstrapEmpty(), now)) is not None:
         yield reason
         return
     if model.gangs_in_vain and not model.offers:
@@ -162,7 +168,7 @@ def _degraded(model: Model, now: float) -> Iterator[Reason]:
     found = (reason for reason in _found(model, state, now) if reason not in loss)
     soon = () if state.serving else before_the_loss_is_reported(model, now)
     more = (*of_the_move(model), *_wanted(model, now), *_membership(model, now))
-    waits = [*loss[1:], *_of_rooms(model), *soon, *found, *more]
+    waits = [*loss[1:], *_of_rooms(model), *strays_kept(model, now), *soon, *found, *more]
     yield from waits or [Reason(Code.WAITING_FOR_STABLE_LEADER)]
 
 
@@ -203,7 +209,7 @@ def _wanted(model: Model, now: float) -> Iterator[Reason]:
             said = WHY.get(member.renewal, member.renewal)
             yield Reason(Code.MEMBER_TO_RESTART, member=member.name, said=said)
     yield from of_the_rollout(model, now)
-    yield from before_setting_back(model)
+    yield from before_setting_back(model, now)
     if len(members) > size + bool(leaving(model.record)):
         yield Reason(Code.MEMBERS_TOO_MANY, size=size)
 
@@ -289,8 +295,9 @@ def _lost(model: Model, now: float) -> Iterator[Reason]:
         yield lacking
     else:
         yield Reason(Code.ALL_MEMBERS_GONE)
-        yield automatic(model, now) or Reason(Code.RESTORING_SOON)
+        yield gate.objection(model, RestoreLost(), now) or Reason(Code.RESTORING_SOON)
         yield from _of_rooms(model)
+    yield from strays_kept(model, now)
     yield from to_copy(model.record.members)
     if gone := tuple(member.name for member in model.record.members if member.data_gone):
         yield Reason(Code.DATA_GONE, members=gone)
@@ -303,7 +310,7 @@ _REASONS: Mapping[str, Callable[[Model, float], Iterable[Reason]]] = {
     "healthy": _healthy,
     "degraded": _degraded,
     "reconfiguring": _reconfiguring,
-    "reseeding": lambda model, _now: of_the_attempt(model),
+    "reseeding": of_the_attempt,
     "restoring": of_the_restore,
     "paused": _paused,
     "lost": _lost,

@@ -8,7 +8,6 @@ from attrs import define, field, frozen
 from etcdmesos.backups.manifest import Manifest, generation_in
 from etcdmesos.cluster.reseed.record import Reseeded
 from etcdmesos.cluster.restore.record import Restore, Restored, RestoreStage
-from etcdmesos.cluster.restore.setting_back import wanted
 from etcdmesos.cluster.state.commands import AbandonBackup, Command, PrepareUpload, SendMessage
 from etcdmesos.cluster.state.events import BackupChecked, RestoreAsked
 from etcdmesos.cluster.state.record import Member, Record
@@ -82,7 +81,7 @@ class RestoreBooks:
         elif isinstance(event, RestoreAsked):
             self.asked.add(process)
             # A second order is refused while the first one is prepared.
-            if event.over_living and wanted(fact.before) is None:
+            if event.over_living and fact.before.restore_prepared() is None:
                 self.asked_over_living[process] = acknowledged
 
     def stored(self, before: Record | None, after: Record) -> None:

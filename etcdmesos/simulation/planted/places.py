@@ -7,11 +7,10 @@ from collections.abc import Callable
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.membership.relaunch import end_task
 from etcdmesos.cluster.rollout.running import UNDONE
 from etcdmesos.cluster.state.commands import Decline, Launch, Revive
 from etcdmesos.cluster.state.events import InverseOfferRescinded
-from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.model import Context, KillAsked
 from etcdmesos.cluster.state.record import BY_DRAIN, BY_MAINTENANCE, Rollout
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
@@ -214,8 +213,10 @@ def restarts_whoever_is_to() -> Cores:
     def plan(context: Context) -> Context:
         context = ACTIONS["plan_membership"](context)
         for member in context.model.record.members:
-            if member.renewal and not context.model.ended(member):
-                context = end_task(context, member)
+            if member.renewal and not (context.model.ended(member) or context.model.ending(member)):
+                task = member.tasks[-1]
+                asked = KillAsked(agent_id=task.agent_id, executor_id=task.executor_id)
+                context = context.update(kills={**context.model.kills, task.id: asked})
         return context
 
     return planned_by(plan)

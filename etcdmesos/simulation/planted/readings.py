@@ -9,9 +9,9 @@ from attrs import evolve, frozen
 from etcdmesos.cluster.controller import ACTIONS
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.commands import Acknowledge, ProbeMember, Shutdown
-from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import Record, Step
+from etcdmesos.cluster.state.commands import Acknowledge, ProbeMember
+from etcdmesos.cluster.state.model import Context, Model, without
+from etcdmesos.cluster.state.record import Record
 from etcdmesos.etcd.errors import lacks_access
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.mesos.tasks import TaskState
@@ -115,11 +115,9 @@ def never_kills_strays() -> Cores:
     """Only tasks of members are killed: executors outlive everything, as the original's did."""
 
     def plan(context: Context) -> Context:
-        record = context.model.record
-        of_members = {t.id for m in record.members for t in m.tasks}
-        ours = {i: k for i, k in context.model.kills.items() if i in of_members}
-        done = ACTIONS["plan_kills"](context.update(kills=ours))
-        return done.update(kills={**context.model.kills, **done.model.kills})
+        tasks = context.model.tasks
+        done = ACTIONS["plan_kills"](context.update(tasks=without(tasks, *context.model.strays())))
+        return done.update(tasks=tasks)
 
     return scheduler_with(actions={"plan_kills": plan})
 
@@ -129,13 +127,8 @@ def asks_once_to_end() -> Cores:
     """One KILL, and no SHUTDOWN when it is lost or ignored."""
 
     def plan(context: Context) -> Context:
-        fresh = {i: k for i, k in context.model.kills.items() if k.since is None}
-        removed = any(m.step is Step.REMOVING for m in context.model.record.members)
-        done = ACTIONS["plan_kills"](
-            context.update(kills=fresh if not removed else context.model.kills)
-        )
-        done = done.update(kills={**context.model.kills, **done.model.kills})
-        return evolve(done, commands=tuple(c for c in done.commands if not isinstance(c, Shutdown)))
+        asked = {i: evolve(kill, again_at=1e12) for i, kill in context.model.kills.items()}
+        return ACTIONS["plan_kills"](context.update(kills=asked))
 
     return scheduler_with(actions={"plan_kills": plan})
 

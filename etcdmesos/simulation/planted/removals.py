@@ -8,8 +8,8 @@ from collections.abc import Callable, Collection, Mapping
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.health.assessment import assess, has_quorum
-from etcdmesos.cluster.membership.replacement import learner, may_remove, serving_ids
+from etcdmesos.cluster.health.assessment import assess, has_quorum, learner
+from etcdmesos.cluster.safety.budget import serving_ids
 from etcdmesos.cluster.state.commands import (
     AddLearner,
     DestroyVolumes,
@@ -19,7 +19,7 @@ from etcdmesos.cluster.state.commands import (
 )
 from etcdmesos.cluster.state.model import Context, HeldOffer
 from etcdmesos.cluster.state.record import BY_MOVE, Change, ChangeKind, Member, Record, Role, Step
-from etcdmesos.cluster.volumes import with_left
+from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.mesos.resources import Resource, volume_id
 from etcdmesos.mesos.tasks import Task
 from etcdmesos.simulation.options import Cores
@@ -78,7 +78,8 @@ def _removing_the_unreachable(after: float | None) -> Callable[[Context], Contex
             away = [model.out_of_reach.get(t.id, math.inf) for t in member.tasks]
             if entry is None or entry.learner or all(context.now - at < limit for at in away):
                 continue
-            if may_remove(entry, listing, serving_ids(model, state, context.now) - {entry.id}):
+            rest = [one.id for one in listing.members if not one.learner and one != entry]
+            if has_quorum(len(serving_ids(model, context.now).intersection(rest)), len(rest)):
                 return _removing(context, member, state.agreeing)
         return ACTIONS["plan_membership"](context)
 
@@ -276,11 +277,10 @@ def volumes_end_with_their_tasks() -> Cores:
 
     def plan(context: Context) -> Context:
         model = context.model
-        alive = tuple(one for one in model.record.members if not model.ended(one))
-        without = evolve(model.record, members=alive)
-        left = with_left(model.record, without, model.unix_time(context.now)).volumes_left
-        context = ACTIONS["plan_volumes"](context.update_record(volumes_left=left))
-        return ACTIONS["plan_restarts"](context)
+        ended = [one for one in model.record.members if model.ended(one)]
+        context = leave_volumes(context, ended, disposable=True)
+        done = ACTIONS["plan_volumes"](context.update(record=_without(context, ended)))
+        return ACTIONS["plan_restarts"](done.update_record(members=model.record.members))
 
     return scheduler_with(actions={"plan_restarts": plan})
 

@@ -7,8 +7,7 @@ from collections.abc import Callable
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.health.assessment import assess
-from etcdmesos.cluster.membership.replacement import learner
+from etcdmesos.cluster.health.assessment import assess, learner
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import (
     AddLearner,
@@ -20,7 +19,7 @@ from etcdmesos.cluster.state.commands import (
     RemoveMember,
     Revive,
 )
-from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Record, Step
 from etcdmesos.etcd.members import ListedMember
 from etcdmesos.mesos.tasks import ALIVE, REFUSED
@@ -127,7 +126,8 @@ def forgets_the_task_of_the_removed() -> Cores:
     def forgetting(action: str) -> Callable[[Context], Context]:
         def forget(context: Context) -> Context:
             done = ACTIONS[action](context)
-            return done.update(kills=context.model.kills) if context.model.record.served else done
+            strays = done.model.strays() if context.model.record.served else ()
+            return done.update(tasks=without(done.model.tasks, *strays))
 
         return forget
 

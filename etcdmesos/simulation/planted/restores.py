@@ -11,11 +11,11 @@ from etcdmesos.adapters.restore.port import point_of
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, choose
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.reseed.members import seeding
 from etcdmesos.cluster.restore.permission import objection_to_restore, origin_wanted, under_way
 from etcdmesos.cluster.restore.record import Restore, RestoreStage
-from etcdmesos.cluster.restore.setting_back import stop_members, wanted
+from etcdmesos.cluster.restore.setting_back import stop_members
 from etcdmesos.cluster.restore.stages import begin, chosen
+from etcdmesos.cluster.safety.gate import seed_order
 from etcdmesos.cluster.state.commands import DeleteBackup, PrepareUpload, ReadCatalogue, SendMessage
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Context
@@ -76,7 +76,7 @@ def takes_the_last_backup_for_a_new_one() -> Cores:
     written since is in none."""
 
     def act(context: Context) -> Context:
-        order, last = wanted(context.model), context.model.backups.last
+        order, last = context.model.restore_prepared(), context.model.backups.last
         if order is not None and order.point is not None and last is not None:
             return stop_members(context, order.point, last.name)
         return ACTIONS["plan_setting_back"](context)
@@ -161,8 +161,7 @@ def seeds_before_it_is_on_record() -> Cores:
         if not fetched or now is None or now.stage is not RestoreStage.SEEDING or now.point is None:
             return done
         task = model.record.members[0].tasks[-1]
-        whose = {"task_id": task.id, "epoch": model.record.epoch, "generation": now.generation}
-        order = seeding(model, whose, now.point.sha256, now.bump)
+        order = seed_order(model, model.record.members[0], now.point.sha256, now.bump, done.now)
         assert order is not None
         data = orders.encode(order)
         return done.update_record(restore=was).emit(
@@ -263,7 +262,8 @@ def forgets_the_one_under_way() -> Cores:
 def _as_read(context: Context, catalogue: Catalogue) -> Context:
     """The plan, from a catalogue that is not the one that was read."""
     view = context.model.backups
-    done = ACTIONS["plan_backups"](context.update(backups=evolve(view, catalogue=catalogue)))
+    misread = context.update(backups=evolve(view, catalogue=catalogue))
+    done = ACTIONS["plan_backup_retention"](misread)
     kept = evolve(done.model.backups, catalogue=view.catalogue)
     return done.update(backups=kept)
 
@@ -292,10 +292,10 @@ def an_hour_is_a_second() -> Cores:
     def plan(context: Context) -> Context:
         catalogue = context.model.backups.catalogue
         if catalogue is None:
-            return ACTIONS["plan_backups"](context)
+            return context
         return _as_read(context, evolve(catalogue, read_at=catalogue.read_at + LONG_AGO))
 
-    return scheduler_with(actions={"plan_backups": plan})
+    return scheduler_with(actions={"plan_backup_retention": plan})
 
 
 @planted("old_ones_go_after_newer_ones_count")

@@ -1,0 +1,93 @@
+"""Asks executors which data they hold, and takes in their answers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import TypeVar
+
+from attrs import evolve
+
+from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.state.commands import SendMessage
+from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, Questioned, without
+from etcdmesos.mesos.tasks import TaskStatus
+from etcdmesos.protocol import orders
+from etcdmesos.protocol.member_spec import Down
+from etcdmesos.protocol.orders import CopyReport, DescribeCopy
+
+T = TypeVar("T")
+
+
+def plan_descriptions(context: Context) -> Context:
+    """Ask the executors whose data this scheduler knows too little about."""
+    for status in _to_ask(context.model, context.now):
+        model, task_id = context.model, status.task_id
+        asked = model.questioned.get(task_id, Questioned())
+        if context.now >= asked.again_at:
+            asked = Questioned(
+                times=asked.times + 1, again_at=context.now + model.settings.order_again
+            )
+            order = DescribeCopy(task_id=task_id, epoch=model.record.epoch)
+            context = context.update(
+                questioned={**_running(model, model.questioned), task_id: asked}
+            )
+            context = context.emit(
+                SendMessage(
+                    executor_id=status.executor_id or task_id,
+                    agent_id=status.agent_id,
+                    data=orders.encode(order),
+                )
+            )
+        context = context.wake_by(asked.again_at)
+    return context
+
+
+def _to_ask(model: Model, now: float) -> Iterator[TaskStatus]:
+    """Members that an earlier scheduler launched; and, while there is no quorum, silent members
+    and strays."""
+    doubtful = model.record.served and not assess(model, now).serving
+    for task_id, status in model.tasks.items():
+        if status.state not in TAKES_ORDERS or task_id in model.kills:
+            continue
+        member = model.record.owner(task_id)
+        if member is None:
+            wanted = doubtful and model.awaits_description(task_id, now)
+        elif model.view(member.name).failing_since is not None and doubtful:
+            wanted = bool(
+                model.record.quorum_lost_at or model.record.reseed or model.record.restore
+            )
+        else:
+            wanted = not status.uuid and not status.data and model.awaits_description(task_id, now)
+        if wanted:
+            yield status
+
+
+def take_description(context: Context, report: CopyReport, executor_id: str) -> Context:
+    """Keep it, and save where the member's data is."""
+    model, status = context.model, context.model.tasks.get(report.task_id)
+    if status is None or status.over or (status.executor_id or status.task_id) != executor_id:
+        return context
+    context = context.update(copies={**_running(model, model.copies), report.task_id: report})
+    context = with_down(context, report.task_id, report.down)
+    member = context.model.record.owner(report.task_id)
+    if member is None or member.tasks[-1].id != report.task_id or not report.cluster_id:
+        return context
+    return context.update_member(evolve(member, sandbox=report.sandbox or member.sandbox))
+
+
+def with_down(context: Context, task_id: str, said: str) -> Context:
+    """Note why etcd of that task does not run, or ("") that it may."""
+    model, down = context.model, next((one for one in Down if one == said), None)
+    if model.down.get(task_id) is down:
+        return context
+    others = without(_running(model, model.down), task_id)
+    context = context.update(down=others if down is None else {**others, task_id: down})
+    member = model.record.owner(task_id)
+    if member is None or down not in (Down.REMOVED, Down.DATA_GONE):
+        return context
+    return context.update_member(evolve(member, data_gone=True))
+
+
+def _running(model: Model, by_task: Mapping[str, T]) -> dict[str, T]:
+    """Without the tasks that are forgotten."""
+    return {task_id: one for task_id, one in by_task.items() if task_id in model.tasks}

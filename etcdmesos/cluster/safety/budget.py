@@ -1,0 +1,55 @@
+"""The disruption budget: a healthy voter is taken out of service only while all others serve."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from etcdmesos.cluster.health.assessment import assess, corrupt, defragmenting, voters
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.model import Model
+
+
+@frozen(kw_only=True)
+class Budget:
+    """The voters that are out of service, by name."""
+
+    down: tuple[str, ...]
+    """They do not serve with a quorum, missed their last probe, or have corrupt data."""
+    stopping: tuple[str, ...]
+    """Their tasks are being killed."""
+    busy: tuple[str, ...]
+    """They are being defragmented."""
+
+
+def budget(model: Model, now: float) -> Budget:
+    """Which voters are out of service at `now`."""
+    state, members, damaged = assess(model, now), voters(model.record), corrupt(model, now)
+    serving = state.agreeing if state.serving else ()
+    return Budget(
+        down=tuple(
+            m.name
+            for m in members
+            if m.name not in serving
+            or model.view(m.name).failing_since is not None
+            or m.id in damaged
+        ),
+        stopping=tuple(m.name for m in members if model.ending(m)),
+        busy=tuple(m.name for m in members if defragmenting(model, m)),
+    )
+
+
+def exhausted(model: Model, now: float) -> Reason | None:
+    """Why no further voter may be taken out of service; None if one may."""
+    spent = budget(model, now)
+    if spent.busy:
+        return Reason(Code.DEFRAGMENTING, member=spent.busy[0])
+    if spent.down or spent.stopping:
+        return Reason(Code.NOT_ALL_HEALTHY, size=len(voters(model.record)))
+    return None
+
+
+def serving_ids(model: Model, now: float) -> frozenset[str]:
+    """etcd's IDs of the voters that serve and whose data is not corrupt."""
+    # As they report them: a member that was never seen before its removal has none in the record.
+    healths = (model.view(name).latest for name in assess(model, now).agreeing)
+    return frozenset(one.member_id for one in healths if one is not None) - corrupt(model, now)

@@ -1,0 +1,135 @@
+"""Which copies of the data exist, according to executors, etcd and the backup target.
+
+The record only says what was intended.  It may be older than the cluster, which `newer_than_record`
+finds out.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator
+
+from attrs import frozen
+
+from etcdmesos.backups.manifest import Manifest, newest_first, origin_in, origin_of
+from etcdmesos.cluster.health.assessment import last_report
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import NOWHERE, Member, Record, number_of
+from etcdmesos.protocol.orders import CopyReport
+
+
+@frozen(kw_only=True)
+class Copy:
+    """A data directory of the present cluster."""
+
+    holder: str
+    """The member's name, or the task's ID if it is no member any more."""
+    revision: int
+    """The newest that it is known to have; it may have newer ones."""
+    path: str
+    """Its sandbox on the agent; "" if that is not known."""
+
+
+def described(model: Model, member: Member) -> CopyReport | None:
+    """What the executor of `member` last said about its data."""
+    return model.copies.get(member.tasks[-1].id) if member.tasks else None
+
+
+def revision_in(model: Model, member: Member, cluster_id: str) -> int:
+    """The newest revision that `member` has shown of that cluster; 0 if none."""
+    shown = (model.view(member.name).latest, described(model, member))
+    return max((one.revision for one in shown if one and one.cluster_id == cluster_id), default=0)
+
+
+def of_member(model: Model, member: Member) -> Copy:
+    """The member's own data."""
+    record, report = model.record, last_report(model, member)
+    revision = revision_in(model, member, record.cluster_id)
+    own = record.reseed is not None and record.reseed.point is None
+    if own and report and report.snapshot and report.cluster_id == record.cluster_id:
+        revision = max(revision, report.snapshot.revision)
+    return Copy(holder=member.name, revision=revision, path=member.sandbox)
+
+
+def of_strays(model: Model) -> Iterator[Copy]:
+    """The copies that running tasks hold which are no members any more."""
+    for task_id in model.strays():
+        report = model.copies.get(task_id)
+        if (
+            report is not None
+            and report.cluster_id
+            and report.cluster_id == model.record.cluster_id
+        ):
+            yield Copy(holder=task_id, revision=report.revision, path=report.sandbox)
+
+
+def backups(model: Model) -> tuple[Manifest, ...]:
+    """All backups that are known to be complete, newest first."""
+    view = model.backups
+    listed = view.catalogue.backups if view.catalogue is not None else ()
+    return (
+        listed if view.last is None or view.last in listed else newest_first((view.last, *listed))
+    )
+
+
+def newest_backup(model: Model, damaged: Collection[str] = ()) -> Manifest | None:
+    """The backup of the present cluster with the highest revision; None if none is known."""
+    ours = (m for m in backups(model) if m.cluster_id == model.record.cluster_id)
+    return max((m for m in ours if m.name not in damaged), key=lambda m: m.revision, default=None)
+
+
+def newest_kept(model: Model) -> int:
+    """The newest revision in any member's data or backup that is not known to be gone."""
+    members = (*model.record.members, *model.record.lost_members)
+    backup = newest_backup(model)
+    kept = [of_member(model, member).revision for member in members if not member.data_gone]
+    return max([*kept, backup.revision if backup is not None else 0])
+
+
+# Is the record the latest one?
+#
+# Nothing is launched or ordered before it is saved, and no number is used twice.  So a task, volume
+# or backup with a number that the record has not reached proves that the record was rolled back.
+
+_NAME = re.compile("(etcd-([0-9]{1,9}))(?:-([0-9]{1,9}))?")
+
+
+def newer_than_record(model: Model) -> tuple[str, ...]:
+    """The tasks, volumes and backups that were made after the record was saved."""
+    record = model.record
+    if record.uninstalling:
+        return ()
+    names = [name for name in model.unexpected if is_newer(record, name)]
+    newest = record.next_generation - 1
+    names += [name for name, generation in generations(model) if generation > newest]
+    return tuple(sorted(set(names)))
+
+
+def is_newer(record: Record, name: str) -> bool:
+    """Whether the task or member of that name is one that the record has yet to launch."""
+    found = _NAME.fullmatch(name)
+    if found is None:
+        return False
+    member = record.member(found[1])
+    if member is None:
+        return int(found[2]) >= record.next_member
+    if member.outside is not None or member.agent_id.startswith(NOWHERE):
+        return False
+    return int(found[3] or 0) > (number_of(member.tasks[-1].id) if member.tasks else 0)
+
+
+def member_name(name: str) -> str:
+    """The member that a task of that ID runs; "" if it is none of ours."""
+    found = _NAME.fullmatch(name)
+    return found[1] if found is not None else ""
+
+
+def generations(model: Model) -> Iterator[tuple[str, int]]:
+    """The generations that executors and this framework's newest backup have shown, by name."""
+    yield from ((task_id, report.generation) for task_id, report in model.copies.items())
+    catalogue = model.backups.catalogue
+    if catalogue is not None and catalogue.backups:
+        origin = origin_of(model.record.framework_id)
+        ours = (one for one in catalogue.backups if origin_in(one.name) == origin)
+        if (newest := next(ours, None)) is not None:
+            yield newest.name, newest.generation

@@ -1,0 +1,364 @@
+"""The gate: may this be stopped or destroyed now?
+
+The first promise is to keep the newest copy of the data.  Planners only propose acts (`acts.py`).
+`permit` answers, and no other module creates the commands that carry them out; `make check`
+enforces that.  Nothing is granted unless this scheduler leads and the record is the latest one.
+
+What may stop a member?
+
+- An uninstall that the operator asked for.
+- A restart that the operator or a rollout asked for, a defragmentation, or the removal of a voter
+  that serves: only while all voters serve (`budget.py`) and no more urgent operation is in progress
+  (`operations.py`).  Such a voter is removed only if more serve than are wanted.
+- The removal of a failed voter, if the voters that serve are a quorum of those that remain.
+- An etcd that keeps failing, in order to restart or replace it: while a quorum serves, or if a new
+  task would have other flags.  Never because its disk is full.
+- An abandoned bootstrap or restore, whose members have no acknowledged writes.
+- A reseed, or a restore over a living cluster.  It stops etcd and keeps the data.  It kills only an
+  executor that does not confirm that; if that one may have the newest copy, the attempt is given
+  up, and the member is restarted on its data.
+
+When is a copy discarded?
+
+- A task that is no member any more is killed, which releases its sandbox.  Without a quorum it is
+  asked first, and it stays if it has the newest copy.
+- A reseed begins only after quorum is lost (`recovery.py`), and not by itself while the missing
+  voters have their data on reachable agents and only lack resources or disk space.
+- The seed is the newest reachable copy, or the newest backup if that is newer.  Only the operator
+  can choose an older one.  For a copy that may be newer and can't be read, -reseed-policy decides
+  how long to wait.
+- A seed that has taken writes is never discarded.  If its task ended, it is restarted on its data.
+  If it is unreachable, -reseed-policy decides how long to wait.
+- A backup is restored by itself only if no reachable agent has the data of a member.  It is
+  restored over a living cluster only after a new backup that undoes the restore.
+- A former member's volume is destroyed only while a quorum serves, and a day after a reseed or
+  restore at the earliest.  That does not apply to an empty one, or during an uninstall.
+- What reseeds set aside in a sandbox is deleted after the cluster has been healthy for a day.
+- A backup is deleted only if -backup-keep does not keep it, and no reseed or restore is in
+  progress.  The last one before each reseed or restore stays.
+
+`origin.py` says when an empty cluster may be bootstrapped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from attrs import evolve
+
+from etcdmesos.backups.manifest import expired, origin_of
+from etcdmesos.cluster.connections import missing_link
+from etcdmesos.cluster.health.assessment import assess, down, has_quorum, voters
+from etcdmesos.cluster.membership.own_data import TRIES
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.reseed.members import addressed, seed_of
+from etcdmesos.cluster.reseed.record import ReseedStage
+from etcdmesos.cluster.restore.permission import under_way
+from etcdmesos.cluster.restore.record import RestoreStage
+from etcdmesos.cluster.rollout.given import differences
+from etcdmesos.cluster.safety import acts, copies, origin, recovery
+from etcdmesos.cluster.safety.acts import Act, Granted, Verdict, Wait
+from etcdmesos.cluster.safety.budget import exhausted, serving_ids
+from etcdmesos.cluster.safety.operations import Operation, blocker, in_progress
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state.model import Context, KillAsked, Model
+from etcdmesos.cluster.state.record import LeftVolume, Member, Step
+from etcdmesos.cluster.tasks.launch import given_now
+from etcdmesos.etcd.members import ListedMember
+from etcdmesos.mesos.offers import Offer
+from etcdmesos.mesos.resources import Claim, Resource, claim_of, volume_id, without_volume
+from etcdmesos.protocol import orders
+from etcdmesos.protocol.member_spec import Down
+
+
+def permit(model: Model, act: Act, now: float) -> Verdict:
+    """Whether `act` may be carried out at `now`."""
+    if (missing := missing_link(model)) is not None:
+        return Wait(missing)
+    return _RULES[type(act)](model, act, now)
+
+
+def allows(model: Model, act: Act, now: float) -> bool:
+    """The same without the reason."""
+    return isinstance(permit(model, act, now), Granted)
+
+
+def objection(model: Model, act: Act, now: float) -> Reason | None:
+    """Why `act` has to wait; None if it does not."""
+    verdict = permit(model, act, now)
+    return verdict.reason if isinstance(verdict, Wait) else None
+
+
+# The rules
+
+
+def _unless(reason: Reason | None) -> Verdict:
+    return Granted() if reason is None else Wait(reason)
+
+
+def _if_saved(saved: bool) -> Verdict:
+    """For an act that only carries out a decision which the gate has granted before."""
+    return Granted() if saved else Wait(Reason(Code.NOT_DECIDED))
+
+
+def _stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
+    record, member = model.record, model.record.owner(act.task_id)
+    if record.uninstalling:
+        return Granted()
+    if member is None:
+        return _release_sandbox(model, act.task_id, now)
+    reseed, restore = record.reseed, record.restore
+    unconfirmed = (
+        reseed is not None
+        and reseed.stage is not ReseedStage.RELEASING
+        and member.name in reseed.disobedient
+    )
+    abandoned = member.step is Step.REMOVING and (
+        not record.served or (restore is not None and restore.stage is RestoreStage.ENDING)
+    )
+    if unconfirmed or abandoned or act.task_id in model.kills:
+        return Granted()
+    if (failure := down(model, member)) is not None:
+        return _stop_failed(model, member, failure, now)
+    size = len(voters(record))
+    if not member.renewal or not has_quorum(size - 1, size):
+        return _if_saved(False)
+    return _unless(blocker(model, Operation.RESTART, now) or exhausted(model, now))
+
+
+def _stop_failed(model: Model, member: Member, failure: Down, now: float) -> Verdict:
+    """A new task may cure an etcd that keeps failing; a full disk is only cured by room."""
+    if failure is Down.DISK_FULL or model.record.reseed or model.pause(now) is not None:
+        return _if_saved(False)
+    if assess(model, now).serving:
+        return Granted()
+    restarts = model.restarts.get(member.name)
+    untried = restarts is None or restarts.tries < TRIES
+    other_flags = differences(model, member, given_now(model.record, model.settings))
+    return _if_saved(failure is Down.CRASHING and untried and bool(other_flags))
+
+
+def _release_sandbox(model: Model, task_id: str, now: float) -> Verdict:
+    restore = under_way(model)
+    replaced = restore is not None and (restore.by_operator or bool(model.record.members))
+    if replaced or not model.record.served or assess(model, now).serving:
+        return Granted()
+    if model.awaits_description(task_id, now):
+        return Wait(Reason(Code.ASKING_FOR_COPY, task=task_id))
+    for copy in copies.of_strays(model):
+        if copy.holder == task_id and copy.revision > copies.newest_kept(model):
+            code = Code.STRAY_HAS_NEWEST_COPY
+            return Wait(Reason(code, task=task_id, revision=copy.revision, path=copy.path))
+    return Granted()
+
+
+def _remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdict:
+    entry, listing = act.entry, model.membership.listing
+    if entry.learner or not entry.name:
+        return Granted()  # it never voted
+    serving = serving_ids(model, now)
+    rest = [e for e in listing.members if not e.learner and e != entry] if listing else []
+    if not has_quorum(sum(e.id in serving for e in rest), len(rest)):
+        return Wait(Reason(Code.REMOVAL_UNSAFE, members=(entry.name,)))
+    if entry.id not in serving:
+        return Granted()
+    if len(voters(model.record)) <= model.record.target_size:
+        return Wait(Reason(Code.WAITING_FOR_OTHERS, members=(entry.name,)))
+    return _unless(exhausted(model, now))
+
+
+def _defragment(model: Model, _act: acts.DefragmentMember, now: float) -> Verdict:
+    listing = model.membership.listing
+    if (other := blocker(model, Operation.DEFRAGMENT, now)) is not None:
+        return Wait(other)
+    if not assess(model, now).healthy:
+        return Wait(Reason(Code.NOT_ALL_HEALTHY, size=model.record.target_size))
+    if listing is not None and listing.refusal:
+        return Wait(Reason(Code.ETCD_ACCESS_DENIED, said=listing.refusal))
+    return _unless(exhausted(model, now))
+
+
+def _begin_reseed(model: Model, act: acts.BeginReseed, now: float) -> Verdict:
+    rule = recovery.may_reseed_for_operator if act.by_operator else recovery.may_reseed
+    return rule(model, now)
+
+
+def _hold(model: Model, act: acts.HoldMember, _now: float) -> Verdict:
+    reseed = model.record.reseed
+    idle = reseed is None or reseed.stage in (ReseedStage.MEASURING, ReseedStage.RELEASING)
+    return _if_saved(not idle and act.member != seed_of(model.record))
+
+
+def _delete_set_aside(model: Model, act: acts.DeleteSetAside, now: float) -> Verdict:
+    rested = model.phase == "healthy" and now - model.phase_since >= model.settings.keep_for
+    return _if_saved(model.record.reseed is None and (rested or not act.before))
+
+
+def _destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Verdict:
+    volume, record, unix = act.volume, model.record, model.unix_time(now)
+    if record.uninstalling:
+        return Granted()
+    if any(m.name == volume.member and m.volume for m in (*record.members, *record.lost_members)):
+        return _if_saved(False)
+    if unix < volume.until:
+        return Wait(Reason(Code.VOLUME_KEPT, member=volume.member), now + volume.until - unix)
+    if volume.disposable or not record.served or assess(model, now).serving:
+        return Granted()
+    return Wait(Reason(Code.VOLUME_MAY_BE_NEEDED, member=volume.member))
+
+
+def _delete_backup(model: Model, act: acts.DeleteOldBackup, now: float) -> Verdict:
+    recovering = (Operation.RESTORE, Operation.RESEED, Operation.PREPARE_RESTORE)
+    for operation in recovering:
+        if in_progress(model, operation, now):
+            return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=operation.value))
+    return _if_saved(act.name in expired_backups(model))
+
+
+def expired_backups(model: Model) -> tuple[str, ...]:
+    """The backups that nothing keeps any more, oldest first."""
+    settings, catalogue = model.settings.backups, model.backups.catalogue
+    if settings is None or catalogue is None:
+        return ()
+    last = catalogue.newest
+    apart = 2 * (settings.interval + settings.limit_of(last.size if last else 0))
+    old = expired(catalogue, settings.keep, origin_of(model.record.framework_id), apart)
+    undoing = {restored.before for restored in model.record.restores}
+    return tuple(name for name in old if name not in undoing)
+
+
+_RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
+    acts.BootstrapEmpty: lambda model, *_: origin.may_bootstrap_empty(model),
+    acts.StopTask: _stop_task,
+    acts.RemoveFromCluster: _remove,
+    acts.DefragmentMember: _defragment,
+    acts.BeginReseed: _begin_reseed,
+    acts.HoldMember: _hold,
+    acts.StopOldCluster: lambda model, *_: recovery.may_stop_old_cluster(model),
+    acts.ChooseSeed: recovery.may_choose_seed,
+    acts.StartSeed: lambda model, act, _: _if_saved(act.member == seed_of(model.record)),
+    acts.DiscardSeed: recovery.may_discard_seed,
+    acts.RestoreLost: lambda model, _, now: recovery.may_restore_lost(model, now),
+    acts.RestoreOverLiving: lambda model, _, now: recovery.may_restore_over_living(model, now),
+    acts.DeleteSetAside: _delete_set_aside,
+    acts.DestroyVolume: _destroy_volume,
+    acts.DeleteOldBackup: _delete_backup,
+    acts.TearDown: lambda model, *_: _if_saved(model.record.uninstalling),
+}
+
+
+# The commands.  Each function does nothing unless its act is granted.
+
+
+def stop_task(context: Context, act: acts.StopTask) -> Context:
+    """Send a KILL.  Mesos does not enforce it, so soon after the grace period it is repeated with a
+    SHUTDOWN of the executor, which the agent does enforce."""
+    model, now, asked = context.model, context.now, context.model.kills.get(act.task_id)
+    if asked is not None and now < asked.again_at:
+        return context.wake_by(asked.again_at)
+    if not allows(model, act, now):
+        return context
+    again = now + model.settings.grace + model.settings.kill_again
+    noted = KillAsked(agent_id=act.agent_id, executor_id=act.executor_id, again_at=again)
+    context = context.update(kills={**model.kills, act.task_id: noted}).wake_by(again)
+    grace = model.settings.grace
+    context = context.emit(c.Kill(task_id=act.task_id, agent_id=act.agent_id, grace_seconds=grace))
+    if asked is None and not act.force:
+        return context
+    return context.emit(c.Shutdown(executor_id=act.executor_id, agent_id=act.agent_id))
+
+
+def remove_member(context: Context, entry: ListedMember, name: str, through: Member) -> Context:
+    """Ask `through` to remove `entry`, which is the member `name` or ("") none of ours."""
+    if not allows(context.model, acts.RemoveFromCluster(entry), context.now):
+        return context
+    return context.ask(c.RemoveMember(member=name, id=entry.id, **through.reached))
+
+
+def defragment(context: Context, member: Member, revision: int) -> Context:
+    """Compact the history before `revision`, and defragment `member`."""
+    if not allows(context.model, acts.DefragmentMember(), context.now):
+        return context
+    return context.ask(c.Defragment(member=member.name, revision=revision, **member.reached))
+
+
+def hold_order(model: Model, member: Member, now: float) -> orders.Order | None:
+    """The order that stops the etcd of `member`."""
+    reseed = model.record.reseed
+    if reseed is None or not allows(model, acts.HoldMember(member), now):
+        return None
+    in_force = model.record.generation
+    return orders.Hold(**addressed(model, member), in_force=in_force, at_once=reseed.living)
+
+
+def seed_order(
+    model: Model, member: Member, sha256: str, bump: int, now: float
+) -> orders.Order | None:
+    """The order to restore the snapshot of that hash as a new cluster."""
+    restorer = model.settings.artifacts.restorer
+    # If a scheduler without the tool took over, the stage ends by its time limit.
+    if restorer is None or not allows(model, acts.StartSeed(member), now):
+        return None
+    to = addressed(model, member)
+    token = model.record.token_of(to["generation"])
+    return orders.Seed(
+        **to, token=token, tool=restorer.tool, snapshot_sha256=sha256, bump_revision=bump
+    )
+
+
+def discard_order(model: Model, act: acts.DeleteSetAside, now: float) -> orders.Order | None:
+    """The order to list what is set aside, and to delete what is old."""
+    if not allows(model, act, now):
+        return None
+    record, task = model.record, act.member.tasks[-1]
+    return orders.Discard(
+        task_id=task.id, epoch=record.epoch, before=act.before, in_force=record.generation
+    )
+
+
+def release_resources(context: Context, offer: Offer) -> Context | None:
+    """Destroy the volumes of former members in `offer`, and release what was reserved with them;
+    None if there is nothing to release.  While a volume is kept, the rest is released all the same,
+    as another member may need it."""
+    model, unix = context.model, context.model.unix_time(context.now)
+    if missing_link(model) is not None:
+        return None
+    record, released = model.record, []
+    left: list[LeftVolume] = []
+    for volume in record.volumes_left:
+        claim = evolve(record.claim_of(volume.member), framework_id=volume.framework_id)
+        granted = allows(model, acts.DestroyVolume(volume), context.now)
+        found = [r for r in offer.resources if _of_claim(r, claim, with_data=granted)]
+        left.append(evolve(volume, asked=unix) if found and granted else volume)
+        released += found
+    if not released:
+        return None
+    plain = (without_volume(one) if volume_id(one) else one for one in released)
+    return context.update_record(volumes_left=tuple(left)).emit(
+        c.DestroyVolumes(
+            offer_ids=(offer.id,),
+            volumes=tuple(one for one in released if volume_id(one)),
+            reserved=tuple(one for one in plain if claim_of(one) is not None),
+        )
+    )
+
+
+def _of_claim(resource: Resource, claim: Claim, *, with_data: bool) -> bool:
+    if volume_id(resource):
+        return with_data and volume_id(resource) == claim.volume_id
+    return claim_of(resource) == claim
+
+
+def delete_backup(context: Context, name: str) -> Context:
+    """Delete the backup of that name."""
+    if not allows(context.model, acts.DeleteOldBackup(name), context.now):
+        return context
+    return context.ask(c.DeleteBackup(name=name))
+
+
+def tear_down(context: Context) -> Context:
+    """End the framework or, once that is over, delete the record."""
+    if not allows(context.model, acts.TearDown(), context.now):
+        return context
+    return context.ask(c.DeleteRecord() if context.model.framework_is_over else c.Teardown())

@@ -1,0 +1,79 @@
+"""Which operation goes first.
+
+An operation takes its next step only while none above it in `Operation` is in progress.  A step of
+a lower one that has begun can't be interrupted; it takes a voter out of service, which `budget.py`
+counts.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable, Mapping
+
+from etcdmesos.cluster.health.assessment import learner
+from etcdmesos.cluster.membership.failures import reason_to_replace
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.reseed.members import pending
+from etcdmesos.cluster.restore.permission import under_way
+from etcdmesos.cluster.state.model import Model
+
+
+class Operation(enum.Enum):
+    """All operations, the most urgent first; each with its name for people."""
+
+    UNINSTALL = "the uninstall"
+    RESTORE = "the restore"
+    RESEED = "the reseed"
+    MEMBERSHIP = "the change of membership"
+    RESTART = "the restart of a member"
+    PAUSE = "the pause"
+    PREPARE_RESTORE = "the restore over the living cluster"
+    DEFRAGMENT = "the defragmentation"
+
+
+def in_progress(model: Model, operation: Operation, now: float) -> bool:
+    """Whether `operation` has begun and is not finished."""
+    return _IN_PROGRESS[operation](model, now)
+
+
+def blocker(model: Model, operation: Operation, now: float) -> Reason | None:
+    """The more urgent operation that `operation` has to wait for; None if there is none."""
+    for other, running in _IN_PROGRESS.items():
+        if other is operation:
+            break
+        if running(model, now):
+            if other is Operation.MEMBERSHIP:
+                return Reason(Code.MEMBERSHIP_CHANGING)
+            return Reason(Code.OPERATION_IN_PROGRESS, operation=other.value)
+    return None
+
+
+def _restoring(model: Model, _now: float) -> bool:
+    reseed = model.record.reseed
+    return under_way(model) is not None or (reseed is not None and reseed.sets_back)
+
+
+def _changing(model: Model, _now: float) -> bool:
+    return model.record.change is not None or learner(model.record) is not None
+
+
+def _restarting(model: Model, now: float) -> bool:
+    """Whether a member is between two tasks, and is still expected back."""
+    return any(
+        member.renewal
+        and (model.ended(member) or model.ending(member))
+        and reason_to_replace(model, member, now) is None
+        for member in model.record.members
+    )
+
+
+_IN_PROGRESS: Mapping[Operation, Callable[[Model, float], bool]] = {
+    Operation.UNINSTALL: lambda model, _: model.record.uninstalling,
+    Operation.RESTORE: _restoring,
+    Operation.RESEED: lambda model, _: pending(model),
+    Operation.MEMBERSHIP: _changing,
+    Operation.RESTART: _restarting,
+    Operation.PAUSE: lambda model, now: model.pause(now) is not None,
+    Operation.PREPARE_RESTORE: lambda model, _: model.restore_prepared() is not None,
+    Operation.DEFRAGMENT: lambda model, _: model.defrag is not None and model.defrag.under_way,
+}
