@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
+from etcdmesos.adapters.backups.library import taken_at
 from etcdmesos.cluster.health.assessment import quorum
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -21,6 +22,7 @@ from etcdmesos.mesos.resources import volume_id
 from etcdmesos.protocol import orders
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.backups.storage import PARTY as BACKUPS
+from etcdmesos.simulation.backups.storage import UNIX_START
 from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.etcd.data_directory import DataDirectory, Snapshot
 from etcdmesos.simulation.etcd.members import hexadecimal
@@ -151,6 +153,7 @@ class CopyWatch:
             f.ClusterBegan(
                 cluster=hexadecimal(process.cluster_id),
                 keys=frozenset(process.raft.state.keys),
+                seeded=token in self._choices,
                 from_backup=token in self._from_backups,
                 census=census,
             )
@@ -250,7 +253,8 @@ class CopyWatch:
         if storage is None:
             return
         for name, snapshot in storage.snapshots().items():
-            yield self._at(BACKUPS, f"the backup {name}", frozenset(snapshot.state.keys))
+            if taken_at(name) - UNIX_START < self._forgotten_since:
+                yield self._at(BACKUPS, f"the backup {name}", frozenset(snapshot.state.keys))
 
     def _copy(self, stored: _Stored) -> f.Copy:
         """A member holds only what it knows to be committed: no seed gets more from it."""

@@ -345,6 +345,8 @@ class ClusterBegan(Fact):
 
     cluster: str
     keys: frozenset[str]
+    seeded: bool = True
+    """It was restored from a snapshot; otherwise it was bootstrapped empty."""
     from_backup: bool = False
     census: Census
     """Taken when the scheduler ordered its seed."""

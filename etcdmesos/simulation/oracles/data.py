@@ -8,6 +8,8 @@ An acknowledged write may be missing only in these cases:
 - Faults kept every remaining copy unreachable for -reseed-timeout.  With -restore-policy=auto it is
   enough that none was reachable when the backup was restored.
 - An operator accepted the loss, by a request to reseed, restore, declare dead or uninstall.
+
+`copy_watch.py` says what counts as a copy, and `reach_watch.py` what counts as unreachable.
 """
 
 from __future__ import annotations
@@ -148,7 +150,7 @@ def revisions_never_go_back(books: Books, fact: WriteAcknowledged) -> Iterator[s
         yield f"revision {fact.revision} was issued twice: for {same.key} and for {fact.key}"
     if fact.cluster in data.written_to:
         return
-    for write in books.acknowledged.values():
+    for write in data.revisions.values():
         earlier = data.position(write.cluster) < data.position(fact.cluster)
         if earlier and write.revision > fact.revision:
             said = f"{fact.key} has revision {fact.revision}"

@@ -33,6 +33,7 @@ class DataBooks:
     written_to: set[str] = field(factory=set)
     """Clusters that have acknowledged a write."""
     revisions: dict[int, f.WriteAcknowledged] = field(factory=dict)
+    """Writes by revision, since the last bootstrap: an empty cluster begins at revision 1."""
 
     def position(self, cluster: str) -> int:
         """How many clusters began before this one."""
@@ -42,6 +43,8 @@ class DataBooks:
     def began(self, fact: f.ClusterBegan) -> None:
         """Take in a new cluster."""
         self.clusters[fact.cluster] = Beginning(fact, len(self.clusters), self.accepted)
+        if not fact.seeded:
+            self.revisions.clear()
 
     def announce(self, fact: f.ClusterAnnounced) -> None:
         """Take in that a cluster has replaced the ones before it."""

@@ -78,17 +78,17 @@ def unfinished(fact: Settled, model: Model) -> str:
         if None not in listed and listed != (wanted, wanted):
             return f"called healthy while etcd lists {fact.voters} voters, {fact.listed} members"
         return _still_moving(record)
-    if Code.REBUILDING_RECORD in {reason.code for reason in reasons(model, fact.now)}:
+    if Code.REBUILDING_RECORD in _codes(fact, model):
         # A quorum must confirm the member list from which the record is rebuilt.
         return "the record is not rebuilt, and the cluster serves" if fact.commits else ""
-    if fact.commits and not fact.lost_majority and _blocked_by_volumes(fact, model):
+    if _blocked_by_volumes(fact, model):
         return ""
     if record.moves_out and record.uninstalling:
         serves = fact.keys is not None or fact.lost_majority
         return "" if serves else "the cluster has moved out, and does not serve"
     if model.phase == "restoring":
         # Only people can start a scheduler with a newer etcd.
-        told = {reason.code for reason in reasons(model, fact.now)}
+        told = _codes(fact, model)
         return "" if Code.BACKUP_TOO_NEW in told else "still restoring"
     if model.phase == "lost" or of_the_failure(model):
         if problem := _to_be_restored(fact, model):
@@ -101,7 +101,7 @@ def unfinished(fact: Settled, model: Model) -> str:
     lost = [m for m in members if not any(task.id in fact.alive for task in m.tasks)]
     if not lost:
         # Members outside have no tasks, and only people know whether they will be back.
-        told = {reason.code for reason in reasons(model, fact.now)}
+        told = _codes(fact, model)
         if fact.lost_majority and not fact.operator and Code.OUTSIDERS_VOTE in told:
             return ""
         return f"still {model.phase} and no member is lost"
@@ -117,10 +117,19 @@ def unfinished(fact: Settled, model: Model) -> str:
 
 
 def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
-    """Whether the cluster cannot grow while volumes are kept, and the status says so."""
+    """Whether volumes that an operator must release leave no room, and the status says so: those of
+    the cluster before a reseed or restore, or of a framework whose record is lost."""
+    if not {Code.WAITING_FOR_ROOM, Code.WAITING_FOR_OFFERS} & _codes(fact, model):
+        return False
+    said = why(model, fact.now)
+    if model.phase == "bootstrapping":
+        return "has reserved" in said
     kept = any(left.until for left in model.record.volumes_left)
-    waits = Code.WAITING_FOR_ROOM in {reason.code for reason in reasons(model, fact.now)}
-    return kept and waits and model.phase == "degraded" and "volume" in why(model, fact.now)
+    return kept and fact.commits and not fact.lost_majority and "volume" in said
+
+
+def _codes(fact: Settled, model: Model) -> set[Code]:
+    return {reason.code for reason in reasons(model, fact.now)}
 
 
 def _beside(record: Record) -> int:
