@@ -14,6 +14,7 @@ states:
   starting: etcd is starting, or has not joined as a voter with a leader yet.
   running: etcd has served as a voter since it was started.
   restarting: etcd has crashed and will be started again on its data after a pause.
+  retired: The member was removed or its log is gone, so etcd is not restarted; the data is kept for the scheduler.
   holding: etcd is being stopped for a reseed, or the data of a failed seed is being put aside.
   held: etcd is stopped, and stays so until the scheduler orders something else.
   measuring: Held; etcd runs on a copy of the data to make a snapshot, or a backup is being fetched.
@@ -40,7 +41,6 @@ events:
   etcd_started: etcd's process runs.
   etcd_exited: etcd's process has ended and was reaped.
   member_probed: etcd answered a health check.
-  peers_answered: Other members sent their member lists.
   snapshot_saved: A snapshot lies in the sandbox.
   kept_removed: Something kept in the sandbox was deleted to make room.
   log_read: It was read how far the stopped member's log goes.
@@ -56,7 +56,7 @@ events:
 
 transitions:
   # Facts are noted in every phase but the last.
-  - {trigger: timer_fired, source: &living [waiting, preparing, starting, running, restarting, holding, held, measuring, seeding, stopping, reporting], why: the plan is worked out again after every event}
+  - {trigger: timer_fired, source: &living [waiting, preparing, starting, running, restarting, retired, holding, held, measuring, seeding, stopping, reporting], why: the plan is worked out again after every event}
   - {trigger: subscribed, source: *living, before: take_subscription, why: updates can be sent}
   - {trigger: disconnected, source: *living, before: note_disconnected, why: the plan subscribes again}
   - {trigger: update_acknowledged, source: *living, before: take_acknowledgement, why: it need not be sent again}
@@ -77,27 +77,28 @@ transitions:
   # From LAUNCH to serving.
   - {trigger: task_launched, source: waiting, dest: preparing, conditions: task_understood, before: take_task, why: this is the member to run}
   - {trigger: task_launched, source: waiting, dest: reporting, before: refuse_task, why: what it says cannot be run}
-  - {trigger: task_launched, source: [preparing, starting, running, restarting, holding, held, measuring, seeding, stopping, reporting], before: refuse_second_task, why: one executor runs one member; the first must not suffer for it}
+  - {trigger: task_launched, source: [preparing, starting, running, restarting, retired, holding, held, measuring, seeding, stopping, reporting], before: refuse_second_task, why: one executor runs one member; the first must not suffer for it}
   - {trigger: etcd_prepared, source: preparing, dest: starting, before: take_preparation, why: etcd can be started}
   - {trigger: command_failed, source: preparing, dest: reporting, conditions: preparation_failed, before: fail_preparation, why: etcd was never started}
   - {trigger: data_missing, source: preparing, dest: reporting, before: fail_data_missing, why: "started without it, it would have forgotten its votes"}
-  - {trigger: save_failed, source: preparing, dest: reporting, before: fail_unsaved, why: no etcd without a durable epoch}
   - {trigger: etcd_started, source: [starting, holding, stopping], before: note_started, why: the process can be watched and signalled}
   - {trigger: member_probed, source: *living, before: take_health, why: an answer about an earlier process is told apart by its run}
 
-  # Crashes.
-  - {trigger: etcd_exited, source: [starting, running, holding], dest: reporting, conditions: said_removed, before: fail_removed, why: a removed member never comes back}
-  - {trigger: etcd_exited, source: [starting, running, holding], dest: reporting, conditions: data_gone, before: fail_data_gone, why: without its log it would have forgotten its votes}
-  - {trigger: etcd_exited, source: [starting, running], dest: reporting, conditions: restarts_used_up, before: fail_crashes, why: starting it again has not helped}
+  # Crashes.  An executor that holds data never ends its task by itself.
+  - {trigger: etcd_exited, source: [starting, running], dest: retired, conditions: said_removed, before: note_removed, why: a removed member never comes back}
+  - {trigger: etcd_exited, source: holding, conditions: said_removed, before: note_removed, why: it is not restarted after the hold}
+  - {trigger: etcd_exited, source: [starting, running, holding], dest: reporting, conditions: [data_gone, nothing_to_keep], before: fail_data_gone, why: without its log it would have forgotten its votes}
+  - {trigger: etcd_exited, source: [starting, running], dest: retired, conditions: data_gone, before: note_data_gone, why: what a reseed left may be the last copy}
+  - {trigger: etcd_exited, source: holding, conditions: data_gone, before: note_data_gone, why: what a reseed left may be the last copy}
+  - {trigger: etcd_exited, source: [starting, running], dest: reporting, conditions: [restarts_used_up, nothing_to_keep], before: fail_crashes, why: etcd has never come far enough to write data}
   - {trigger: etcd_exited, source: [starting, running], dest: restarting, before: schedule_restart, why: "the data is still there; an unasked exit 0 is a failure, too"}
-  - {trigger: command_failed, source: starting, dest: reporting, conditions: [start_failed, restarts_used_up], before: fail_crashes, why: starting it again has not helped}
+  - {trigger: command_failed, source: starting, dest: reporting, conditions: [start_failed, restarts_used_up, nothing_to_keep], before: fail_crashes, why: etcd has never come far enough to write data}
   - {trigger: command_failed, source: starting, dest: restarting, conditions: start_failed, before: schedule_restart, why: what kept it from starting may pass}
   - {trigger: command_failed, source: seeding, dest: holding, conditions: restore_failed, before: fail_seed, why: the member's own data is put back}
   - {trigger: command_failed, source: *living, before: take_outcome, why: the next plan looks again}
-  - {trigger: peers_answered, source: restarting, before: take_peers, why: they know whether this member was removed}
 
   # Orders of a reseed: what they want is in the record and the model, and the phase follows.
-  - {trigger: snapshot_saved, source: [starting, running, restarting, holding, held, measuring, seeding, stopping], before: take_saved, why: the scheduler chooses the seed by it}
+  - {trigger: snapshot_saved, source: [starting, running, restarting, retired, holding, held, measuring, seeding, stopping], before: take_saved, why: the scheduler chooses the seed by it}
   - {trigger: kept_removed, source: *living, before: take_removed, why: it is not there any more}
   - {trigger: etcd_exited, source: holding, before: note_exit, why: it has ended as asked}
   - {trigger: log_read, source: [holding, stopping], before: take_log, why: it says how far the member's data goes}
@@ -106,27 +107,27 @@ transitions:
   - {trigger: seed_restored, source: stopping, before: note_restored, why: it was ordered before the task was to end}
 
   # The end.
-  - {trigger: kill_asked, source: [preparing, starting, running, restarting, holding, held, measuring, seeding], conditions: [our_task, agent_drained], before: note_drain, why: "another member takes its place first, and then the scheduler ends it"}
-  - {trigger: kill_asked, source: [preparing, starting, running, restarting, holding, held, measuring, seeding], dest: stopping, conditions: our_task, before: stop_for_kill, why: the scheduler wants it so}
+  - {trigger: kill_asked, source: [preparing, starting, running, restarting, retired, holding, held, measuring, seeding], conditions: [our_task, agent_drained], before: note_drain, why: "another member takes its place first, and then the scheduler ends it"}
+  - {trigger: kill_asked, source: [preparing, starting, running, restarting, retired, holding, held, measuring, seeding], dest: stopping, conditions: our_task, before: stop_for_kill, why: the scheduler wants it so}
   - {trigger: kill_asked, source: stopping, conditions: our_task, before: hasten_kill, why: a second kill may leave less time}
-  - {trigger: kill_asked, source: [preparing, starting, running, restarting, holding, held, measuring, seeding, stopping], before: unknown_kill, why: only our own task is ours to kill}
-  - {trigger: shutdown_asked, source: [waiting, preparing, starting, running, restarting, holding, held, measuring, seeding], dest: stopping, before: stop_for_shutdown, why: whoever asks kills us soon}
+  - {trigger: kill_asked, source: [preparing, starting, running, restarting, retired, holding, held, measuring, seeding, stopping], before: unknown_kill, why: only our own task is ours to kill}
+  - {trigger: shutdown_asked, source: [waiting, preparing, starting, running, restarting, retired, holding, held, measuring, seeding], dest: stopping, before: stop_for_shutdown, why: whoever asks kills us soon}
   - {trigger: shutdown_asked, source: stopping, before: hasten_shutdown, why: the agent's grace period counts from now}
   - {trigger: etcd_exited, source: stopping, before: [note_exit, add_how_it_ended], why: it has ended as asked}
-  - {trigger: save_failed, source: [waiting, starting, running, restarting, holding, held, measuring, seeding, stopping, reporting], before: save_failed, why: what is not durable was not ordered}
+  - {trigger: save_failed, source: *living, before: save_failed, why: what is not durable was not ordered}
 
 automatic:
-  - {source: [starting, running, restarting], dest: holding, conditions: must_not_run, before: begin_holding, why: the record says so already}
+  - {source: [starting, running, restarting, retired], dest: holding, conditions: must_not_run, before: begin_holding, why: the record says so already}
+  - {source: starting, dest: retired, conditions: must_stay_down, why: a hold has ended}
   - {source: starting, dest: running, conditions: serving, before: note_serving, why: a voter that knows a leader serves}
-  - {source: restarting, dest: reporting, conditions: unlisted, before: fail_unlisted, why: "it may have been removed, which etcd finds out in the next task"}
-  - {source: restarting, dest: starting, conditions: restart_due, why: the pause is over and nobody says that it was removed}
+  - {source: restarting, dest: starting, conditions: restart_due, why: the pause is over}
   - {source: holding, dest: starting, conditions: may_run, before: let_run, why: "released, or the hold could not be saved"}
   - {source: holding, dest: held, conditions: held_fast, why: "etcd is stopped, and it is known how far its log goes"}
   - {source: held, dest: starting, conditions: may_run, before: let_run, why: released}
   - {source: held, dest: measuring, conditions: copy_ordered, why: "the member could not be asked while it ran, or a backup is to be restored"}
   - {source: held, dest: seeding, conditions: seed_ordered, why: the new cluster starts from this member}
   - {source: measuring, dest: held, conditions: copy_over, why: "the copy is gone, its snapshot stays"}
-  - {source: [waiting, preparing, starting, running, restarting, holding, held, measuring, seeding], dest: stopping, conditions: agent_given_up, before: stop_without_agent, why: without an agent no scheduler can reach the member}
+  - {source: [waiting, preparing, starting, running, restarting, retired, holding, held, measuring, seeding], dest: stopping, conditions: agent_given_up, before: stop_without_agent, why: the agent will not take this executor back}
   - {source: stopping, dest: ended, conditions: [etcd_gone, nothing_to_report], why: there was no task}
   - {source: stopping, dest: reporting, conditions: etcd_gone, why: it is certain now how etcd ended}
   - {source: reporting, dest: ended, conditions: last_word_heard, why: the agent knows how it ended}
@@ -137,7 +138,8 @@ reconcile:
   - {source: preparing, actions: [plan_certificate, plan_preparation, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: nothing was said of the task yet}
   - {source: starting, actions: [plan_certificate, plan_start, plan_probe, plan_snapshot, plan_removal, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: STARTING is said when etcd may have been started}
   - {source: running, actions: [plan_certificate, plan_probe, plan_snapshot, plan_removal, plan_report, plan_backup, plan_log_check, plan_tool, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: watch it and say how it is}
-  - {source: restarting, actions: [plan_certificate, plan_restart, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: ask the peers while the pause passes}
+  - {source: restarting, actions: [plan_certificate, plan_restart, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: wait until the pause is over}
+  - {source: retired, actions: [plan_certificate, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: only the scheduler releases the data}
   - {source: holding, actions: [plan_certificate, plan_hold, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: "etcd is stopped first, then its data is examined"}
   - {source: held, actions: [plan_certificate, plan_removal, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: only an order changes anything}
   - {source: measuring, actions: [plan_certificate, plan_copy, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: one copy is run}
@@ -150,15 +152,13 @@ ignored:
   - {trigger: kill_asked, source: waiting, why: the agent answers a KILL before LAUNCH itself}
   - {trigger: [kill_asked, shutdown_asked], source: reporting, why: "etcd has ended already, and its end is being reported"}
   - {trigger: [etcd_prepared, data_missing], source: [stopping, reporting], why: it was asked for before the task was to end}
-  - {trigger: peers_answered, source: [starting, running, holding, held, measuring, seeding, stopping, reporting], why: a late answer about an earlier crash}
   - {trigger: snapshot_saved, source: reporting, why: "etcd has ended already, and its end is being reported"}
-  - {trigger: [timer_fired, subscribed, disconnected, task_launched, kill_asked, shutdown_asked, update_acknowledged, update_refused, message_received, key_made, kept_removed, etcd_prepared, data_missing, member_probed, peers_answered, backup_moved, backup_sent, log_searched, copy_read, snapshot_saved, save_failed, command_done, command_failed, command_unknown], source: ended, why: everything is said}
+  - {trigger: [timer_fired, subscribed, disconnected, task_launched, kill_asked, shutdown_asked, update_acknowledged, update_refused, message_received, key_made, kept_removed, etcd_prepared, data_missing, member_probed, backup_moved, backup_sent, log_searched, copy_read, snapshot_saved, save_failed, command_done, command_failed, command_unknown], source: ended, why: everything is said}
 
 impossible:
   - {trigger: [etcd_prepared, data_missing], source: elsewhere, why: "it is asked for once, while preparing"}
   - {trigger: etcd_started, source: elsewhere, why: a start is asked for while starting and ends before anything else is done about it}
   - {trigger: etcd_exited, source: elsewhere, why: no etcd of ours runs}
-  - {trigger: peers_answered, source: elsewhere, why: peers are asked after a crash}
   - {trigger: snapshot_saved, source: elsewhere, why: no etcd has run yet}
   - {trigger: log_read, source: elsewhere, why: it is waited for while holding}
   - {trigger: seed_restored, source: elsewhere, why: it is waited for while seeding}

@@ -22,7 +22,7 @@ from etcdmesos.executor.settings import (
     UPDATE_AGAIN_AFTER,
     Settings,
 )
-from etcdmesos.protocol.member_spec import DRAINING, LOADING
+from etcdmesos.protocol.member_spec import DOWN, DRAINING, LOADING
 from etcdmesos.statemachine.asking import doubling
 
 
@@ -32,9 +32,15 @@ def given_up(model: Model, now: float) -> bool:
 
 
 def _until(model: Model) -> float:
-    """Until when to wait for the agent: a member that serves outlives any absence of it."""
+    """Until when to wait for the agent.
+
+    An executor with a task outlives any absence: the agent would delete its sandbox on its return.
+    An agent that has forgotten this executor deletes the sandbox whether or not it runs.  Then a
+    member that does not serve exits, so that a new task can take its data over.
+    """
     settings, link = model.settings, model.link
-    if settings.checkpoint and model.etcd.serving_since is not None:
+    expected = model.task is not None and not link.rejected
+    if settings.checkpoint and (expected or model.etcd.serving_since is not None):
         return math.inf
     if settings.checkpoint:
         return max(link.down_since, model.served_at) + settings.recovery_timeout
@@ -88,7 +94,7 @@ def plan_report(context: Context) -> Context:
     healthy = _healthy(context)
     if healthy and model.etcd.unwell_since is not None:
         context = context.wake_by(model.etcd.unwell_since + UNHEALTHY_AFTER)
-    news = (state, healthy, model.record.held, model.draining, _starts_again(model))
+    news = (state, healthy, model.record.held, model.draining, _starts_again(model), _down(model))
     if news == model.said:
         return context
     message = _unhealthy_because(model) if healthy is False else ""
@@ -99,10 +105,10 @@ def plan_report(context: Context) -> Context:
 def _healthy(context: Context) -> bool | None:
     """Whether it serves; None as long as it never did and nothing has gone wrong."""
     model, etcd = context.model, context.model.etcd
-    if model.record.held is not None:
+    if model.record.held is not None or model.outage is not None:
         return False
     if not model.served:
-        return None if model.crashes == 0 else False
+        return None if model.crashes.count == 0 else False
     if etcd.process is not Process.ALIVE:
         return False
     if etcd.serving_since is not None:
@@ -118,6 +124,8 @@ def _unhealthy_because(model: Model) -> str:
     etcd = model.etcd
     if model.record.held is not None:
         return str(model.record.held)
+    if model.outage is not None:
+        return model.outage.reason
     if etcd.process is not Process.ALIVE:
         return model.remark or "etcd is being started again"
     if etcd.health is None:
@@ -198,8 +206,13 @@ def _uuid(model: Model, task_id: str, number: int) -> str:
 
 def _starts_again(model: Model) -> bool:
     """Whether etcd has served, and the present process, or the next one, has yet to answer."""
-    stopped = model.record.held is not None or model.ending is not None
+    stopped = model.record.held or model.ending or model.outage
     return model.served and model.etcd.health is None and not stopped
+
+
+def _down(model: Model) -> str:
+    outage = model.outage_to_report
+    return outage.down.value if outage is not None else ""
 
 
 def _data(model: Model, *, for_good: bool) -> str:
@@ -212,6 +225,7 @@ def _data(model: Model, *, for_good: bool) -> str:
         "pid": str(model.etcd.pid or ""),
         "ended": "for good" if for_good else "",
         DRAINING: "yes" if model.draining else "",
+        DOWN: _down(model),
         LOADING: "yes" if _starts_again(model) else "",
     }
     return json.dumps({key: value for key, value in known.items() if value}, sort_keys=True)

@@ -172,14 +172,6 @@ class FetchTool(Command):
     tool: Tool
 
 
-@frozen(kw_only=True)
-class AskPeers(Paced):
-    """Ask the other members whom they list.  Ends in PeersAnswered, at worst without an answer."""
-
-    run: int
-    peer_urls: tuple[str, ...]
-
-
 # Reseeding.  All paths are below the sandbox.  What is spare makes room for what is written, and is
 # told by KeptRemoved before the command ends.
 
@@ -191,7 +183,10 @@ class Room:
     limit: int = 0
     """Of all in the sandbox, in bytes; 0 when not known."""
     spare: tuple[str, ...] = ()
-    """Paths, the first to go first."""
+    """Snapshots that may be deleted whenever space is short, the first to go first."""
+    set_aside: tuple[str, ...] = ()
+    """Data directories, in the same order.  They may be the only copy of acknowledged writes, so
+    they are deleted only if the agent would otherwise kill the container for exceeding `limit`."""
 
 
 @frozen(kw_only=True)

@@ -7,12 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from attrs import evolve
+
 from etcdmesos.errors import InvariantBroken
 from etcdmesos.executor import (
     agent,
     backups,
     certificates,
     copies,
+    crashes,
     events,
     holding,
     observe,
@@ -30,14 +33,15 @@ from etcdmesos.executor.commands import (
     RunCopy,
     StartEtcd,
 )
+from etcdmesos.executor.crashes import REMOVED, crashes_now, holds_data
 from etcdmesos.executor.events import CommandFailed, EtcdExited, KillAsked, SaveFailed
 from etcdmesos.executor.holding import to_be_stopped
 from etcdmesos.executor.model import Context, ExecutorRecord, Link, Model, Process
-from etcdmesos.executor.observe import crash_count, exhausted, says_removed
-from etcdmesos.executor.settings import Settings
+from etcdmesos.executor.settings import RESTARTS_MAX, Settings
 from etcdmesos.executor.termination import spec_problem
 from etcdmesos.protocol.member_spec import of_a_drain
 from etcdmesos.statemachine import controller
+from etcdmesos.statemachine.context import SOON, changed
 from etcdmesos.statemachine.controller import defined_in
 from etcdmesos.statemachine.definition import Definition, read
 from etcdmesos.statemachine.step import Event, Step
@@ -73,7 +77,7 @@ def preparation_failed(context: Context) -> bool:
 
 def said_removed(context: Context) -> bool:
     """etcd's last words were that it was removed from its cluster."""
-    return isinstance(context.event, EtcdExited) and says_removed(context.event)
+    return isinstance(context.event, EtcdExited) and REMOVED in context.event.log_tail
 
 
 def data_gone(context: Context) -> bool:
@@ -84,7 +88,12 @@ def data_gone(context: Context) -> bool:
 
 def restarts_used_up(context: Context) -> bool:
     """This crash is one more than restarts are allowed for."""
-    return exhausted(crash_count(context.model, context.now))
+    return crashes_now(context).count > RESTARTS_MAX
+
+
+def nothing_to_keep(context: Context) -> bool:
+    """The sandbox has no copy of the data, so Mesos may delete it."""
+    return not holds_data(context)
 
 
 def serving(context: Context) -> bool:
@@ -92,15 +101,14 @@ def serving(context: Context) -> bool:
     return context.model.etcd.serving_since is not None
 
 
-def unlisted(context: Context) -> bool:
-    """Peers answered, and none of them lists this member any more."""
-    return context.model.restart.removed
+def must_stay_down(context: Context) -> bool:
+    """The member was removed, or its log is gone."""
+    return context.model.outage is not None and context.model.outage.final
 
 
 def restart_due(context: Context) -> bool:
-    """The pause is over, and the peers were asked whether we are still a member."""
-    restart = context.model.restart
-    return restart.asked and context.now >= restart.at
+    """The pause after a crash is over."""
+    return context.now >= context.model.crashes.restart_at
 
 
 def etcd_gone(context: Context) -> bool:
@@ -160,7 +168,7 @@ def nothing_to_report(context: Context) -> bool:
 
 
 def agent_given_up(context: Context) -> bool:
-    """The agent has been away for longer than it may, or nobody expects us back."""
+    """The agent will not take this executor back."""
     return given_up(context.model, context.now)
 
 
@@ -175,7 +183,7 @@ def last_word_heard(context: Context) -> bool:
 
 
 ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
-    *(agent, backups, certificates, copies, holding, observe, orders, plans, snapshots),
+    *(agent, backups, certificates, copies, crashes, holding, observe, orders, plans, snapshots),
     termination,
 )
 """What `statecharts/executor.yaml` has done; each is defined with its subject."""
@@ -194,7 +202,8 @@ def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
     starts = [command for command in step.commands if isinstance(command, StartEtcd)]
     if starts and (starts[0].run != model.etcd.reaped + 1 or len(starts) > 1):
         raise InvariantBroken("a second etcd would be started beside the first")
-    if starts and (before.restart.removed or model.ending is not None):
+    removed = model.outage is not None and model.outage.final
+    if starts and (removed or model.ending is not None):
         raise InvariantBroken("an etcd that was removed or is to end would be started again")
     running = model.etcd.process is not Process.NONE or model.under_way(*WORK)
     if running and any(update.last for update in model.updates):
@@ -263,4 +272,13 @@ class Controller(controller.Controller[Context, Model, ExecutorRecord]):
         # After a save that failed, the one before is still the last that was saved.
         if context.model.record != before.record and not isinstance(context.event, SaveFailed):
             context = context.update(record_before=before.record)
-        return super()._finish(before, context)
+        model = context.model
+        unsaved = model.save_at is not None or isinstance(context.event, SaveFailed)
+        if not unsaved or not context.commands or model.record != before.record:
+            return super()._finish(before, context)
+        # A failed save is retried in a step without commands.  Otherwise a full disk would drop
+        # every command, and the executor could neither subscribe nor restart etcd.
+        if model.save_at is not None:
+            context = context.update(save_at=max(model.save_at, context.now + SOON))
+        step = super()._finish(before, changed(context, {"commands": ()}))
+        return evolve(step, commands=context.commands)

@@ -35,6 +35,7 @@ def _report(context: Context, read: CopyRead) -> Context:
     model = context.model
     if model.task is None or not model.link.subscribed:
         return context
+    outage = model.outage_to_report
     report = CopyReport(
         task_id=model.task.id,
         epoch=model.record.epoch,
@@ -42,5 +43,7 @@ def _report(context: Context, read: CopyRead) -> Context:
         cluster_id=read.cluster_id,
         revision=read.revision,
         sandbox=model.settings.sandbox,
+        down=outage.down.value if outage else "",
+        reason=outage.reason if outage else "",
     )
     return context.emit(SendMessage(data=encode(report)))

@@ -41,8 +41,6 @@ __all__ = [
     "LogSearched",
     "MemberProbed",
     "MessageReceived",
-    "PeerAnswer",
-    "PeersAnswered",
     "SaveFailed",
     "SeedRestored",
     "ShutdownAsked",
@@ -70,6 +68,8 @@ class Disconnected(Event):
 
     ends = c.Subscribe
     reason: str
+    rejected: bool = False
+    """Whether the agent answered that it does not know this executor."""
 
 
 @frozen(kw_only=True)
@@ -179,6 +179,8 @@ class EtcdExited(Event):
     """The last lines that this run wrote."""
     data_kept: bool = True
     """Whether its data directory still holds a write-ahead log."""
+    disk_full: bool = False
+    """Whether the disk has too little space left for etcd to run."""
 
 
 # etcd itself
@@ -207,24 +209,6 @@ class CopyRead(Event):
     ends = c.ReadCopy
     cluster_id: str = ""
     revision: int = 0
-
-
-@frozen(kw_only=True)
-class PeerAnswer:
-    """Whom one peer lists as members: pairs of a member's id (16 hex digits) and its peer URLs."""
-
-    peer_url: str
-    cluster_id: str
-    members: tuple[tuple[str, tuple[str, ...]], ...]
-
-
-@frozen(kw_only=True)
-class PeersAnswered(Event):
-    """The peers that answered, and what they said."""
-
-    ends = c.AskPeers
-    run: int
-    answers: tuple[PeerAnswer, ...]
 
 
 # Backups

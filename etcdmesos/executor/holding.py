@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from etcdmesos.executor.commands import WORK, CancelWork, PutBack, ReadLog, RemoveKept, Room
 from etcdmesos.executor.events import KeptRemoved, LogRead
-from etcdmesos.executor.model import Context, LogEnd, Model, Process
+from etcdmesos.executor.model import Context, Crashes, LogEnd, Model, Process
 from etcdmesos.executor.plans import plan_stop
 from etcdmesos.executor.settings import FAILED_SEEDS_KEPT, ROOM_LOOK_EVERY
 from etcdmesos.protocol.member_spec import generation_of, oldest_to_keep
@@ -84,6 +84,7 @@ def data_put_back(context: Context, command: PutBack) -> Context:
             spec=reseed.own.spec,
             cluster_id=reseed.own.cluster_id,
             member_id=reseed.own.member_id,
+            outage=reseed.own.outage,
         ).with_reseed(snapshot=reseed.own.snapshot)
     return (
         context.with_record(seeded=0)
@@ -100,13 +101,17 @@ def not_put_back(context: Context, reason: str) -> Context:
 
 def let_run(context: Context) -> Context:
     """Nothing keeps etcd from running on the data that is there."""
-    reseed = context.model.reseed
+    reseed, outage = context.model.reseed, context.model.outage
     return context.with_reseed(
         snapshot=None if reseed.released else reseed.snapshot,
         log_end=None,
         measuring=False,
         seed=None,
-    ).update(crashes=0, remark="no longer held")
+    ).update(
+        crashes=Crashes(),
+        outage=outage if outage and outage.final else None,
+        remark="no longer held",
+    )
 
 
 # What is asked for
@@ -146,8 +151,8 @@ def _undoing(model: Model) -> PutBack:
 
 # What is kept in the sandbox, and what of it goes.  A snapshot of data that are in their place is
 # no more than a measurement: the newest are enough.  What was set aside may be all that is left of
-# acknowledged writes; it goes when the scheduler says so, or before the agent would end the
-# container for all that it holds.  What could still be put back never goes.
+# acknowledged writes; it goes when the scheduler says so, or if the agent would otherwise kill the
+# container for its size.  A full disk is no reason.  What could still be put back never goes.
 
 
 def take_discard(context: Context, order: Discard) -> Context:
@@ -182,8 +187,7 @@ def _to_remove(context: Context, paths: tuple[str, ...]) -> Context:
 
 
 def room_of(model: Model) -> Room:
-    """What the container's disk may hold, and what may go for it: the oldest first, of one attempt
-    the snapshots before the data that they were taken of."""
+    """What the container's disk may hold, and what may go for it: the oldest first."""
     assert model.task is not None
     reseed, order = model.reseed, model.backing_up.order
     needed = {order.kept.path} if isinstance(order, BackupKept) else set()
@@ -194,8 +198,12 @@ def room_of(model: Model) -> Room:
         for path in _free(model, model.record.generation + 1, reseed.kept)
         if path not in needed
     ]
-    spare.sort(key=lambda path: (generation_of(path), not path.startswith(f"{FOLDER}/")))
-    return Room(limit=model.task.disk_bytes, spare=tuple(spare))
+    spare.sort(key=generation_of)
+    return Room(
+        limit=model.task.disk_bytes,
+        spare=tuple(path for path in spare if path.startswith(f"{FOLDER}/")),
+        set_aside=tuple(path for path in spare if path.startswith(f"{ASIDE}/")),
+    )
 
 
 def plan_removal(context: Context) -> Context:
@@ -206,7 +214,7 @@ def plan_removal(context: Context) -> Context:
         return context
     room = room_of(context.model)
     if not reseed.old:
-        if not room.limit or not room.spare:
+        if not room.limit or not (room.spare or room.set_aside):
             return context
         if context.now < reseed.look_at:
             return context.wake_by(reseed.look_at)

@@ -12,7 +12,7 @@ from attrs import evolve, field, frozen
 
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.executor.settings import Settings
-from etcdmesos.protocol.member_spec import MemberSpec
+from etcdmesos.protocol.member_spec import Down, MemberSpec
 from etcdmesos.protocol.orders import (
     Backup,
     BackupReport,
@@ -44,6 +44,8 @@ class Link:
     """Whether there was one before."""
     reason: str = ""
     """Why there is none."""
+    rejected: bool = False
+    """Whether the agent answered the last attempt, and does not know this executor."""
     down_since: float = 0.0
     attempts: int = 0
     """Failed ones since the last success."""
@@ -103,13 +105,26 @@ class Certificate:
 
 
 @frozen(kw_only=True)
-class Restart:
-    """What is known while etcd is down after a crash."""
+class Crashes:
+    """etcd's crashes since it last served well."""
 
-    at: float = 0.0
-    asked: bool = False
-    removed: bool = False
-    """Whether every peer that answered no longer lists us."""
+    count: int = 0
+    on_full_disk: int = 0
+    """How many of them a full disk explains."""
+    restart_at: float = 0.0
+
+
+@frozen(kw_only=True)
+class Outage:
+    """Why etcd stays down while the executor keeps the data."""
+
+    down: Down
+    reason: str
+
+    @property
+    def final(self) -> bool:
+        """Whether etcd must never be started on this data again."""
+        return self.down in (Down.REMOVED, Down.DATA_GONE)
 
 
 @frozen(kw_only=True)
@@ -141,8 +156,7 @@ class Ending:
     message: str
     reason: str = ""
     for_good: bool = False
-    """Whether no other task can go on from the member's data: it is gone, or the member was removed
-    from its cluster."""
+    """Whether no other task can go on from the member's data: it is gone."""
 
 
 @frozen(kw_only=True)
@@ -181,6 +195,7 @@ class Own:
     cluster_id: str
     member_id: str
     snapshot: SavedSnapshot
+    outage: Outage | None = None
 
 
 @frozen(kw_only=True)
@@ -284,9 +299,10 @@ class Model(Stateful):
     """Whether TASK_RUNNING was due once; Mesos knows no way back from it."""
     served_at: float = 0.0
     """When etcd was last seen serving."""
-    crashes: int = 0
-    """Since etcd last served well."""
-    restart: Restart = field(factory=Restart)
+    had_data: bool = False
+    """Whether the data directory was ever seen with data in it."""
+    crashes: Crashes = field(factory=Crashes)
+    outage: Outage | None = None
     certificate: Certificate = field(factory=Certificate)
     reseed: Reseed = field(factory=Reseed)
     backing_up: BackingUp = field(factory=BackingUp)
@@ -305,8 +321,8 @@ class Model(Stateful):
     updates: tuple[Update, ...] = ()
     """Those the agent has not acknowledged, oldest first."""
     updates_made: int = 0
-    said: tuple[str, bool | None, Held | None, bool, bool] = ("", None, None, False, False)
-    """State, health, hold, `draining` and `loading` as last put into an update."""
+    said: tuple[str, bool | None, Held | None, bool, bool, str] = ("", None, None, False, False, "")
+    """State, health, hold, `draining`, `loading` and `down` as last put into an update."""
     remark: str = ""
     """What the last event came to, in a sentence for the log; "" if nothing worth one."""
 
@@ -314,6 +330,11 @@ class Model(Stateful):
     def data_directory(self) -> str:
         assert self.spec is not None
         return f"data/{self.spec.name}"
+
+    @property
+    def outage_to_report(self) -> Outage | None:
+        """A hold or the end of the task explains by itself why etcd is down."""
+        return self.outage if self.record.held is None and self.ending is None else None
 
 
 @frozen(kw_only=True, slots=False)

@@ -6,12 +6,11 @@ import json
 
 from attrs import evolve
 
-from etcdmesos.etcd.errors import last_words, refuses
+from etcdmesos.etcd.errors import refuses
 from etcdmesos.executor.agent import pause_before_subscribing
 from etcdmesos.executor.backups import backup_not_sent
 from etcdmesos.executor.certificates import installed
 from etcdmesos.executor.commands import (
-    AskPeers,
     FetchSnapshot,
     FetchTool,
     InstallCertificate,
@@ -28,6 +27,7 @@ from etcdmesos.executor.commands import (
     StartEtcd,
     Subscribe,
 )
+from etcdmesos.executor.crashes import how_it_ended, no_process
 from etcdmesos.executor.events import (
     CommandDone,
     CommandFailed,
@@ -37,29 +37,24 @@ from etcdmesos.executor.events import (
     EtcdPrepared,
     EtcdStarted,
     MemberProbed,
-    PeersAnswered,
     TaskLaunched,
     UpdateAcknowledged,
     UpdateRefused,
 )
 from etcdmesos.executor.holding import data_put_back, kept_removed, log_unread, not_put_back
-from etcdmesos.executor.model import Context, Held, LogEnd, Model, Process, Restart, Task
+from etcdmesos.executor.model import Context, Held, LogEnd, Model, Process, Task
 from etcdmesos.executor.settings import (
     LONG_UNWELL,
     PROBE_PACE_LONG_UNWELL,
     PROBE_PACE_UNWELL,
     PROBE_PACES,
-    RESTART_PAUSE_FIRST,
-    RESTART_PAUSE_MAX,
-    RESTARTS_MAX,
-    SERVED_WELL,
+    STAYS_UP,
     TOOL_AFTER,
     TOOL_AGAIN,
     UPDATE_RETRY_AFTER,
 )
 from etcdmesos.executor.snapshots import copy_failed, fetch_failed, snapshot_failed
 from etcdmesos.protocol.member_spec import MemberSpec
-from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.statemachine.step import Command
 
@@ -76,18 +71,20 @@ def take_subscription(context: Context) -> Context:
         else evolve(update, again_at=0.0)
         for update in context.model.updates
     )
-    return context.with_link(subscribed=True, ever=True, reason="", attempts=0).update(
-        updates=updates
-    )
+    return context.with_link(
+        subscribed=True, ever=True, reason="", rejected=False, attempts=0
+    ).update(updates=updates)
 
 
 def note_disconnected(context: Context) -> Context:
     """Try again, first soon and then more slowly; say why once, as it may last for days."""
-    link, reason = context.model.link, event_of(context, Disconnected).reason
+    event = event_of(context, Disconnected)
+    link, reason = context.model.link, event.reason
     pause = pause_before_subscribing(context.model.settings, link.attempts + 1)
     return context.with_link(
         subscribed=False,
         reason=reason,
+        rejected=event.rejected,
         down_since=context.now if link.subscribed else link.down_since,
         attempts=link.attempts + 1,
         again_at=context.now + pause,
@@ -164,6 +161,7 @@ def take_preparation(context: Context) -> Context:
         spec=evolve(spec, listens_on=prepared.listens_on),
         etcd_version=prepared.version,
         memory=prepared.memory,
+        had_data=spec.data_from != "",
         remark=f"prepared to run etcd {prepared.version}",
     ).with_reseed(kept=prepared.kept)
 
@@ -186,44 +184,6 @@ def note_exit(context: Context) -> Context:
     return no_process(context).update(remark=f"etcd {said}")
 
 
-def no_process(context: Context) -> Context:
-    """There is no etcd of ours."""
-    return context.with_etcd(
-        process=Process.NONE,
-        reaped=context.model.etcd.run,
-        pid=0,
-        signalled=0,
-        health=None,
-        serving_since=None,
-        unwell_since=None,
-    )
-
-
-def how_it_ended(wait_status: int, log: str = "") -> str:
-    """An exit status in words; of a failure with the last error that etcd wrote to its log."""
-    if wait_status < 0:
-        return f"was ended by signal {-wait_status}"
-    said = last_words(log) if wait_status else ""
-    return f"exited with status {wait_status}" + (f" ({said})" if said else "")
-
-
-def schedule_restart(context: Context) -> Context:
-    """Start etcd again after a pause that grows with every crash."""
-    crashes = crash_count(context.model, context.now)
-    pause = pause_before_restart(crashes)
-    said = f"{crash_of(context)}; restart {crashes} of at most {RESTARTS_MAX} in {pause:g} s"
-    return no_process(context).update(
-        crashes=crashes, restart=Restart(at=context.now + pause), remark=said
-    )
-
-
-def crash_of(context: Context) -> str:
-    """The crash this event tells of, in words."""
-    if isinstance(context.event, EtcdExited):
-        return f"etcd {how_it_ended(context.event.wait_status, context.event.log_tail)}"
-    return f"etcd could not be started: {event_of(context, CommandFailed).reason}"
-
-
 def note_serving(context: Context) -> Context:
     """It is a voter that knows a leader."""
     health = context.model.etcd.health
@@ -242,7 +202,9 @@ def take_health(context: Context) -> Context:
     if event.run != etcd.run or etcd.process is not Process.ALIVE:
         return context
     health = event.health
-    context = context.update(cluster_id=health.cluster_id, member_id=health.member_id)
+    context = context.update(
+        cluster_id=health.cluster_id, member_id=health.member_id, had_data=True, outage=None
+    )
     if health.serving_voter:
         since = context.now if etcd.serving_since is None else etcd.serving_since
         context = context.with_etcd(serving_since=since, unwell_since=None).update(
@@ -277,49 +239,6 @@ def _probe_pace(model: Model, now: float) -> float:
     return next((pace for until, pace in PROBE_PACES if age < until), PROBE_PACE_UNWELL)
 
 
-def take_peers(context: Context) -> Context:
-    """Whether the peers that answered still list us."""
-    event, model = event_of(context, PeersAnswered), context.model
-    if event.run != model.etcd.run:
-        return context
-    # Somebody else's cluster may answer on a port that was a peer's.
-    answers = [answer for answer in event.answers if answer.cluster_id == model.cluster_id]
-    listed = [
-        model.member_id in [member_id for member_id, _ in answer.members] for answer in answers
-    ]
-    return context.update(
-        restart=evolve(model.restart, asked=True, removed=bool(listed) and not any(listed))
-    )
-
-
-# Crashes: how they are counted, and how long to wait after one
-
-REMOVED = "the member has been permanently removed from the cluster"
-"""etcd's words, in 3.4 as in 3.5.  It writes them of itself only."""
-
-
-def crash_count(model: Model, now: float) -> int:
-    """How many crashes there were since etcd last served well, with the one just heard of."""
-    since = model.etcd.serving_since
-    served_well = since is not None and now - since >= SERVED_WELL
-    return 1 if served_well else model.crashes + 1
-
-
-def pause_before_restart(crashes: int) -> float:
-    """Seconds to wait after the last of so many crashes."""
-    return doubling(RESTART_PAUSE_FIRST, RESTART_PAUSE_MAX, crashes)
-
-
-def exhausted(crashes: int) -> bool:
-    """Whether so many crashes are too many to try again."""
-    return crashes > RESTARTS_MAX
-
-
-def says_removed(exited: EtcdExited) -> bool:
-    """Whether etcd's last words were that it was removed from its cluster."""
-    return REMOVED in exited.log_tail
-
-
 # Commands that have ended without an event of their own
 
 OUTCOMES = (CommandDone, CommandFailed, CommandUnknown)
@@ -346,14 +265,14 @@ def take_outcome(context: Context) -> Context:
         case ProbeMember(run=run) if run == etcd.run:
             # Refused, it lives, and says no more than that.
             refused = refuses(getattr(event, "reason", ""))
+            if etcd.process is Process.ALIVE and context.now >= etcd.started_at + STAYS_UP:
+                context = context.update(outage=None)
             return probed(context if refused else unwell(context))
         case Subscribe():
             # Dropped, as the record could not be saved: not at once again.
             return context.with_link(again_at=context.now + UPDATE_RETRY_AFTER)
         case SignalEtcd(run=run) if run == etcd.run and isinstance(event, CommandFailed):
             return context.with_etcd(signalled=0)
-        case AskPeers(run=run) if run == etcd.run:
-            return context.update(restart=evolve(context.model.restart, asked=True))
         case StartEtcd() if start_failed(context):
             return no_process(context)
         case SaveSnapshot() | ReadLog() | RunCopy() | FetchSnapshot() | RestoreSeed() | PutBack():

@@ -5,12 +5,9 @@ from __future__ import annotations
 import signal
 from itertools import takewhile
 
-from attrs import evolve
-
 from etcdmesos.etcd.members import secure_options
 from etcdmesos.executor.certificates import AUTHORITIES, CERTIFICATE, lacking
 from etcdmesos.executor.commands import (
-    AskPeers,
     AwaitedPeer,
     FetchTool,
     OwnData,
@@ -105,18 +102,8 @@ def plan_tool(context: Context) -> Context:
 
 
 def plan_restart(context: Context) -> Context:
-    """Ask the peers whether we are still a member while the pause passes."""
-    model, restart = context.model, context.model.restart
-    assert model.spec is not None
-    if restart.at > context.now:
-        context = context.wake_by(restart.at)  # after that, the peers' answer is waited for
-    if restart.asked:
-        return context
-    urls = peer_urls(model.spec)
-    if not urls or not model.member_id:
-        # Alone, or never yet a member: etcd itself will find out.
-        return context.update(restart=evolve(restart, asked=True))
-    return context.ask(AskPeers(run=model.etcd.run, peer_urls=urls))
+    """Wake up when the pause after a crash is over."""
+    return context.wake_by(context.model.crashes.restart_at)
 
 
 def plan_stop(context: Context) -> Context:
@@ -227,11 +214,6 @@ def tls_arguments(spec: MemberSpec, key_file: str, version: str) -> tuple[str, .
         members_name="" if spec.any_peer else spec.members_name,
         version=version,
     )
-
-
-def peer_urls(spec: MemberSpec) -> tuple[str, ...]:
-    """The other members' peer URLs, as far as they were known at launch."""
-    return tuple(url for name, url in _listed(spec) if name != spec.name)
 
 
 def _listed(spec: MemberSpec) -> list[tuple[str, str]]:

@@ -21,7 +21,8 @@ class Settings:
     checkpoint: bool = False
     """Whether the agent, when it comes back, expects us to be still there."""
     recovery_timeout: float = 900.0
-    """How long to wait for an agent that went away (with checkpoint)."""
+    """How long to wait, with checkpoint, for an agent that has given us no task or has forgotten
+    this executor."""
     backoff_max: float = 2.0
     """How soon an agent that was restarted wants us subscribed again, or it kills us."""
     shutdown_grace: float = 5.0
@@ -79,9 +80,16 @@ UNHEALTHY_AFTER = 5.0
 
 RESTART_PAUSE_FIRST = 1.0
 RESTART_PAUSE_MAX = 30.0
+RESTART_PAUSE_MAX_ON_FULL_DISK = 5.0
+"""Shorter, so that the member serves again soon after space was freed."""
 
 RESTARTS_MAX = 5
-"""How often etcd is started again without having served for SERVED_WELL in between."""
+"""After this many restarts without serving for SERVED_WELL, etcd counts as crashing.  An executor
+without data then fails its task.  One with data reports it, and continues to retry."""
+
+STAYS_UP = 10.0
+"""An etcd that has run for this long no longer counts as down, even if it does not answer: without
+a quorum, etcd before 3.6 does not open its client port."""
 
 SERVED_WELL = 60.0
 """After serving for so long, earlier crashes are forgotten."""

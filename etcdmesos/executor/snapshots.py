@@ -14,7 +14,7 @@ from etcdmesos.executor.certificates import lacking
 from etcdmesos.executor.commands import WORK, FetchSnapshot, RestoreSeed, RunCopy, SaveSnapshot
 from etcdmesos.executor.events import CommandFailed, SeedRestored, SnapshotSaved
 from etcdmesos.executor.holding import FOLDER, aside_path, old_snapshots, plan_cancel, room_of
-from etcdmesos.executor.model import Context, Own, Process
+from etcdmesos.executor.model import Context, Crashes, Own, Process
 from etcdmesos.executor.orders import refused
 from etcdmesos.executor.plans import tls_arguments
 from etcdmesos.protocol.orders import FetchBackup, MeasureCopy, TakeSnapshot
@@ -144,7 +144,9 @@ def take_seed(context: Context) -> Context:
             ),
             cluster_id="",
             member_id="",
-            crashes=0,
+            had_data=True,
+            crashes=Crashes(),
+            outage=None,
             remark=f"restored the chosen snapshot as the seed of generation {seed.generation}",
         )
     )
@@ -179,6 +181,7 @@ def plan_restore(context: Context) -> Context:
         cluster_id=model.cluster_id,
         member_id=model.member_id,
         snapshot=reseed.snapshot,
+        outage=model.outage,
     )
     aside = aside_path(model, seed.generation)
     return (

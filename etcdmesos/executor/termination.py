@@ -9,6 +9,7 @@ from attrs import evolve
 
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.agent import queue_update
+from etcdmesos.executor.crashes import DATA_GONE, crash_of, how_it_ended, no_process
 from etcdmesos.executor.events import (
     CommandFailed,
     DataMissing,
@@ -18,7 +19,6 @@ from etcdmesos.executor.events import (
     TaskLaunched,
 )
 from etcdmesos.executor.model import Context, Ending, Task
-from etcdmesos.executor.observe import crash_of, how_it_ended, no_process
 from etcdmesos.executor.settings import RESTARTS_MAX
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.statemachine.context import event_of
@@ -70,36 +70,19 @@ def fail_preparation(context: Context) -> Context:
     return _fail(context, f"etcd cannot be started here: {reason}")
 
 
-def fail_unsaved(context: Context) -> Context:
-    """Without a durable epoch no etcd is started."""
-    return _fail(context, "the executor's record could not be saved in the sandbox")
-
-
-def fail_removed(context: Context) -> Context:
-    """A removed member never comes back."""
-    return _fail(no_process(context), "the member was removed from its cluster", for_good=True)
-
-
-def fail_unlisted(context: Context) -> Context:
-    """That is no proof of its removal: peers answer by what they have applied, and those that have
-    just been started, or fail for want of disk space, may not have come to this member yet.  In
-    another task etcd itself finds out."""
-    return _fail(no_process(context), "no peer that answers lists the member")
-
-
 def fail_data_gone(context: Context) -> Context:
     """A member never starts anew under its old name: it would have forgotten its votes."""
-    return _fail(no_process(context), "the member's data is gone", for_good=True)
+    return _fail(no_process(context), DATA_GONE, for_good=True)
 
 
 def fail_data_missing(context: Context) -> Context:
     """There is nothing to go on from, and a member never starts anew under its old name."""
     reason = event_of(context, DataMissing).reason
-    return _fail(context, f"the member's data is gone: {reason}", for_good=True)
+    return _fail(context, f"{DATA_GONE}: {reason}", for_good=True)
 
 
 def fail_crashes(context: Context) -> Context:
-    """Starting it again has not helped."""
+    """Restarting has not helped, and there is no data to keep."""
     message = f"{crash_of(context)}; given up after {RESTARTS_MAX} restarts"
     return _fail(no_process(context), message)
 
@@ -126,7 +109,7 @@ def stop_for_shutdown(context: Context) -> Context:
 
 
 def stop_without_agent(context: Context) -> Context:
-    """End etcd because the agent does not come back; nobody could look after it any more."""
+    """Stop etcd, because the agent will never take this executor back."""
     return _stop(context, "the agent is gone for good", context.model.settings.stop_within)
 
 

@@ -153,8 +153,8 @@ class Down(enum.StrEnum):
     REMOVED = "removed"
     """etcd said that the member was removed from its cluster.  It is not restarted."""
     DATA_GONE = "data gone"
-    """The data directory has lost its log, but data that a reseed set aside is still there.  etcd
-    is not restarted."""
+    """The data directory has lost its log, but data or a snapshot that a reseed left is still
+    there.  etcd is not restarted."""
 
 
 def said_with(update: str) -> Mapping[str, str]:

@@ -9,13 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import define, evolve
+from attrs import define, evolve, frozen
 
 from etcdmesos.adapters.etcd.gateway import GatewayError
-from etcdmesos.errors import StoreError
+from etcdmesos.errors import StoreError, StoreUnavailable
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.executor.commands import (
-    AskPeers,
     OwnData,
     Prepare,
     ProbeMember,
@@ -29,8 +28,6 @@ from etcdmesos.executor.events import (
     EtcdPrepared,
     EtcdStarted,
     MemberProbed,
-    PeerAnswer,
-    PeersAnswered,
 )
 from etcdmesos.executor.model import ExecutorRecord, Model
 from etcdmesos.executor.settings import PROBE_INTERVAL, Settings
@@ -41,24 +38,22 @@ from etcdmesos.simulation.core_host import CoreHost
 from etcdmesos.simulation.etcd.data_directory import DataDirectory
 from etcdmesos.simulation.etcd.members import hexadecimal
 from etcdmesos.simulation.etcd.options import EtcdOptions
-from etcdmesos.simulation.etcd.process import EtcdProcess
+from etcdmesos.simulation.etcd.process import NO_SPACE, EtcdProcess
 from etcdmesos.simulation.etcd.world import EtcdClient, EtcdWorld
 from etcdmesos.simulation.executor_reseed import ReseedPort, Watcher
 from etcdmesos.simulation.hosts import Disk, Host
 from etcdmesos.simulation.mesos.agent import Container
 from etcdmesos.simulation.mesos.executor_port import ExecutorPort
-from etcdmesos.simulation.network import address_of
 from etcdmesos.simulation.scheduler_host import IdentityPort
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event, Step, TimerFired
 
-__all__ = ["ExecutorHost", "ExecutorHosts"]
+__all__ = ["AskPeers", "ExecutorHost", "ExecutorHosts"]
 
 RECORD_FILE = "executor.json"
 ON_VOLUME = ("data", "aside", "reseed")
 """The folders of a sandbox that are on the persistent volume, if there is one."""
 PROBE_WITHIN = 2.0
-PEERS_WITHIN = 2.0
 _PREPARATION = (0.01, 0.05)
 """Seconds that `etcd --version` takes, between these."""
 _FORK = 0.002
@@ -75,10 +70,13 @@ class _RecordOnDisk:
 
 
 class _SandboxStore:
-    """The record in the sandbox; a save takes as long as two fsyncs."""
+    """The record in the sandbox; a save takes as long as two fsyncs.  On a full disk the file can
+    be overwritten, but not created."""
 
-    def __init__(self, disk: Disk, path: str) -> None:
-        self._disk = disk
+    def __init__(self, etcd: EtcdWorld, host: Host, path: str) -> None:
+        self._etcd = etcd
+        self._host = host
+        self._disk = host.disk
         self._path = path
 
     def load(self, done: Callable[[ExecutorRecord | StoreError | None], None], /) -> None:
@@ -90,6 +88,9 @@ class _SandboxStore:
         self._disk.clock.call_after(seconds, self._saved, record, done)
 
     def _saved(self, record: ExecutorRecord, done: Callable[[StoreError | None], None]) -> None:
+        if self._etcd.out_of_space(self._host) and self._disk.read(self._path) is None:
+            done(StoreUnavailable(NO_SPACE))
+            return
         self._disk.delete(self._path)
         self._disk.write(self._path, _RecordOnDisk(record))
         done(None)
@@ -207,6 +208,7 @@ class _EtcdPort:
                     wait_status=process.status,
                     log_tail="\n".join(process.log),
                     data_kept=isinstance(found, DataDirectory) and not found.empty,
+                    disk_full=self._hosts.etcd.out_of_space(self._host),
                 )
             )
 
@@ -240,6 +242,17 @@ def find_data(disk: Disk, own: OwnData, data_directory: str) -> str:
     return ""
 
 
+@frozen(kw_only=True)
+class AskPeers(Command):
+    """Ask the peers for their member lists.  Fails if some answer, and none lists the member.
+
+    Only a planted bug asks: a peer that is replaying its log does not list every member yet.
+    """
+
+    peer_urls: tuple[str, ...]
+    member_id: str
+
+
 class _ProbePort:
     """A CommandPort for ProbeMember and AskPeers."""
 
@@ -271,31 +284,16 @@ class _ProbePort:
             self._post(MemberProbed(run=command.run, health=answer))
 
     def _ask(self, command: AskPeers) -> None:
-        network, clock = self._etcd.network, self._etcd.clock
-        answers: list[PeerAnswer] = []
-        wait = network.latency(self._host.name, self._host.name)
-        for url in command.peer_urls:
-            answered, seconds = self._peer(url, answers)
-            wait = max(wait, seconds if answered else PEERS_WITHIN)
-        event = PeersAnswered(run=command.run, answers=tuple(answers))
-        clock.call_after(wait, self._post, event)
-
-    def _peer(self, url: str, answers: list[PeerAnswer]) -> tuple[bool, float]:
-        """Whether the peer says anything in time, be it that nobody listens, and after how long."""
-        network, host = self._etcd.network, address_of(url)[0]
-        if host not in network.parties or not network.connected(self._host.name, host):
-            return False, 0.0
-        seconds = network.latency(self._host.name, host) + network.latency(host, self._host.name)
-        peer = self._etcd.at_peer_url(url)
-        if peer is None:
-            return True, seconds
-        if peer.paused:
-            return False, 0.0
-        listed = tuple((hexadecimal(m.id), m.peer_urls) for m in peer.raft.state.list())
-        answers.append(
-            PeerAnswer(peer_url=url, cluster_id=hexadecimal(peer.cluster_id), members=listed)
-        )
-        return True, seconds
+        peers = (self._etcd.at_peer_url(url) for url in command.peer_urls)
+        lists = [
+            [hexadecimal(member.id) for member in peer.listed()]
+            for peer in peers
+            if peer is not None and self._etcd.network.connected(self._host.name, peer.host.name)
+        ]
+        if lists and not any(command.member_id in listed for listed in lists):
+            self._post(CommandFailed(command=command, reason="no peer lists the member"))
+        else:
+            self._post(CommandDone(command=command))
 
 
 class ExecutorHost:
@@ -316,7 +314,7 @@ class ExecutorHost:
         clock, host = hosts.etcd.clock, container.host
         for folder in ON_VOLUME if container.volume else ():
             host.disk.link(f"{container.sandbox}/{folder}", f"{container.volume}/{folder}")
-        store = _SandboxStore(host.disk, f"{container.sandbox}/{RECORD_FILE}")
+        store = _SandboxStore(hosts.etcd, host, f"{container.sandbox}/{RECORD_FILE}")
         model = hosts.controller.start(settings, clock.now)
         self.core: CoreHost[Model, ExecutorRecord] = CoreHost(
             clock, hosts.controller.step, model, store, self._stepped
@@ -357,7 +355,9 @@ class ExecutorHost:
     def _over(self, wait_status: int) -> None:
         self.container.host.processes.remove(self)
         self._hosts.running.remove(self)
-        if not self._hosts.keeps_sandboxes:
+        if self._hosts.keeps_sandboxes:
+            self._hosts.finished.append(self.container)
+        else:
             self._hosts.collect(self.container.host, self.container.sandbox)
         self.container.ended(wait_status)
 
@@ -398,6 +398,8 @@ class ExecutorHosts:
         self.storage = storage
         self.running: list[ExecutorHost] = []
         """In the order of their starts."""
+        self.finished: list[Container] = []
+        """Containers that have ended, and whose sandboxes await the agent's garbage collection."""
         self.pids = 0
 
     def start(self, container: Container) -> ExecutorHost:
@@ -411,6 +413,12 @@ class ExecutorHosts:
                 host.disk.delete(path)
         if self.watcher is not None:
             self.watcher.collected(host, sandbox)
+
+    def collect_finished(self, host: Host) -> None:
+        """The agent deletes the sandboxes of all executors that have ended."""
+        for container in [one for one in self.finished if one.host is host]:
+            self.finished.remove(container)
+            self.collect(host, container.sandbox)
 
     def with_task(self, task_id: str) -> ExecutorHost | None:
         """The executor that runs this task."""

@@ -49,6 +49,8 @@ MOVED = 0.08
 """How many take in a cluster that runs outside."""
 VANISHING = 0.1
 """How many have machines of schedulers and masters that vanish without a word."""
+FULL_DISKS = 0.1
+"""How many have disks that fill up, and logs that replay slowly."""
 MAINTAINED = 0.1
 """How many have machines that go down for maintenance, with all that Mesos makes of it."""
 ON_VOLUMES = 0.15
@@ -128,6 +130,7 @@ def draw(
             **_sometimes(seed, "vanishing", VANISHING, groups["vanishing"]),
             **outside_faults,
             **_sometimes(seed, "records", FORGETFUL, groups["records"]),
+            **_sometimes(seed, "disks", FULL_DISKS, groups["disks"]),
             **outages,
             **(flag_faults if outsiders or restoring.get("restore_from") else {}),
         },

@@ -4,18 +4,17 @@ from __future__ import annotations
 
 import hypothesis.strategies as st
 from attrs import evolve
-from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import (
-    AskPeers,
     Prepare,
     ProbeMember,
     SendUpdate,
     StartEtcd,
     Subscribe,
 )
-from etcdmesos.executor.observe import REMOVED
+from etcdmesos.executor.crashes import REMOVED
 from tests.executor.world import (
     MEMBER_ID,
     SETTINGS,
@@ -23,14 +22,13 @@ from tests.executor.world import (
     World,
     health,
     launched,
-    peers_listing,
 )
 
 PATIENCE = 2000
 """Rounds of a second until a killed executor must be gone in a world that answers."""
 
 
-MAY_FAIL = (Subscribe, SendUpdate, Prepare, StartEtcd, ProbeMember, AskPeers)
+MAY_FAIL = (Subscribe, SendUpdate, Prepare, StartEtcd, ProbeMember)
 
 
 class AnySequence(RuleBasedStateMachine):
@@ -55,8 +53,6 @@ class AnySequence(RuleBasedStateMachine):
     def end_a_command(self, data: st.DataObject) -> None:
         world = self.world
         command = data.draw(st.sampled_from(world.pending), label="command")
-        if isinstance(command, AskPeers):
-            world.removed = world.removed or _says_removed(world)
         world.end(command)
 
     @precondition(lambda self: self.alive and self.world.pending)
@@ -100,17 +96,18 @@ class AnySequence(RuleBasedStateMachine):
         self.world.feed(task if good else evolve(task, data=b"{"))
 
     @precondition(lambda self: self.alive and self.world.etcd_run is not None)
-    @rule(status=st.sampled_from([0, 1, 2, -9, -15]), removed=st.booleans())
-    def etcd_exits(self, status: int, removed: bool) -> None:
-        self.world.etcd_exits(status, REMOVED if removed else "panic")
+    @rule(status=st.sampled_from([0, 1, 2, -9, -15]), removed=st.booleans(), full=st.booleans())
+    def etcd_exits(self, status: int, removed: bool, full: bool) -> None:
+        self.world.etcd_exits(status, REMOVED if removed else "panic", disk_full=full)
+
+    @invariant()
+    def a_task_with_data_never_fails(self) -> None:
+        ending = self.world.model.ending
+        assert not (self.world.started and ending and ending.state == "TASK_FAILED")
 
     @rule(leader=st.sampled_from([MEMBER_ID, ""]), learner=st.booleans())
     def health_changes(self, leader: str, learner: bool) -> None:
         self.world.health = health(leader=leader, learner=learner)
-
-    @rule(listed=st.lists(st.sampled_from([MEMBER_ID, "00000000000000a2"]), max_size=2))
-    def peers_change(self, listed: list[str]) -> None:
-        self.world.answers = tuple(peers_listing(member_id) for member_id in listed)
 
     @precondition(lambda self: self.alive and self.world.subscribed)
     @rule(grace=st.sampled_from([None, 0.0, 1.0, 900.0]), task_id=st.sampled_from([TASK, "other"]))
@@ -153,14 +150,6 @@ class AnySequence(RuleBasedStateMachine):
         if task is not None and world.subscribed and leave_at is not None and world.now < leave_at:
             last = [u.state for u in world.at_agent.values() if u.task_id == task.id][-1]
             assert last in ("TASK_KILLED", "TASK_FAILED")
-
-
-def _says_removed(world: World) -> bool:
-    model = world.model
-    if world.etcd_run is not None or not model.member_id or model.phase != "restarting":
-        return False
-    lists = [[member_id for member_id, _ in answer.members] for answer in world.answers]
-    return bool(lists) and not any(model.member_id in ids for ids in lists)
 
 
 TestAnySequence = AnySequence.TestCase

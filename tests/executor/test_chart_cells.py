@@ -29,8 +29,8 @@ from etcdmesos.executor.commands import (
     StopBackup,
     Subscribe,
 )
+from etcdmesos.executor.crashes import REMOVED
 from etcdmesos.executor.model import LogEnd, Model
-from etcdmesos.executor.observe import REMOVED
 from etcdmesos.protocol.orders import CancelBackup, CheckLog, DescribeCopy, SavedSnapshot, encode
 from etcdmesos.statemachine.controller import event_name
 from etcdmesos.statemachine.step import Command, Event
@@ -85,6 +85,12 @@ def in_restarting() -> World:
     return world
 
 
+def in_retired() -> World:
+    world = in_running()
+    world.etcd_exits(0, REMOVED)
+    return world
+
+
 def in_holding() -> World:
     world = surviving()
     world.order(hold())
@@ -128,6 +134,7 @@ WORLDS: dict[str, Callable[[], World]] = {
     "starting": in_starting,
     "running": in_running,
     "restarting": in_restarting,
+    "retired": in_retired,
     "holding": in_holding,
     "held": held,
     "measuring": in_measuring,
@@ -231,7 +238,6 @@ def examples(name: str, world: World) -> Iterator[Event]:
             for number in (run, run + 1)
             for one in (health(), health(leader=""), health(learner=True))
         ],
-        "peers_answered": [ev.PeersAnswered(run=run, answers=())],
         "snapshot_saved": [
             ev.SnapshotSaved(generation=number, of_copy=of_copy, snapshot=SAVED)
             for number in (1, 2)

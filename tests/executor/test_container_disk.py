@@ -1,4 +1,4 @@
-"""Where an agent holds containers to their disk, what is kept makes room, oldest first."""
+"""Where an agent holds containers to their disk, what is kept makes room: snapshots first."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from etcdmesos.adapters.sandbox.files import SPARE_BYTES, NotInSandbox
+from etcdmesos.adapters.sandbox.files import SPARE_BYTES, NotInSandbox, free_bytes
 from etcdmesos.adapters.sandbox.own_data import move_in
 from etcdmesos.adapters.sandbox.reseed import ContainerDisk
 from etcdmesos.executor.commands import Room
@@ -16,7 +16,7 @@ from tests.executor.test_agent import Posted
 
 MIB = 1024 * 1024
 ENFORCED = {"enforce_container_disk_quota": "true", "isolation": "posix/cpu,disk/du"}
-KEPT = ("reseed/1/snapshot.db", "aside/etcd-1-1", "reseed/2/snapshot.db")
+KEPT = ("reseed/1/snapshot.db", "reseed/2/snapshot.db", "aside/etcd-1-1")
 
 
 @pytest.fixture
@@ -31,14 +31,14 @@ def agent(monkeypatch):
 @pytest.fixture
 def sandbox(tmp_path):
     """Of 4 MiB: the member's data, and three that are kept."""
-    for path in ("data/etcd-1/db", KEPT[0], f"{KEPT[1]}/db", KEPT[2]):
+    for path in ("data/etcd-1/db", *KEPT[:2], f"{KEPT[2]}/db"):
         (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / path).write_bytes(os.urandom(MIB))
     return tmp_path
 
 
 def room(mib):
-    return Room(limit=mib * MIB + SPARE_BYTES, spare=KEPT)
+    return Room(limit=mib * MIB + SPARE_BYTES, spare=KEPT[:2], set_aside=KEPT[2:])
 
 
 def left(sandbox):
@@ -54,7 +54,17 @@ def test_no_more_goes_than_is_needed(agent, sandbox):
     disk.need(2 * MIB, room(4))
     assert left(sandbox) == [KEPT[2]]
     assert posted.next(KeptRemoved).paths == KEPT[:2]
+    disk.need(2 * MIB, room(3))
+    assert left(sandbox) == []
     assert (sandbox / "data/etcd-1/db").exists()
+
+
+def test_a_full_disk_never_deletes_data_that_was_set_aside(agent, sandbox):
+    """It may be the only copy of acknowledged writes."""
+    agent.flags = ENFORCED
+    more_than_is_free = 2 * free_bytes(sandbox)
+    ContainerDisk(Posted(), sandbox).make(more_than_is_free, room(2 * more_than_is_free // MIB))
+    assert left(sandbox) == [KEPT[2]]
 
 
 def test_what_never_fits_is_refused(agent, sandbox):
@@ -62,6 +72,7 @@ def test_what_never_fits_is_refused(agent, sandbox):
     agent.flags = ENFORCED
     with pytest.raises(NotInSandbox, match=r"the sandbox may have 66 MiB \(-sandbox-disk-limit\)"):
         ContainerDisk(Posted(), sandbox).need(2 * MIB, room(2))
+    assert left(sandbox) == [KEPT[2]], "deleting it would not have helped"
 
 
 @pytest.mark.parametrize(
@@ -75,9 +86,9 @@ def test_nothing_goes_for_a_limit_that_nobody_enforces(agent, sandbox, flags):
 
 
 def test_an_agent_that_does_not_say_may_enforce_it(agent, sandbox):
-    """What is old goes; but nothing is refused for a limit that may mean nothing."""
-    ContainerDisk(Posted(), sandbox).need(2 * MIB, room(2))
-    assert left(sandbox) == []
+    """Only snapshots are deleted, and nothing is refused for a limit that may not apply."""
+    ContainerDisk(Posted(), sandbox).need(2 * MIB, room(3))
+    assert left(sandbox) == [KEPT[2]]
 
 
 def test_on_a_volume_its_own_size_counts(agent, tmp_path):

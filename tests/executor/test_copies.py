@@ -43,6 +43,8 @@ def test_answers_any_epoch_without_adopting_it(phase: str, epoch: int) -> None:
             cluster_id=CLUSTER_ID,
             revision=7,
             sandbox="/sandbox",
+            down="removed" if phase == "retired" else "",
+            reason="the member was removed from its cluster" if phase == "retired" else "",
         )
     ]
 

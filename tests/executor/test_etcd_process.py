@@ -21,15 +21,14 @@ from etcdmesos.adapters.processes.etcd import (
     EtcdProcess,
     MemberProbe,
     etcd_version,
-    members_listed_by,
     prepare,
 )
 from etcdmesos.adapters.sandbox.files import FILE, SandboxRecord
 from etcdmesos.errors import RecordUnreadable, StoreUnavailable
 from etcdmesos.executor import events as ev
-from etcdmesos.executor.commands import AskPeers, Prepare, ProbeMember, SignalEtcd, StartEtcd
+from etcdmesos.executor.commands import Prepare, ProbeMember, SignalEtcd, StartEtcd
+from etcdmesos.executor.crashes import REMOVED
 from etcdmesos.executor.model import ExecutorRecord
-from etcdmesos.executor.observe import says_removed
 from etcdmesos.executor.plans import arguments
 from etcdmesos.statemachine.step import Event
 from tests.executor.test_agent import Posted
@@ -296,10 +295,10 @@ def test_a_log_that_fills_the_disk_is_shortened_all_the_same(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_what_a_removed_member_and_its_peers_say(
+def test_only_the_removed_member_logs_its_removal(
     version: str, posted: Posted, tmp_path: Path
 ) -> None:
-    """Its own last words, and the list of those that remain, tell that it was removed."""
+    """The member that remains does not log the words by which an executor detects a removal."""
     with etcd_cluster(version, 1, tmp_path) as cluster:
         alone = cluster.members[0]
         learner = cluster.add_learner()
@@ -307,20 +306,13 @@ def test_what_a_removed_member_and_its_peers_say(
         probe.submit(ProbeMember(run=1, client_url=alone.client_url))
         health = posted.next(ev.MemberProbed).health
         assert health.serving_voter
-        listed = members_listed_by(alone.peer_url, PATIENCE)
-        assert listed.cluster_id == health.cluster_id
         member_id = learner.member_id()
-        assert {one for one, _ in listed.members} == {health.member_id, member_id}
         assert learner.process is not None
         Gateway(alone.client_url, PATIENCE).remove_member(member_id)
         learner.process.wait(60)
-        words = ev.EtcdExited(run=1, wait_status=0, log_tail=learner.log())
-        assert says_removed(words)
-        assert not says_removed(evolve(words, log_tail=alone.log()))
+        assert REMOVED in learner.log()
+        assert REMOVED not in alone.log()
         nobody = f"http://127.0.0.1:{free_port()}"
-        probe.submit(AskPeers(run=1, peer_urls=(alone.peer_url, nobody)))
-        (answer,) = posted.next(ev.PeersAnswered).answers
-        assert [one for one, _ in answer.members] == [health.member_id]
         probe.submit(ProbeMember(run=1, client_url=nobody))
         assert "refused" in posted.next(ev.CommandFailed).reason
         probe.close()

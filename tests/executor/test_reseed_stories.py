@@ -553,15 +553,6 @@ def test_a_kill_ends_it_in_every_phase(phase: str) -> None:
     assert world.exit is not None
 
 
-def test_the_agent_gone_for_good_ends_a_held_member() -> None:
-    """Nobody could look after it any more."""
-    world = held()
-    world.disconnect()
-    world.pass_time(61.0)
-    world.settle()
-    assert world.model.ending is not None
-
-
 # The second line of defence
 
 
@@ -680,12 +671,13 @@ def test_what_is_kept_makes_room_beside_a_growing_database() -> None:
     world.order(discard(0, in_force=2))
     looks = world.of(RemoveKept)
     spare = ("reseed/2/snapshot.db", "aside/etcd-1-2")
-    assert [(look.paths, look.room.spare) for look in looks] == [((), spare)]
+    room = Room(limit=limit, spare=spare[:1], set_aside=spare[1:])
+    assert [(look.paths, look.room) for look in looks] == [((), room)]
     world.feed(KeptRemoved(paths=spare[:1]))
     world.settle()
     assert world.report.kept == spare[1:]
     world.pass_time(ROOM_LOOK_EVERY + 0.1)
-    assert [look.room.spare for look in world.of(RemoveKept)] == [spare[1:]]
+    assert [look.room for look in world.of(RemoveKept)] == [evolve(room, spare=())]
 
 
 def test_a_containers_disk_is_its_tasks_and_its_executors() -> None:

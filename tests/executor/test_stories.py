@@ -11,7 +11,6 @@ from attrs import evolve
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.agent import pause_before_subscribing
 from etcdmesos.executor.commands import (
-    AskPeers,
     FetchTool,
     OwnData,
     Prepare,
@@ -22,7 +21,6 @@ from etcdmesos.executor.commands import (
     Subscribe,
 )
 from etcdmesos.executor.model import ExecutorRecord
-from etcdmesos.executor.observe import REMOVED
 from etcdmesos.executor.settings import (
     PROBE_INTERVAL,
     RESTARTS_MAX,
@@ -41,7 +39,6 @@ from tests.executor.world import (
     World,
     health,
     launched,
-    peers_listing,
 )
 
 KILL = ev.KillAsked(task_id=TASK, grace_seconds=None)
@@ -232,7 +229,7 @@ def test_large_writes_do_not_fill_the_disk() -> None:
 
 
 def test_a_crashed_etcd_is_started_again_with_growing_pauses() -> None:
-    """1, 2, 4, 8, 16 s; then it is given up, and every arrow in between was told."""
+    """1, 2, 4, 8, 16 s, and each change of health is reported."""
     world = World()
     world.serve()
     for crash in range(RESTARTS_MAX):
@@ -245,16 +242,11 @@ def test_a_crashed_etcd_is_started_again_with_growing_pauses() -> None:
         world.settle()
         assert len(world.started) == crash + 2
         assert world.model.phase == "running"
-    world.etcd_exits(1)
-    world.settle()
-    assert last(world)[0] == "TASK_FAILED"
-    assert "exited with status 1; given up after 5 restarts" in last(world)[1]
     flaps = [("TASK_RUNNING", False), ("TASK_RUNNING", True)] * RESTARTS_MAX
     assert world.told == [
         ("TASK_STARTING", None),
         ("TASK_RUNNING", True),
         *flaps,
-        ("TASK_FAILED", None),
     ]
 
 
@@ -291,65 +283,6 @@ def test_crashes_are_forgotten_after_serving_well() -> None:
             world.pass_time(1.0)
     world.settle()
     assert world.model.phase == "running"
-
-
-@pytest.mark.parametrize("wait_status", [0, 1])
-def test_a_removed_member_is_never_started_again(wait_status: int) -> None:
-    """etcd says so in its last words, with whatever exit status."""
-    world = World()
-    world.serve()
-    log = f'{{"level":"warn","msg":"server error","error":"{REMOVED}"}}\n'
-    world.etcd_exits(wait_status, log)
-    world.settle()
-    assert last(world) == ("TASK_FAILED", "the member was removed from its cluster")
-    assert world.model.etcd.run == 1
-
-
-def test_peers_that_do_not_list_it_end_the_task_and_not_the_member() -> None:
-    """It may have been removed while it was down.  But peers that have just been started, too, may
-    not have come to it in their logs: its data is not called useless."""
-    world = World()
-    world.serve()
-    world.answers = (peers_listing("00000000000000a2"),)
-    world.etcd_exits(-9)
-    world.removed = True
-    world.settle()
-    assert last(world) == ("TASK_FAILED", "no peer that answers lists the member")
-    assert "ended" not in json.loads(list(world.at_agent.values())[-1].data)
-
-
-@pytest.mark.parametrize(
-    "answers",
-    [
-        (),
-        (peers_listing("00000000000000a2"), peers_listing(MEMBER_ID)),
-        (peers_listing("00000000000000a2", cluster_id="00000000000000c9"),),
-    ],
-    ids=["none answers", "one lists it", "another cluster answers"],
-)
-def test_peers_that_do_not_agree_on_its_removal_do_not_keep_it_down(
-    answers: tuple[ev.PeerAnswer, ...],
-) -> None:
-    """Only if all peers that answered lack it, it was removed."""
-    world = World()
-    world.serve()
-    world.answers = answers
-    world.etcd_exits(-9)
-    world.settle()
-    world.pass_time(1.1)
-    world.settle()
-    assert world.model.phase == "running"
-
-
-def test_an_answer_of_peers_is_waited_for() -> None:
-    """The pause alone does not start it again."""
-    world = World()
-    world.serve()
-    world.etcd_exits(-9)
-    world.pass_time(30.0)
-    assert world.of(StartEtcd) == []
-    world.end(world.of(AskPeers)[0])
-    assert len(world.of(StartEtcd)) == 1
 
 
 def test_a_late_answer_of_an_earlier_etcd_says_nothing_about_this_one() -> None:
@@ -647,9 +580,9 @@ def test_a_member_that_serves_outlives_its_agent() -> None:
     assert world.of(SignalEtcd) == []
 
 
-def test_an_agent_away_for_too_long_ends_etcd() -> None:
-    """With checkpoint after the recovery time-out without serving; attempts to subscribe grow no
-    further apart than the agent allows."""
+def test_an_agent_that_has_forgotten_the_executor_ends_etcd() -> None:
+    """After the recovery timeout without serving, so that a new task can take the data over.
+    Attempts to subscribe grow no further apart than the agent allows."""
     world = World()
     world.serve()
     world.disconnect()
@@ -657,7 +590,7 @@ def test_an_agent_away_for_too_long_ends_etcd() -> None:
     while world.model.phase == "running" and attempts < 1000:
         for subscribe in world.of(Subscribe):
             attempts += 1
-            world.fail(subscribe)
+            world.fail(subscribe, rejected=True)
         for probe in world.of(ProbeMember):
             world.fail(probe)
         world.pass_time(0.1)

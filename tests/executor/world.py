@@ -16,7 +16,6 @@ from attrs import evolve
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import (
-    AskPeers,
     CancelWork,
     FetchSnapshot,
     FetchTool,
@@ -40,8 +39,8 @@ from etcdmesos.executor.commands import (
     Subscribe,
 )
 from etcdmesos.executor.controller import Controller
+from etcdmesos.executor.crashes import REMOVED
 from etcdmesos.executor.model import ExecutorRecord, Model, Update
-from etcdmesos.executor.observe import REMOVED
 from etcdmesos.executor.settings import Settings
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.orders import (
@@ -122,7 +121,6 @@ class World:
         self.etcd_run: int | None = None
         self.started: list[int] = []
         self.removed = False
-        self.answers: tuple[ev.PeerAnswer, ...] = ()
         self.health = health()
         self.served_in_run: int | None = None
         self.at_agent: dict[str, Update] = {}
@@ -245,7 +243,6 @@ class World:
             StartEtcd: self._start,
             SignalEtcd: self._signal,
             ProbeMember: self._probe,
-            AskPeers: self._ask,
             SearchLog: lambda _: self._post(ev.LogSearched(obstacle="entry 4")),
             ReadCopy: lambda _: self._post(ev.CopyRead(cluster_id=CLUSTER_ID, revision=7)),
             SendMessage: self._report,
@@ -258,11 +255,11 @@ class World:
         }.get(type(command), self._work)
         answer(command)
 
-    def fail(self, command: Command, reason: str = "no") -> None:
+    def fail(self, command: Command, reason: str = "no", *, rejected: bool = False) -> None:
         """A pending command certainly fails."""
         self.pending.remove(command)
         if isinstance(command, Subscribe):
-            self._post(ev.Disconnected(reason=reason))
+            self._post(ev.Disconnected(reason=reason, rejected=rejected))
         else:
             self._post(ev.CommandFailed(command=command, reason=reason))
 
@@ -398,15 +395,21 @@ class World:
                 self.fail(work, "cancelled")
         self._post(CommandDone(command=command))
 
-    def _ask(self, command: Command) -> None:
-        assert isinstance(command, AskPeers)
-        self._post(ev.PeersAnswered(run=command.run, answers=self.answers))
-
-    def etcd_exits(self, wait_status: int, log: str = "") -> None:
+    def etcd_exits(
+        self, wait_status: int, log: str = "", *, data_kept: bool = True, disk_full: bool = False
+    ) -> None:
         assert self.etcd_run is not None
         run, self.etcd_run = self.etcd_run, None
         self.removed = self.removed or REMOVED in log
-        self._post(ev.EtcdExited(run=run, wait_status=wait_status, log_tail=log))
+        self._post(
+            ev.EtcdExited(
+                run=run,
+                wait_status=wait_status,
+                log_tail=log,
+                data_kept=data_kept,
+                disk_full=disk_full,
+            )
+        )
 
     def disconnect(self) -> None:
         self.subscribed = False
@@ -454,8 +457,3 @@ class World:
     def told(self) -> list[tuple[str, bool | None]]:
         """What the agent knows, oldest first."""
         return [(update.state, update.healthy) for update in self.at_agent.values()]
-
-
-def peers_listing(*ids: str, cluster_id: str = CLUSTER_ID) -> ev.PeerAnswer:
-    members = tuple((member_id, ("http://127.0.0.12:31000",)) for member_id in ids)
-    return ev.PeerAnswer(peer_url="http://127.0.0.12:31000", cluster_id=cluster_id, members=members)

@@ -19,6 +19,7 @@ from etcdmesos.simulation.planted import PlantedBug, registered
 from etcdmesos.simulation.schedule import Outcome, settle
 from etcdmesos.simulation.swarm import draw
 from etcdmesos.simulation.world import World
+from tests.simulation.disk_moments import all_disks_are_full, etcds_crash_in_turn
 from tests.simulation.mesos_moments import (
     a_machine_vanishes,
     a_member_with_a_certificate_is_lost,
@@ -180,6 +181,7 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "an_unanswered_launch_is_waited_for": machines_are_lost_with_what_was_launched,
     "asks_as_nobody_how_members_are": users_meet_certificates,
     "asks_once_to_end": what_was_given_up_comes_back,
+    "believes_a_peer_that_replays_its_log": etcds_crash_in_turn,
     "certifies_the_healthy_alone": a_member_with_a_certificate_is_lost,
     "clears_away_what_was_set_aside": a_seed_finds_no_room,
     "drops_updates_without_an_agent": a_joiner_loses_its_agent,
@@ -187,6 +189,7 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "forgets_voters_added_by_hand": a_stranger_votes,
     "forgets_voters_outside": the_last_one_outside_is_away,
     "gives_the_next_one_what_was_given_up": a_rollout_was_undone,
+    "gives_up_on_a_full_disk": all_disks_are_full,
     "gives_up_a_quorum": members_find_each_other_late,
     "holds_though_a_survivor_knows_a_leader": the_majority_is_back_in_time,
     "keeps_offers_of_an_old_subscription": mesos_fails_over_while_one_is_added,

@@ -20,6 +20,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from functools import partial
+from http import HTTPStatus
 from typing import Any
 
 from attrs import evolve, field, frozen
@@ -114,11 +115,24 @@ CLOSE_WITHIN = 2.0
 _PATH = "/api/v1/executor"
 
 
+class Rejected(StreamEnded):
+    """The agent has recovered, and knows neither this executor nor its task."""
+
+
 class AgentStream(EventStream):
     """An agent's event stream, which carries no stream id."""
 
     peer = "agent"
     fenced = False
+
+    def read(self) -> None:
+        """As in EventStream.  Raises Rejected if the agent does not know this executor."""
+        try:
+            super().read()
+        except StreamEnded as ended:
+            if self._parser.get_status_code() == HTTPStatus.BAD_REQUEST:
+                raise Rejected(str(ended)) from ended
+            raise
 
 
 class MesosExecutor(Port):
@@ -226,11 +240,11 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
     # The thread
 
     def _run(self) -> None:
-        reason = "an internal error: see the log"
+        reason, rejected = "an internal error: see the log", False
         try:
             self._read()
         except StreamEnded as ended:
-            reason = str(ended)
+            reason, rejected = str(ended), isinstance(ended, Rejected)
         except Redirected as redirected:
             reason = f"the agent {redirected}"
         except Exception:
@@ -242,7 +256,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
                 self._wakeup_fds = None
             for descriptor in descriptors:
                 os.close(descriptor)
-            self._post(Disconnected(reason=reason))
+            self._post(Disconnected(reason=reason, rejected=rejected))
 
     def _read(self) -> None:
         """Raises StreamEnded or Redirected, never returns."""

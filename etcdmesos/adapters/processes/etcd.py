@@ -10,7 +10,6 @@ import logging
 import os
 import re
 import subprocess
-import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -27,11 +26,10 @@ from etcdmesos.adapters.processes.child_process import (
     through_loader,
     try_to_listen,
 )
-from etcdmesos.adapters.sandbox.files import NotInSandbox
+from etcdmesos.adapters.sandbox.files import NotInSandbox, is_full
 from etcdmesos.adapters.sandbox.own_data import DataInUse, DataOutOfSight, NoSuchData, take_over
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import (
-    AskPeers,
     AwaitedPeer,
     OwnData,
     Prepare,
@@ -45,8 +43,6 @@ from etcdmesos.executor.events import (
     EtcdPrepared,
     EtcdStarted,
     MemberProbed,
-    PeerAnswer,
-    PeersAnswered,
 )
 from etcdmesos.executor.holding import ASIDE, FOLDER
 from etcdmesos.executor.settings import OLDEST_ETCD
@@ -146,11 +142,13 @@ class EtcdProcess(Port):
         # etcd's runtime collects garbage more often when it comes near this.
         limit = {"GOMEMLIMIT": str(command.memory)} if command.memory else {}
         ended = self._child.run(command.run, [self._binary, *command.arguments], started, limit)
+        data = _data_directory(self._sandbox, command)
         return EtcdExited(
             run=command.run,
             wait_status=ended.wait_status,
             log_tail=ended.log_tail,
-            data_kept=_has_log(self._sandbox, command),
+            data_kept=_may_have_log(data),
+            disk_full=is_full(data),
         )
 
 
@@ -172,11 +170,18 @@ def _kept(sandbox: Path) -> tuple[str, ...]:
     return tuple(sorted(filter(generation_of, paths), key=generation_of))
 
 
-def _has_log(sandbox: Path, command: StartEtcd) -> bool:
-    """Whether the data directory of that start holds a write-ahead log."""
+def _data_directory(sandbox: Path, command: StartEtcd) -> Path:
     option = "--data-dir="
     found = next((a for a in command.arguments if a.startswith(option)), option)
-    return any((sandbox / found.removeprefix(option) / "member" / "wal").glob("*.wal"))
+    return sandbox / found.removeprefix(option)
+
+
+def _may_have_log(data_directory: Path) -> bool:
+    """False only if the write-ahead log is certainly missing: a read error may pass."""
+    try:
+        return any(name.endswith(".wal") for name in os.listdir(data_directory / "member/wal"))
+    except OSError as error:
+        return not isinstance(error, FileNotFoundError | NotADirectoryError)
 
 
 def prepare(command: Prepare, sandbox: Path) -> str:
@@ -302,65 +307,26 @@ def etcd_version(binary: str) -> str:
 
 
 PROBE_WITHIN = 2.0
-PEERS_WITHIN = 2.0
 CLOSE_WITHIN = 2.5
 
 
 class MemberProbe(Port):
-    """A CommandPort for ProbeMember and AskPeers.
+    """A CommandPort for ProbeMember.
 
-    ProbeMember ends within `PROBE_WITHIN` seconds, AskPeers within `PEERS_WITHIN`; resolving a host
-    name comes on top.  The core asks for one of each at a time.
+    It ends within `PROBE_WITHIN` seconds; resolving a host name comes on top.
     """
 
-    carries_out = (ProbeMember, AskPeers)
+    carries_out = (ProbeMember,)
     harmless = carries_out
     process = "executor"
     close_seconds = CLOSE_WITHIN
 
     def __init__(self, post: Post[Event], who: Who | None = None) -> None:
         """`who` is for members with TLS."""
-        super().__init__(post, OrderedWorker("member-probe"), {AskPeers: OrderedWorker("peers")})
+        super().__init__(post, OrderedWorker("member-probe"))
         self._who = who
 
     def _carry_out(self, command: Command) -> Event:
-        if isinstance(command, AskPeers):
-            return _ask_peers(command, self._who)
         assert isinstance(command, ProbeMember)
         gateway = Gateway(command.client_url, PROBE_WITHIN, who=self._who)
         return MemberProbed(run=command.run, health=gateway.status())
-
-
-def _ask_peers(command: AskPeers, who: Who | None) -> Event:
-    """Ask all at once: one that hangs must not use up the others' time."""
-    answers: list[PeerAnswer] = []
-
-    def ask(url: str) -> None:
-        try:
-            answers.append(members_listed_by(url, PEERS_WITHIN, who))
-        except (EtcdMesosError, ValueError) as error:
-            log.info("a peer does not answer", extra={"peer": url, "reason": str(error)})
-
-    threads = [
-        threading.Thread(target=ask, args=(url,), name="peer", daemon=True)
-        for url in command.peer_urls
-    ]
-    until = time.monotonic() + PEERS_WITHIN
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join(max(0.0, until - time.monotonic()))
-    return PeersAnswered(run=command.run, answers=tuple(answers))
-
-
-def members_listed_by(peer_url: str, timeout: float, who: Who | None = None) -> PeerAnswer:
-    """Whom this peer lists.  Its peer port answers that without quorum, as of what it has applied.
-
-    Raises GatewayError, BadUsage, or ValueError when what answers is no etcd.
-    """
-    listing = members_at(peer_url, Within.of(timeout), who)
-    return PeerAnswer(
-        peer_url=peer_url,
-        cluster_id=listing.cluster_id,
-        members=tuple((member.id, member.peer_urls) for member in listing.members),
-    )

@@ -5,6 +5,7 @@ Room on the disk is looked at before it is used.  What is kept and what removed 
 
 from __future__ import annotations
 
+import errno
 import hashlib
 import json
 import os
@@ -33,6 +34,15 @@ def free_bytes(folder: Path) -> int:
     """What its disk has left for us.  Raises OSError."""
     room = os.statvfs(folder)
     return room.f_bavail * room.f_frsize
+
+
+def is_full(folder: Path) -> bool:
+    """Whether its disk lacks space or inodes for another file of etcd's log; False if unknown."""
+    try:
+        room = os.statvfs(folder)
+    except OSError:
+        return False
+    return room.f_bavail * room.f_frsize < SPARE_BYTES or (room.f_files > 0 and not room.f_favail)
 
 
 def need_room(folder: Path, wanted: int) -> None:
@@ -172,6 +182,7 @@ def _copy_blocks(reading: int, writing: int, go_on: Callable[[], None]) -> None:
 FILE = "executor.json"
 HELD_FILE = "HELD"
 """There while the member is held: one line for whoever looks into the sandbox."""
+_SECTOR = 512
 
 
 class SandboxRecord:
@@ -200,7 +211,8 @@ class SandboxRecord:
         held = self._file.with_name(HELD_FILE)
         try:
             if record.held is not None:
-                _write(held, f"{record.held}\n".encode())
+                with suppress(OSError):  # only a note; the record is what counts
+                    _write(held, f"{record.held}\n".encode())
             _write(self._file, json.dumps(plain(record)).encode())
             if record.held is None:
                 held.unlink(missing_ok=True)
@@ -217,10 +229,26 @@ class SandboxRecord:
 
 
 def _write(path: Path, data: bytes) -> None:
-    """Replace a file as a whole; the folder is the caller's to make durable."""
+    """Replace a small file as a whole; the folder is the caller's to make durable.
+
+    On a full disk the file is overwritten in place, which needs no new block.  That is atomic as
+    well, because a disk writes a sector completely or not at all.
+    """
     new = path.with_name(path.name + ".new")
-    with open(new, "wb") as file:
+    try:
+        _write_durably(new, "wb", data)
+        new.replace(path)
+    except OSError as error:
+        with suppress(OSError):
+            new.unlink()
+        full = error.errno in (errno.ENOSPC, errno.EDQUOT)
+        if not full or len(data) > _SECTOR or not path.exists():
+            raise
+        _write_durably(path, "r+b", data.ljust(path.stat().st_size))
+
+
+def _write_durably(path: Path, mode: str, data: bytes) -> None:
+    with open(path, mode) as file:
         file.write(data)
         file.flush()
         os.fsync(file.fileno())
-    new.replace(path)

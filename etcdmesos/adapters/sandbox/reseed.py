@@ -108,7 +108,7 @@ class ContainerDisk:
 
         That the disk itself is full is for whoever writes to find out.
         """
-        over = self.make(wanted, room)
+        over = self.make(wanted, room, all_or_nothing=True)
         if over > 0 and self._enforced:
             sandbox = self._disk == self._sandbox
             what = "sandbox may have" if sandbox else "volume has"
@@ -118,9 +118,9 @@ class ContainerDisk:
                 "needed"
             )
 
-    def make(self, wanted: int, room: Room) -> int:
+    def make(self, wanted: int, room: Room, *, all_or_nothing: bool = False) -> int:
         """Make room for so many bytes more, and some to spare; how many the container would still
-        hold too much."""
+        hold too much.  With `all_or_nothing`, set-aside data is deleted only if that is enough."""
         removed = []
         with self._lock:
             spare = [path for path in room.spare if (self._sandbox / path).exists()]
@@ -128,6 +128,13 @@ class ContainerDisk:
                 removed.append(spare.pop(0))
                 remove(self._sandbox / removed[-1])
             over = self._over(wanted, room.limit)
+            aside = [path for path in room.set_aside if (self._sandbox / path).exists()]
+            if all_or_nothing and over > sum(size_of(self._sandbox / path) for path in aside):
+                aside = []
+            while aside and over > 0 and self._enforced:
+                removed.append(aside.pop(0))
+                remove(self._sandbox / removed[-1])
+                over = self._over(wanted, room.limit)
         if removed:
             self._post(KeptRemoved(paths=tuple(removed)))
         return over

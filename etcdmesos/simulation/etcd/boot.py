@@ -7,15 +7,12 @@ with a write-ahead log decides everything, whatever the flags say of the initial
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from etcdmesos.simulation.etcd.data_directory import DataDirectory, bootstrapped
 from etcdmesos.simulation.etcd.members import Member, initial_members
+from etcdmesos.simulation.etcd.process import NO_SPACE, EtcdProcess
 from etcdmesos.simulation.etcd.raft import Raft
 from etcdmesos.simulation.network import address_of
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.etcd.process import EtcdProcess
 
 __all__ = ["Boot"]
 
@@ -46,6 +43,9 @@ class Boot:
     def _load(self) -> None:
         process = self._process
         disk, path = process.host.disk, process.options.data_directory
+        if self._world.out_of_space(process.host):
+            process.exit(1, f"failed to preallocate space when creating a new WAL: {NO_SPACE}")
+            return
         directory = disk.read(path)
         if directory is None:
             directory = DataDirectory()
@@ -71,7 +71,13 @@ class Boot:
                 process.panic("removed all voters")
                 return
             directory.force_new_cluster()
-        self._run(directory)
+        seconds = self._world.slow_replays.pop(process.host.name, 0.0)
+        if not seconds:
+            self._run(directory)
+            return
+        process.directory, directory.holder = directory, process
+        process.replayed = directory.first_members()
+        process.after(seconds, self._run, directory)
 
     def _run(self, directory: DataDirectory, known: tuple[Member, ...] = ()) -> None:
         process, options = self._process, self._process.options
@@ -166,14 +172,14 @@ class Boot:
     ) -> None:
         """Take the ids from a peer's list, which must be the list that was given here."""
         process = self._process
-        if peer is None or not peer.serving_peers:
+        if peer is None or not peer.running:
             process.exit(
                 1,
                 "cannot fetch cluster info from peer urls: could not retrieve cluster "
                 "information from the given URLs",
             )
             return
-        existing = peer.raft.state.list()
+        existing = peer.listed()
         if len(existing) != len(local):
             process.exit(1, "error validating peerURLs: member count is unequal")
             return

@@ -76,6 +76,15 @@ class DataDirectory:
                 state.put_ahead(index, *entry.data)
         return state
 
+    def first_members(self) -> tuple[Member, ...]:
+        """The member list early in a replay: before the log's first addition of a learner."""
+        log, last = self.log, self.log.base_index
+        while last < self.hard_state.commit and log.entry(last + 1).kind is Kind.ADD:
+            if log.entry(last + 1).data.learner:
+                break
+            last += 1
+        return self._replay(last).list()
+
     def backend(self) -> State:
         """The state machine as the backend's file (`member/snap/db`) holds it."""
         return self._replay(min(self.backend_index, self.log.last_index))

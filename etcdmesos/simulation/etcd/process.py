@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from etcdmesos.simulation.clock import Timer
 from etcdmesos.simulation.etcd.data_directory import DataDirectory, Writer
 from etcdmesos.simulation.etcd.log import CONFIGURATION_KINDS, Entry, Kind
-from etcdmesos.simulation.etcd.members import hexadecimal
+from etcdmesos.simulation.etcd.members import Member, hexadecimal
 from etcdmesos.simulation.etcd.options import EtcdOptions
 from etcdmesos.simulation.etcd.raft import Raft
 from etcdmesos.simulation.etcd.server import Server
@@ -24,12 +24,13 @@ from etcdmesos.simulation.hosts import Host
 if TYPE_CHECKING:
     from etcdmesos.simulation.etcd.world import EtcdWorld
 
-__all__ = ["EtcdProcess", "Phase"]
+__all__ = ["NO_SPACE", "EtcdProcess", "Phase"]
 
 KILLED = -9
 TERMINATED = -15
 PANICKED = 2
 REMOVED = "the member has been permanently removed from the cluster"
+NO_SPACE = "no space left on device"
 
 _PUBLISH_AGAIN = 7.0
 """Seconds, etcd's request time-out, after which a lost publication is proposed again."""
@@ -73,6 +74,8 @@ class EtcdProcess:
         self.log: list[str] = []
         """What it logs that anybody might look for."""
         self.directory: DataDirectory | None = None
+        self.replayed: tuple[Member, ...] | None = None
+        """While it replays its log: the member list as far as it has come."""
         self.links = Links(self)
         self.server = Server(self)
         self.writer = Writer(self)
@@ -109,11 +112,16 @@ class EtcdProcess:
     def cluster_id(self) -> int:
         return self.directory.cluster_id if self.directory is not None else 0
 
+    def listed(self) -> tuple[Member, ...]:
+        """The member list that its peer port returns.  It needs no quorum, and may be old."""
+        return self.raft.state.list() if self.replayed is None else self.replayed
+
     # Life
 
     def run(self, directory: DataDirectory, raft: Raft, wait: float | None) -> None:
         """Serve peers from now on."""
         self.directory = directory
+        self.replayed = None
         self._raft = raft
         self.phase = Phase.RUNNING
         self._flushed = max(directory.backend_index, raft.state.applied)
@@ -188,9 +196,10 @@ class EtcdProcess:
             return
         self.log.append(reason)
         if self.phase is Phase.RUNNING and self.directory is not None:
-            self.writer.close(flush=status != KILLED)
+            flush = status != KILLED and not self.world.out_of_space(self.host)
+            self.writer.close(flush=flush)
             # The file can't be ahead of the write-ahead log.
-            flushed = self._flushed_index(flush=status != KILLED)
+            flushed = self._flushed_index(flush=flush)
             self.directory.backend_index = min(flushed, self.directory.log.last_index)
         self.phase = Phase.ENDED
         self.status = status
@@ -270,7 +279,10 @@ class EtcdProcess:
 
     def save(self, then: Callable[[], None]) -> None:
         """Make log and hard state durable as they are now, then call."""
-        self.writer.save(then)
+        if self.world.out_of_space(self.host):
+            self.after(0.0, self.exit, 1, f"failed to save Raft hard state and entries: {NO_SPACE}")
+        else:
+            self.writer.save(then)
 
     def applied(self, index: int, entry: Entry, result: Any) -> None:
         """An entry was applied: count it, answer who waits, act on changes of the list."""

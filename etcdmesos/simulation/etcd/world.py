@@ -39,6 +39,10 @@ class EtcdWorld:
         self.network = network
         self.hosts = hosts
         self.random = random
+        self.full_disks: set[str] = set()
+        """The hosts whose disks have no free block."""
+        self.slow_replays: dict[str, float] = {}
+        """By host, the seconds that the next start on existing data needs to replay its log."""
         self.processes: list[EtcdProcess] = []
         """Those that have not ended, in the order of their starts."""
         self.on_elected: Callable[[EtcdProcess], None] | None = None
@@ -73,6 +77,10 @@ class EtcdWorld:
         Boot(process).begin()
         return process
 
+    def out_of_space(self, host: Host) -> bool:
+        """Whether the host's disk has no free block, so that etcd cannot write its log."""
+        return host.name in self.full_disks
+
     def version_of(self, process: EtcdProcess) -> Version:
         return self._versions[process]
 
@@ -94,9 +102,10 @@ class EtcdWorld:
         self.relink()
 
     def at_peer_url(self, url: str) -> EtcdProcess | None:
-        """The process that answers peers at a URL."""
+        """The process that answers requests for its member list at a URL."""
         for process in self.processes:
-            if process.serving_peers and process.options.peer_url == url:
+            answers = process.serving_peers or process.replayed is not None
+            if answers and process.options.peer_url == url:
                 return process
         return None
 

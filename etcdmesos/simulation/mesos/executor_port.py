@@ -171,18 +171,20 @@ class _Subscription:
 
     def _answered(self, answer: Any) -> None:
         if isinstance(answer, Refused):
-            self.end(f"the agent answered {answer.status}: {answer.text}")
+            self.end(
+                f"the agent answered {answer.status}: {answer.text}", rejected=answer.status == 400
+            )
         elif isinstance(answer, CallFailure):
             self.end(answer.value)
 
-    def end(self, reason: str) -> None:
+    def end(self, reason: str, *, rejected: bool = False) -> None:
         """It is over; said once."""
         if self._ended:
             return
         self._ended = True
         self.up = False
         self._channel.client.close()
-        self._post(Disconnected(reason=reason))
+        self._post(Disconnected(reason=reason, rejected=rejected))
 
     def _take(self, event: Json) -> None:
         """An event of the agent."""

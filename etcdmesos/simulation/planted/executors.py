@@ -6,11 +6,13 @@ from attrs import evolve
 
 from etcdmesos.executor.commands import Prepare, SendUpdate, StartEtcd
 from etcdmesos.executor.controller import ACTIONS, CONDITIONS
-from etcdmesos.executor.model import Context, Process
+from etcdmesos.executor.events import EtcdExited
+from etcdmesos.executor.model import Context, Ending, Process
 from etcdmesos.executor.plans import arguments
+from etcdmesos.simulation.executor_host import AskPeers
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import executor_with, planted
-from etcdmesos.statemachine.step import CommandDone
+from etcdmesos.statemachine.step import CommandDone, CommandFailed
 
 
 @planted("the_end_is_told_after_it")
@@ -141,3 +143,34 @@ def takes_orders_of_an_old_epoch() -> Cores:
         return done if done.model.record.epoch else done.with_record(epoch=seen)
 
     return executor_with(actions={"take_message": take})
+
+
+@planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")
+def believes_a_peer_that_replays_its_log() -> Cores:
+    """After a crash the executor asks the peers, and exits as removed if none of them lists it."""
+
+    def plan(context: Context) -> Context:
+        model = context.model
+        assert model.spec is not None
+        if isinstance(context.event, EtcdExited) and model.member_id:
+            entries = (entry.partition("=") for entry in model.spec.initial_cluster.split(","))
+            urls = tuple(url for name, _, url in entries if name != model.spec.name)
+            context = context.ask(AskPeers(peer_urls=urls, member_id=model.member_id))
+        return ACTIONS["plan_restart"](context)
+
+    def take(context: Context) -> Context:
+        event = context.event
+        unlisted = isinstance(event, CommandFailed) and isinstance(event.command, AskPeers)
+        if not unlisted or context.model.phase != "restarting":
+            return ACTIONS["take_outcome"](context)
+        ending = Ending(state="TASK_FAILED", message="the member was removed", for_good=True)
+        return context.update(ending=ending).enter("reporting")
+
+    return executor_with(actions={"plan_restart": plan, "take_outcome": take})
+
+
+@planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")
+def gives_up_on_a_full_disk() -> Cores:
+    """The executor fails its task after five restarts although it holds data, and Mesos deletes the
+    sandbox."""
+    return executor_with(conditions={"nothing_to_keep": lambda _: True})

@@ -32,6 +32,8 @@ FAULTS: Mapping[str, tuple[str, ...]] = {
     "MajorityCutOff": BOTH,
     "EtcdPaused": BOTH,
     "AllEtcdsKilled": SHORT,
+    "EtcdsCrashInTurn": BOTH,
+    "AllDisksFillUp": BOTH,
     "EverybodyEnds": SHORT,
     "DiskLost": SHORT,
     "RecordLost": SHORT,

@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
+from etcdmesos.adapters.etcd.http import Within, members_at
 from etcdmesos.adapters.etcd.port import EtcdAdapter
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotFailed
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.adapters.processes.etcd import members_listed_by
 from etcdmesos.cluster.state.commands import ProbeProgress
 from etcdmesos.cluster.state.events import CommandFailed, ProgressMade
 from etcdmesos.errors import BadUsage
@@ -75,9 +75,9 @@ def test_a_quorum_that_serves_is_seen_without_a_user(guarded: EtcdCluster) -> No
     listing = Gateway(guarded.members[0].client_url, PATIENCE).list_members()
     assert {entry.name for entry in listing.members} == {"m0", "m1", "m2"}
     assert listing.refusal == "etcdserver: user name is empty"
-    by_peer = members_listed_by(guarded.members[0].peer_url, PATIENCE)
+    by_peer = members_at(guarded.members[0].peer_url, Within.of(PATIENCE))
     assert by_peer.cluster_id == listing.cluster_id
-    assert {entry for entry, _ in by_peer.members} == {entry.id for entry in listing.members}
+    assert {entry.id for entry in by_peer.members} == {entry.id for entry in listing.members}
 
 
 def test_a_change_is_refused_for_certain(guarded: EtcdCluster) -> None:

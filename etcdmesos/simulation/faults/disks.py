@@ -1,0 +1,123 @@
+"""Accidents that lose no disk, so they must lose no data: full disks, and slow replays of a log."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, ClassVar
+
+from attrs import frozen
+
+from etcdmesos.simulation.faults.base import Fault, chosen
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.etcd import EtcdProcess
+    from etcdmesos.simulation.hosts import Host
+    from etcdmesos.simulation.world import World
+
+DISK_WATCH_INTERVAL = 60.0
+"""Seconds between two checks of its disk by an agent.  If the disk is more than 90 % full, the
+agent deletes the sandboxes of all finished tasks."""
+LONG = 600.0
+"""Seconds that a long fault lasts at least: longer than every timeout of the scheduler."""
+CRASH_AFTER = 5.0
+"""Seconds from the first crash to the others.  Clients write meanwhile."""
+
+
+@frozen(kw_only=True)
+class DiskFillsUp(Fault):
+    """The disk under one etcd has no free block for a while."""
+
+    group: ClassVar[str] = "disks"
+
+    def available(self, world: World) -> bool:
+        return bool(_hosts(world))
+
+    def inject(self, world: World) -> None:
+        fill(world, chosen(_hosts(world), self.pick), self.seconds)
+
+
+@frozen(kw_only=True)
+class AllDisksFillUp(DiskFillsUp):
+    """The disks under all etcds have no free block for a while."""
+
+    def inject(self, world: World) -> None:
+        for host in _hosts(world):
+            fill(world, host, self.seconds)
+
+
+@frozen(kw_only=True)
+class AllDisksStayFull(DiskFillsUp):
+    """The disks under all etcds have no free block for ten minutes or more."""
+
+    def inject(self, world: World) -> None:
+        for host in _hosts(world):
+            fill(world, host, LONG + self.seconds)
+
+
+def _hosts(world: World) -> list[Host]:
+    """The hosts that run an executor and have free space."""
+    hosts = dict.fromkeys(one.container.host for one in world.executors.running)
+    return [host for host in hosts if not world.etcd.out_of_space(host)]
+
+
+def fill(world: World, host: Host, seconds: float) -> None:
+    """Fill the disk of an agent for so long.  etcd exits at its next write, and cannot start."""
+    freed = False
+
+    def watch() -> None:
+        if freed:
+            return
+        if world.mesos.disks[host.name].daemon is not None:
+            world.executors.collect_finished(host)
+        world.clock.call_after(DISK_WATCH_INTERVAL, watch)
+
+    def free() -> None:
+        nonlocal freed
+        freed, host.disk.full = True, False
+        world.etcd.full_disks.discard(host.name)
+
+    host.disk.full = True
+    world.etcd.full_disks.add(host.name)
+    world.clock.call_after(world.random.uniform(0.0, DISK_WATCH_INTERVAL), watch)
+    world.undo_after(seconds, free)
+
+
+@frozen(kw_only=True)
+class LogReplaysSlowly(Fault):
+    """One etcd crashes and needs a while to replay its log.  Meanwhile its peer port returns an old
+    member list."""
+
+    group: ClassVar[str] = "disks"
+
+    def available(self, world: World) -> bool:
+        return bool(_members(world))
+
+    def inject(self, world: World) -> None:
+        _crash(world, chosen(_members(world), self.pick), self.seconds)
+
+
+@frozen(kw_only=True)
+class EtcdsCrashInTurn(LogReplaysSlowly):
+    """The etcd of the oldest executor crashes.  While it replays its log, all others crash."""
+
+    def inject(self, world: World) -> None:
+        first, *others = _members(world)
+        _crash(world, first, CRASH_AFTER + self.seconds)
+
+        def crash_others() -> None:
+            for process in () if world.healed else others:
+                process.kill()
+
+        world.clock.call_after(CRASH_AFTER, crash_others)
+
+
+def _members(world: World) -> list[EtcdProcess]:
+    """The etcds that serve clients, in the order in which their executors started."""
+    return [one.etcd for one in world.executors.running if one.etcd is not None and one.etcd.ready]
+
+
+def _crash(world: World, process: EtcdProcess, seconds: float) -> None:
+    """Kill `process`; its next start replays the log for so long."""
+    host = process.host.name
+    world.etcd.slow_replays[host] = seconds
+    world.undo_after(seconds, lambda: world.etcd.slow_replays.pop(host, None))
+    process.kill()

@@ -1,0 +1,152 @@
+"""Accidents that lose no disk lose no data: executors keep their tasks, on a real Mesos."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from http.server import BaseHTTPRequestHandler
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from etcdmesos.executor.settings import RESTARTS_MAX
+from tests.end_to_end.acknowledged import PREFIX, keys, put
+from tests.end_to_end.schedulers import Stand, healthy, on
+from tests.end_to_end.stand import executor_process, get, until
+from tests.quiet_server import QuietServer
+from tests.real_mesos import mesos, needed
+
+pytestmark = needed
+
+COLLECTS_AT_ONCE = {"gc_delay": "1secs", "disk_watch_interval": "1secs"}
+"""As an agent whose disk is more than 90 % full."""
+WRITTEN = {f"{PREFIX}{number}": "paid" for number in range(20)}
+
+
+def write(client_url: str) -> None:
+    for key, value in WRITTEN.items():
+        put(client_url, key, value)
+
+
+def running_tasks(here: Stand) -> dict[str, dict[str, Any]]:
+    """The last status of each task that runs, as the master has it."""
+    tasks = json.loads(get(here.master, "/tasks")[1])["tasks"]
+    return {one["id"]: one["statuses"][-1] for one in tasks if one["state"] == "TASK_RUNNING"}
+
+
+@contextmanager
+def small_disk(folder: Path) -> Iterator[Path]:
+    folder.mkdir(parents=True)
+    mount = ["mount", "-t", "tmpfs", "-o", "size=600m", "tmpfs", str(folder)]
+    if subprocess.run(mount, capture_output=True, check=False).returncode:
+        pytest.skip("this user may not mount a tmpfs")
+    try:
+        yield folder
+    finally:
+        subprocess.run(["umount", "--lazy", str(folder)], check=True)
+
+
+def fill(path: Path) -> None:
+    """Let the file take all the free space of its disk."""
+    with open(path, "ab") as file, suppress(OSError):
+        room = os.statvfs(path)
+        os.posix_fallocate(file.fileno(), path.stat().st_size, room.f_bavail * room.f_frsize)
+
+
+def test_the_only_copy_survives_a_full_disk(tmp_path: Path) -> None:
+    """etcd crashes again and again, a new scheduler takes over, and the agent restarts.  When space
+    is freed, the same task serves the same data."""
+    work = tmp_path / "work"
+    agent = {**COLLECTS_AT_ONCE, "work_dir": str(work)}
+    flags = ("-cluster-size=1", "-sandbox-disk-limit=256MB")
+    with (
+        small_disk(work / "agents") as disk,
+        mesos(tmp_path / "mesos", agents=1, agent=agent) as real,
+        on(tmp_path, real.master.address) as here,
+    ):
+        scheduler = here.scheduler(*flags)
+        before = healthy(scheduler)
+        url = before["members"][0]["clientURL"]
+        write(url)
+        # etcd's log is moved off the disk, so that the test can count its starts.
+        sandbox = Path(f"/proc/{executor_process(tmp_path, 'etcd-1')}/cwd").resolve()
+        log = tmp_path / "etcd.log"
+        log.touch()
+        (sandbox / "etcd.log").unlink()
+        (sandbox / "etcd.log").symlink_to(log)
+
+        def failed_starts() -> int:
+            fill(disk / "filler")  # etcd frees some space when it exits
+            with suppress(OSError):
+                put(url, "large", "x" * 500_000, seconds=1.0)
+            return log.read_text().count('"starting an etcd server"')
+
+        until(failed_starts, "etcd is restarted")
+        until(lambda: "the disk is full" in get(scheduler.admin, "/events")[1], "it is reported")
+        scheduler.kill()
+        scheduler = here.scheduler(*flags)
+        real.agents[0].restart()
+        until(lambda: failed_starts() > RESTARTS_MAX, "the executor continues to retry")
+        (disk / "filler").unlink()
+        assert until(lambda: keys(url), "etcd serves") == WRITTEN
+        assert healthy(scheduler)["cluster_id"] == before["cluster_id"]
+        assert list(running_tasks(here)) == ["etcd-1-1"]
+
+
+@contextmanager
+def half_replayed_peer(peer_url: str, cluster_id: str) -> Iterator[None]:
+    """Answers at that URL as an etcd does whose log has not yet added the other members."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            body = json.dumps([{"id": 1, "peerURLs": [peer_url]}]).encode()
+            self.send_response(200 if self.path == "/members" else 503)
+            self.send_header("X-Etcd-Cluster-ID", cluster_id)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    host, _, port = peer_url.removeprefix("http://").partition(":")
+    with until(lambda: QuietServer((host, int(port)), Handler), "the port is free") as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
+
+
+def test_a_peer_that_replays_its_log_proves_no_removal(tmp_path: Path) -> None:
+    """Two etcds crash while the third does not list them.  Both restart in their tasks, with the
+    writes that the third has missed."""
+    with (
+        mesos(tmp_path / "mesos", agents=3, agent=COLLECTS_AT_ONCE) as real,
+        on(tmp_path, real.master.address) as here,
+    ):
+        scheduler = here.scheduler()
+        before = healthy(scheduler)
+        first, _, third = before["members"]
+        tasks = set(running_tasks(here))
+        executor = executor_process(tmp_path, third["name"])
+        etcds = here.etcds(*(member["name"] for member in before["members"]))
+        os.kill(executor, signal.SIGSTOP)
+        try:
+            os.kill(etcds.pop(third["name"]), signal.SIGKILL)
+            with half_replayed_peer(third["peerURL"], before["cluster_id"]):
+                until(lambda: put(first["clientURL"], "leader", "elected", 1.0), "two serve")
+                write(first["clientURL"])
+                for pid in etcds.values():
+                    os.kill(pid, signal.SIGKILL)
+                assert until(lambda: keys(first["clientURL"]), "two serve again") == WRITTEN
+        finally:
+            os.kill(executor, signal.SIGCONT)
+        assert healthy(scheduler)["cluster_id"] == before["cluster_id"]
+        assert set(running_tasks(here)) == tasks

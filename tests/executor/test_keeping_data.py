@@ -1,0 +1,214 @@
+"""An executor that holds data never exits by itself, because Mesos would delete the data."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.executor import events as ev
+from etcdmesos.executor.commands import Prepare, ProbeMember, StartEtcd, Subscribe
+from etcdmesos.executor.crashes import REMOVED
+from etcdmesos.executor.settings import RESTART_PAUSE_MAX, RESTARTS_MAX, STAYS_UP
+from etcdmesos.protocol.member_spec import DOWN, LOADING, Down
+from etcdmesos.protocol.orders import CheckLog, DescribeCopy, ExecutorState, encode
+from tests.executor.reseeds import held, hold, release, seed
+from tests.executor.test_stories import KILL, last
+from tests.executor.world import MEMBER_ID, SETTINGS, SPEC, TASK, World, health, launched
+
+BAD_OPTION = "flag provided but not defined: -nonsense"
+
+
+def serving() -> World:
+    world = World()
+    world.serve()
+    return world
+
+
+def data(world: World) -> dict[str, str]:
+    """The data of the last status update."""
+    return dict(json.loads(list(world.at_agent.values())[-1].data))
+
+
+def restart(world: World) -> None:
+    """Wait for the longest pause, and start etcd, which does not answer yet."""
+    world.settle()
+    world.pass_time(RESTART_PAUSE_MAX)
+    [start] = world.of(StartEtcd)
+    world.end(start)
+
+
+def crash_loop(world: World, times: int, log: str = BAD_OPTION, **how: bool) -> None:
+    for crash in range(times):
+        if crash:
+            restart(world)
+        world.etcd_exits(2, log, **how)
+    world.settle()
+
+
+def test_reports_a_crash_loop_and_retries_until_etcd_serves() -> None:
+    """The report comes when a task without data would fail, and is not repeated."""
+    world = serving()
+    crash_loop(world, RESTARTS_MAX)
+    assert DOWN not in data(world)
+    restart(world)
+    crash_loop(world, 1)
+    assert world.told[-1] == ("TASK_RUNNING", False)
+    assert last(world)[1] == f"etcd exited with status 2 ({BAD_OPTION}); 5 restarts have failed"
+    assert data(world)[DOWN] == Down.CRASHING
+    assert LOADING not in data(world)
+    updates = len(world.told)
+    restart(world)
+    crash_loop(world, 100)
+    assert len(world.told) == updates
+    world.order(DescribeCopy(task_id=TASK, epoch=1))
+    world.settle()
+    [report] = world.copy_reports
+    assert (report.down, report.reason[:25]) == (Down.CRASHING, "etcd exited with status 2")
+    restart(world)
+    world.settle()
+    assert world.told[-1] == ("TASK_RUNNING", True)
+    assert DOWN not in data(world)
+
+
+@pytest.mark.parametrize("disk_full", [False, True])
+def test_fails_the_task_if_etcd_never_wrote_data(disk_full: bool) -> None:
+    """A bootstrap or a rollout learns the cause, and can try elsewhere."""
+    world = World()
+    world.boot()
+    world.feed(launched())
+    world.end(world.of(Prepare)[0])
+    world.end(world.of(StartEtcd)[0])
+    crash_loop(world, RESTARTS_MAX + 1, data_kept=False, disk_full=disk_full)
+    assert last(world)[0] == "TASK_FAILED"
+    assert f"({BAD_OPTION}); given up after 5 restarts" in last(world)[1]
+
+
+def test_keeps_data_that_was_taken_over_although_etcd_cannot_be_started() -> None:
+    world = World()
+    world.boot()
+    world.feed(launched(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))
+    world.end(world.of(Prepare)[0])
+    for _ in range(3 * RESTARTS_MAX):
+        world.fail(world.of(StartEtcd)[0], "Exec format error")
+        world.settle()
+        world.pass_time(RESTART_PAUSE_MAX)
+    assert world.told[-1] == ("TASK_STARTING", False)
+    assert data(world)[DOWN] == Down.CRASHING
+
+
+@pytest.mark.parametrize(
+    ("log", "disk_full"), [("", True), ("write 0.wal: no space left on device", False)]
+)
+def test_reports_a_full_disk(log: str, disk_full: bool) -> None:
+    """Either the disk or etcd's log tells.  These crashes do not make the member a crashing one."""
+    world = serving()
+    crash_loop(world, 1, log, disk_full=disk_full)
+    assert data(world)[DOWN] == Down.DISK_FULL
+    assert last(world)[1].startswith("the disk is full: etcd exited with status 2")
+    restart(world)
+    crash_loop(world, 20, log, disk_full=disk_full)
+    world.order(DescribeCopy(task_id=TASK, epoch=1))
+    world.settle()
+    assert world.copy_reports[-1].disk_full
+    restart(world)
+    crash_loop(world, 1)
+    assert DOWN not in data(world)
+
+
+def test_an_etcd_that_stays_up_is_not_down_although_it_does_not_answer() -> None:
+    """It waits for a quorum, and the scheduler must not wait for free space instead."""
+    world = serving()
+    crash_loop(world, 1, disk_full=True)
+    restart(world)
+    world.fail(world.of(ProbeMember)[0])
+    assert DOWN in data(world)
+    world.pass_time(STAYS_UP)
+    world.fail(world.of(ProbeMember)[0])
+    world.settle()
+    assert DOWN not in data(world)
+
+
+@pytest.mark.parametrize("wait_status", [0, 1])
+def test_a_removed_member_stays_down_until_the_scheduler_kills_it(wait_status: int) -> None:
+    """It confirms a hold, and is not restarted after the release either."""
+    world = serving()
+    world.etcd_exits(wait_status, f'{{"level":"warn","msg":"server error","error":"{REMOVED}"}}\n')
+    world.pass_time(3600.0)
+    world.settle()
+    assert last(world) == ("TASK_RUNNING", "the member was removed from its cluster")
+    assert data(world)[DOWN] == Down.REMOVED
+    world.order(hold())
+    world.settle()
+    assert world.report.standing is ExecutorState.HELD
+    assert DOWN not in data(world)
+    world.order(release())
+    world.settle()
+    assert (world.model.phase, world.started) == ("retired", [1])
+    world.feed(KILL)
+    world.settle()
+    assert last(world)[0] == "TASK_KILLED"
+
+
+def test_fails_the_task_if_the_only_data_is_gone() -> None:
+    world = serving()
+    crash_loop(world, 1, data_kept=False)
+    assert last(world) == ("TASK_FAILED", "the member's data is gone")
+    assert data(world)["ended"] == "for good"
+
+
+def test_keeps_the_data_that_was_set_aside_if_the_seed_loses_its_own() -> None:
+    """The scheduler can still undo the seed."""
+    world = held()
+    world.health = health()
+    world.order(seed(world))
+    world.settle()
+    crash_loop(world, 1, data_kept=False)
+    world.pass_time(3600.0)
+    assert data(world)[DOWN] == Down.DATA_GONE
+    assert not world.of(StartEtcd)
+    world.order(release())
+    world.settle()
+    assert world.sandbox.place == "own"
+    assert world.told[-1] == ("TASK_RUNNING", True)
+
+
+def test_a_member_that_is_down_outlives_any_absence_of_its_agent() -> None:
+    """An agent on a full disk may be down for as long as etcd is."""
+    world = held()
+    world.disconnect()
+    for _ in range(int(3 * SETTINGS.recovery_timeout)):
+        for subscribe in world.of(Subscribe):
+            world.fail(subscribe)
+        world.pass_time(1.0)
+    assert world.model.phase == "held"
+
+
+def test_subscribes_and_restarts_etcd_while_the_record_cannot_be_saved() -> None:
+    """A restarted agent kills an executor that does not subscribe within two seconds."""
+    world = serving()
+    order = CheckLog(task_id=TASK, epoch=SPEC.epoch + 1)
+    world.feed_unsaved(ev.MessageReceived(data=encode(order)), failures=99)
+    world.etcd_run, world.subscribed = None, False
+    crash = ev.EtcdExited(run=1, wait_status=1, log_tail="", disk_full=True)
+    for event in (ev.Disconnected(reason="closed"), crash):
+        world.feed_unsaved(event, failures=99)
+    for _ in range(20):
+        world.now += 0.25
+        world.feed_unsaved(ev.TimerFired(), failures=99)
+    assert world.of(Subscribe)
+    assert world.of(StartEtcd)
+    assert world.saved[-1].epoch == SPEC.epoch
+    world.pass_time(1.0)
+    assert world.saved[-1].epoch == order.epoch
+
+
+def test_a_failed_save_does_not_fail_the_task_while_data_is_taken_over() -> None:
+    world = World()
+    world.boot()
+    world.feed(launched(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))
+    order = CheckLog(task_id=TASK, epoch=SPEC.epoch + 1)
+    world.feed_unsaved(ev.MessageReceived(data=encode(order)))
+    world.settle()
+    assert world.told[-1] == ("TASK_RUNNING", True)

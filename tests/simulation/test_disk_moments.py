@@ -1,0 +1,20 @@
+"""Full disks and slow replays, short and long: the same cluster goes on, with every write."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.world import World
+from tests.simulation.disk_moments import all_disks_are_full, etcds_crash_in_turn
+from tests.simulation.worst_moments import durable
+
+
+@pytest.mark.parametrize("seconds", [20.0, 120.0, 700.0])
+@pytest.mark.parametrize("story", [all_disks_are_full, etcds_crash_in_turn])
+def test_the_cluster_survives_without_a_reseed(story: Callable[..., World], seconds: float) -> None:
+    world = story(seconds=seconds)
+    settle(world, 300.0)
+    assert durable(world).generation == 1
