@@ -158,10 +158,6 @@ class Faults:
         yield from self._lasting()
         _signal(pid, signal.SIGCONT)
 
-    def _unavailable(self, host: Host) -> Fault:
-        with self.cluster.witness.outage(host):
-            yield from self._lasting()
-
     # Members
 
     def etcd_killed(self) -> Fault:
@@ -234,13 +230,13 @@ class Faults:
     def agent_killed(self) -> Fault:
         host = self._host()
         host.agent.kill()
-        yield from self._unavailable(host)
+        yield from self._lasting()
         host.start()
 
     def agent_frozen(self) -> Fault:
         host = self._host()
         host.agent.pause()
-        yield from self._unavailable(host)
+        yield from self._lasting()
         host.agent.resume()
 
     def master_fails_over(self) -> Fault:
@@ -315,13 +311,14 @@ class Faults:
             self._tell("from all")
         self._tell({(True, False): "hears", (False, True): "speaks"}.get((hears, speaks), "mute"))
         host.cut(others, hears=hears, speaks=speaks)
-        yield from self._unavailable(host)
+        with self.cluster.witness.outage(host):
+            yield from self._lasting()
         host.mend()
 
     def disk_full(self) -> Fault:
         host = self._host()
         host.fill()
-        yield from self._unavailable(host)
+        yield from self._lasting()
         host.free()
 
     # Power

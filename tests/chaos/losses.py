@@ -6,9 +6,9 @@ account of a reseed or a restore are never used.
 A new cluster is justified in two cases:
 
 - A fault took a majority of the voters, and the old cluster acknowledged no later write.  A voter
-  is *taken* if the fault destroyed its data, or if its host was unavailable for the whole of
+  is *taken* if the fault destroyed its data, or if its host was unreachable for the whole of
   `-reseed-timeout` before the new cluster first answered.  A write may then be missing only if no
-  remaining copy held it, apart from copies on hosts that were unavailable for that long.
+  remaining copy held it, apart from copies on hosts that were unreachable for that long.
 - The driver, as the operator, restored a backup over the running cluster.  A write may then be
   missing only if that backup does not hold it.
 """
@@ -45,7 +45,7 @@ class Survey:
 
 @frozen
 class Outage:
-    """A period in which a fault made a host's data unavailable."""
+    """A period in which a host was switched off or cut off.  A full disk is still reachable."""
 
     host: str
     begun: float

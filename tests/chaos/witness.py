@@ -51,7 +51,7 @@ class Witness:
 
     @contextmanager
     def outage(self, host: Host) -> Iterator[None]:
-        """The host's data is unavailable during the block."""
+        """The host is switched off or cut off during the block."""
         outages, number = self.truth.outages, len(self.truth.outages)
         outages.append(Outage(host.address, time.monotonic()))
         yield
