@@ -424,11 +424,12 @@ class Faults:
     def cluster_rolled_back(self) -> Fault:
         """The operator restores a backup over the running cluster."""
         cluster = self.cluster
-        if cluster.version != NEWEST:
+        cluster.settle()
+        if cluster.newest_since > time.monotonic():
             # Only the tools of the newer etcd can do this.
             print("; first ", end="")
             self.strike("cluster_rolled_out")
-        cluster.settle()
+            cluster.settle()
         backup = cluster.back_up()
         cluster.wait(self.random.uniform(1.0, 5.0))
         with cluster.replaced():
