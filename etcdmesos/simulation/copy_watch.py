@@ -122,11 +122,8 @@ class CopyWatch:
             self._released |= {one.sandbox for one in containers if one.executor_id == named}
 
     def gave_up(self, sandbox: str) -> None:
-        """An executor exits by itself.  While its agent is away, Mesos demands that."""
-        for executor in self._world.executors.running:
-            daemon = self._world.mesos.daemon(executor.container.host.name)
-            if executor.container.sandbox == sandbox and daemon is not None and not daemon.paused:
-                self._released.add(sandbox)
+        """An executor exits by itself, and not because its agent has dismissed it."""
+        self._released.add(sandbox)
 
     def removes(self, path: str) -> None:
         """An executor is about to delete what is at a path."""

@@ -252,6 +252,8 @@ class UpdateSent(Fact):
     terminal: bool
     serving: bool
     """Whether its etcd was a voter that knew a leader, at this moment or shortly before."""
+    failing: bool = False
+    """It said that its etcd keeps failing, for another reason than a full disk."""
 
 
 @frozen(kw_only=True)
@@ -443,6 +445,8 @@ class Settled(Fact):
     """How many members of any kind."""
     data: Mapping[str, object] = {}
     """What lies in every data directory, by host and path."""
+    namesake: bool = False
+    """Whether another framework of the same name had tasks."""
     commits: bool = True
     """Whether any cluster has a leader."""
     sound: bool = True

@@ -6,6 +6,7 @@ executors by the commands that their cores ask for.  It judges nothing and chang
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 from attrs import define, evolve
@@ -18,6 +19,7 @@ from etcdmesos.executor.events import KillAsked, MemberProbed, MessageReceived, 
 from etcdmesos.executor.model import ExecutorRecord, Model
 from etcdmesos.executor.settings import Settings
 from etcdmesos.protocol import orders
+from etcdmesos.protocol.member_spec import DOWN, Down
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.backups.storage import Taken
 from etcdmesos.simulation.copy_watch import CopyWatch
@@ -141,7 +143,7 @@ class Observer:
         if step.model.ending and not before.ending:
             if isinstance(event, KillAsked):
                 self._world.see(f.EndedByKill(executor=task_id))
-            elif not isinstance(event, ShutdownAsked):
+            elif not isinstance(event, ShutdownAsked) and not step.model.link.rejected:
                 self.copies.gave_up(before.settings.sandbox)
         for command in step.commands:
             if isinstance(command, StartEtcd):
@@ -156,6 +158,8 @@ class Observer:
                         state=update.state,
                         terminal=update.last,
                         serving=view.served,
+                        failing=json.loads(update.data or "{}").get(DOWN)
+                        not in (None, Down.DISK_FULL.value),
                     )
                 )
 
@@ -361,6 +365,7 @@ class Observer:
             alive=frozenset(alive),
             keys=self._keys_served(record),
             lost_majority=lost,
+            namesake=world.neighbour is not None,
             commits=self.copies.served()[1] is not None,
             voters=sum(not member.learner for member in listed) if listed else None,
             listed=len(listed) if listed else None,

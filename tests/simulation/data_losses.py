@@ -11,8 +11,8 @@ from etcdmesos.protocol import orders
 from etcdmesos.simulation.faults.base import at_order
 from etcdmesos.simulation.faults.masters import MasterAway
 from etcdmesos.simulation.faults.outages import MINUTES, ORDER_ARRIVES, SurvivorOlderThanBackup
-from etcdmesos.simulation.faults.records import RecordLost, RecordRolledBack
-from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.faults.records import FlagForgotten, RecordLost, RecordRolledBack
+from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
 from tests.simulation.worst_moments import by_name, durable, healthy, phase, reach
@@ -81,7 +81,17 @@ def empty_volumes_fill_the_agents(cores: Cores | None = None) -> World:
     return world
 
 
+def a_successor_lacks_the_flag(cores: Cores | None = None) -> World:
+    """The first scheduler, which was started with -adopt, is killed after its first save."""
+    world = World(Options(seed=1, elected=False, outsiders=3), cores)
+    world.start()
+    world.inject(FlagForgotten(pick=0, seconds=0.0))
+    world.run(20.0)
+    return world
+
+
 ALL = (
+    a_successor_lacks_the_flag,
     an_old_record_returns,
     the_master_is_away_while_a_seed_serves,
     the_power_fails_after_a_rebuild,

@@ -19,6 +19,7 @@ from etcdmesos.simulation.planted import PlantedBug, registered
 from etcdmesos.simulation.schedule import Outcome, settle
 from etcdmesos.simulation.swarm import draw
 from etcdmesos.simulation.world import World
+from tests.simulation import data_losses
 from tests.simulation.disk_moments import all_disks_are_full, etcds_crash_in_turn
 from tests.simulation.mesos_moments import (
     a_machine_vanishes,
@@ -184,6 +185,12 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "believes_a_peer_that_replays_its_log": etcds_crash_in_turn,
     "certifies_the_healthy_alone": a_member_with_a_certificate_is_lost,
     "clears_away_what_was_set_aside": a_seed_finds_no_room,
+    "discards_a_seed_that_serves": data_losses.the_master_is_away_while_a_seed_serves,
+    "forgets_what_it_waited_for": data_losses.a_successor_lacks_the_flag,
+    "forgets_where_the_data_is": data_losses.the_power_fails_after_a_rebuild,
+    "keeps_empty_volumes": data_losses.empty_volumes_fill_the_agents,
+    "overlooks_a_newer_backup": data_losses.the_survivor_is_older_than_the_backup,
+    "trusts_an_old_record": data_losses.an_old_record_returns,
     "drops_updates_without_an_agent": a_joiner_loses_its_agent,
     "forgets_the_change_in_flight": a_removal_is_in_flight,
     "forgets_voters_added_by_hand": a_stranger_votes,

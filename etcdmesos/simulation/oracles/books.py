@@ -107,6 +107,8 @@ class Books:
     """By the generation that ended, how a reseed ended it."""
     ended_by_force: set[str] = field(factory=set)
     """Executors that were on record as not having confirmed a hold."""
+    failing: set[str] = field(factory=set)
+    """Executors that have said that their etcd keeps failing: a new task may cure that."""
     aside: dict[str, object] = field(factory=dict)
     """By host and path, what lies in the data that were set aside."""
     certified_by: dict[str, int] = field(factory=dict)
@@ -265,6 +267,11 @@ def _etcd_ended(books: Books, fact: f.EtcdEnded) -> None:
         books.with_data.add(ended.member)
 
 
+def _update_sent(books: Books, fact: f.UpdateSent) -> None:
+    if fact.failing:
+        books.failing.add(fact.executor)
+
+
 def _caught_up(books: Books, fact: f.LearnerCaughtUp) -> None:
     books.caught_up.add(fact.member)
 
@@ -333,6 +340,7 @@ _NOTES: dict[type[f.Fact], Callable[[Books, Any], None]] = {
     f.RecordReplaced: _record_replaced,
     f.EtcdStarted: _etcd_started,
     f.EtcdEnded: _etcd_ended,
+    f.UpdateSent: _update_sent,
     f.LearnerCaughtUp: _caught_up,
     f.WriteAcknowledged: _acknowledged,
     f.ClusterBegan: lambda books, fact: books.data.began(fact),

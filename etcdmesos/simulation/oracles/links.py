@@ -66,7 +66,7 @@ def launches_are_on_record(books: Books, fact: Released) -> Iterator[str]:
 @oracle(Invariant.INTENT, Released)
 def kills_are_on_record(books: Books, fact: Released) -> Iterator[str]:
     """A member's task is killed only once the durable record says that it is being removed, or goes
-    on in another task, or that the whole cluster is to end."""
+    on in another task, or that the whole cluster is to end; or if its etcd keeps failing."""
     command, record = fact.command, books.record_of(fact.process)
     if not isinstance(command, Kill | Shutdown) or record is None or record.uninstalling:
         return
@@ -74,7 +74,7 @@ def kills_are_on_record(books: Books, fact: Released) -> Iterator[str]:
         for task in member.tasks:
             named = task.id if isinstance(command, Kill) else task.executor_id
             asked = command.task_id if isinstance(command, Kill) else command.executor_id
-            if asked in books.ended_by_force:
+            if asked in books.ended_by_force | books.failing:
                 continue
             if asked == named and member.step is not Step.REMOVING and not member.renewal:
                 yield f"{asked} is killed, while {member.name} is {member.step.value} on record"
@@ -263,7 +263,7 @@ def the_deposed_are_not_obeyed(books: Books, fact: Obeyed) -> Iterator[str]:
                 yield f"{task.id} is launched and not on the durable record"
     elif isinstance(command, Kill | Shutdown) and not record.uninstalling:
         named = command.task_id if isinstance(command, Kill) else command.executor_id
-        if named in books.ended_by_force:
+        if named in books.ended_by_force | books.failing:
             return
         for member in record.members:
             ids = {i for task in member.tasks for i in (task.id, task.executor_id)}

@@ -132,6 +132,8 @@ def the_living_are_set_back_when_asked(books: Books, fact: Stored) -> Iterator[s
     before, reseed = books.durable, fact.record.reseed
     if reseed is None or reseed.point is None or before is None:
         return
+    if not reseed.living and _lost_quorum(before):
+        return
     if before.reseed is not None and before.reseed.point == reseed.point:
         return
     if fact.process not in books.restores.asked_over_living:
@@ -147,6 +149,11 @@ def the_living_are_set_back_when_asked(books: Books, fact: Stored) -> Iterator[s
         yield f"the cluster is set back, and {reseed.before or 'no backup'} does not lead back"
     elif saved.revision < newest:
         yield f"the cluster is set back from {newest}, and {saved.name} has {saved.revision}"
+
+
+def _lost_quorum(record: Record) -> bool:
+    """Whether a reseed is in progress that began after a loss of quorum.  It may use a backup."""
+    return record.reseed is not None and not record.reseed.living
 
 
 # How it goes
@@ -281,7 +288,7 @@ def setting_back_is_told(books: Books, fact: Stored) -> Iterator[str]:
     if before is None or before.reseed is None or before.generation == after.generation:
         return
     reseed, told = before.reseed, after.restores[-1] if after.restores else None
-    if reseed.point is None:
+    if reseed.point is None or not reseed.living:
         return
     if told is None or told.generation != after.generation:
         yield f"generation {after.generation} is in force, and nothing tells that it was set back"

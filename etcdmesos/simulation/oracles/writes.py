@@ -81,6 +81,8 @@ def unfinished(fact: Settled, model: Model) -> str:
     if Code.REBUILDING_RECORD in _codes(fact, model):
         # A quorum must confirm the member list from which the record is rebuilt.
         return "the record is not rebuilt, and the cluster serves" if fact.commits else ""
+    if fact.namesake and Code.CLUSTER_EXISTED in _codes(fact, model):
+        return ""  # only the operator knows whose data the other framework had
     if _blocked_by_volumes(fact, model):
         return ""
     if record.moves_out and record.uninstalling:

@@ -7,6 +7,7 @@ from etcdmesos.simulation.planted import (  # noqa: F401 - their bugs register t
     bootstraps,
     executors,
     intents,
+    losses,
     places,
     readings,
     removals,

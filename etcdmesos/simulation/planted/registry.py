@@ -1,17 +1,21 @@
 """Planted bugs: what one is, and how the real cores are put together with one in them.
 
-A bug replaces an entry of a core's registries, transitions of its chart, or what goes in or out of
-its step: never a flag in the product.  The cores do without their own checks then, since
-what is to be proven is that the oracles find it.
+A bug replaces an entry of a core's registries, transitions of its chart, a rule of the gate, or
+what goes in or out of its step: never a flag in the product.  The cores do without their own checks
+then, since what is to be proven is that the oracles find it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from types import ModuleType
+from typing import Any
 
 from attrs import evolve, frozen
 
 from etcdmesos.cluster import controller as cluster
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import Act, Verdict
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.executor import controller as executor
@@ -23,10 +27,13 @@ from etcdmesos.statemachine.step import Event, Step
 __all__ = [
     "PlantedBug",
     "executor_with",
+    "gate_with",
     "letting_out",
     "planned_by",
     "planted",
     "registered",
+    "replacing",
+    "rule_for",
     "scheduler_with",
 ]
 
@@ -34,6 +41,7 @@ Action = Callable[[Context], Context]
 Condition = Callable[[Context], bool]
 ExecutorAction = Callable[[ExecutorDraft], ExecutorDraft]
 ExecutorCondition = Callable[[ExecutorDraft], bool]
+Rule = Callable[[Model, Any, float], Verdict]
 ClusterStep = Callable[[Model, Event, float], Step[Model, Record]]
 
 
@@ -96,6 +104,30 @@ def letting_out(change: Callable[[Step[Model, Record]], Step[Model, Record]]) ->
 def planned_by(plan: Action) -> Cores:
     """The real cores, but with this in the place of the plan for etcd's membership."""
     return scheduler_with(actions={"plan_membership": plan})
+
+
+def rule_for(act: type[Act]) -> Rule:
+    """The gate's real rule."""
+    return gate._RULES[act]
+
+
+def gate_with(rules: Mapping[type[Act], Rule], **actions: Action) -> Cores:
+    """The real cores, but with these rules in the gate, and these actions in the controller."""
+    return replacing(scheduler_with(actions), gate, _RULES={**gate._RULES, **rules})
+
+
+def replacing(cores: Cores, module: ModuleType, **names: object) -> Cores:
+    """`cores`, but names in a module have these values while the scheduler takes a step."""
+    real = {name: getattr(module, name) for name in names}
+
+    def step(model: Model, event: Event, now: float) -> Step[Model, Record]:
+        vars(module).update(names)
+        try:
+            return cores.step(model, event, now)
+        finally:
+            vars(module).update(real)
+
+    return evolve(cores, step=step)
 
 
 def executor_with(
