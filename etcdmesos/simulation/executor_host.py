@@ -31,7 +31,7 @@ from etcdmesos.executor.events import (
 )
 from etcdmesos.executor.model import ExecutorRecord, Model
 from etcdmesos.executor.settings import PROBE_INTERVAL, Settings
-from etcdmesos.protocol.member_spec import SERVE_WHEN_DRAINED
+from etcdmesos.protocol.member_spec import SERVE_WHEN_DRAINED, generation_of
 from etcdmesos.simulation.backups.storage import Storage
 from etcdmesos.simulation.backups.upload import UploadPort
 from etcdmesos.simulation.core_host import CoreHost
@@ -229,10 +229,10 @@ def find_data(disk: Disk, own: OwnData, data_directory: str) -> str:
     """The path at which a member's data lies that an earlier task had; "" when it is gone.
 
     What a task took over without telling anybody is found by the note it left, so all of the disk
-    is looked through.
+    is looked through.  Data in its place comes first, then the data that was set aside last.
     """
     name = data_directory.removeprefix("data/")
-    for path in disk.paths:
+    for path in sorted(disk.paths, key=lambda one: ("/aside/" in one, -generation_of(one))):
         found = disk.read(path)
         here = path.endswith(f"/{data_directory}") or f"/aside/{name}-" in path
         if not here or not isinstance(found, DataDirectory) or found.empty or found.damaged:

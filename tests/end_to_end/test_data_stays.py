@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import signal
-import subprocess
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -13,14 +12,13 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from etcdmesos.executor.settings import RESTARTS_MAX
 from tests.end_to_end.acknowledged import PREFIX, keys, put
 from tests.end_to_end.schedulers import Stand, healthy, on
 from tests.end_to_end.stand import executor_process, get, until
 from tests.quiet_server import QuietServer
 from tests.real_mesos import mesos, needed
+from tests.small_disk import fill, small_disk
 
 pytestmark = needed
 
@@ -40,25 +38,6 @@ def running_tasks(here: Stand) -> dict[str, dict[str, Any]]:
     return {one["id"]: one["statuses"][-1] for one in tasks if one["state"] == "TASK_RUNNING"}
 
 
-@contextmanager
-def small_disk(folder: Path) -> Iterator[Path]:
-    folder.mkdir(parents=True)
-    mount = ["mount", "-t", "tmpfs", "-o", "size=600m", "tmpfs", str(folder)]
-    if subprocess.run(mount, capture_output=True, check=False).returncode:
-        pytest.skip("this user may not mount a tmpfs")
-    try:
-        yield folder
-    finally:
-        subprocess.run(["umount", "--lazy", str(folder)], check=True)
-
-
-def fill(path: Path) -> None:
-    """Let the file take all the free space of its disk."""
-    with open(path, "ab") as file, suppress(OSError):
-        room = os.statvfs(path)
-        os.posix_fallocate(file.fileno(), path.stat().st_size, room.f_bavail * room.f_frsize)
-
-
 def test_the_only_copy_survives_a_full_disk(tmp_path: Path) -> None:
     """etcd crashes again and again, a new scheduler takes over, and the agent restarts.  When space
     is freed, the same task serves the same data."""
@@ -66,7 +45,7 @@ def test_the_only_copy_survives_a_full_disk(tmp_path: Path) -> None:
     agent = {**COLLECTS_AT_ONCE, "work_dir": str(work)}
     flags = ("-cluster-size=1", "-sandbox-disk-limit=256MB")
     with (
-        small_disk(work / "agents") as disk,
+        small_disk(work / "agents", mebibytes=600) as disk,
         mesos(tmp_path / "mesos", agents=1, agent=agent) as real,
         on(tmp_path, real.master.address) as here,
     ):

@@ -215,9 +215,10 @@ def test_a_refusal_is_an_end_with_its_reason(
     """No exception, no interrupted main thread, no attempt of its own to try again."""
     agent.refuses = (status, text)
     port.submit(NOTHING)
-    reason = posted.next(ev.Disconnected).reason
-    assert f"answered {status}" in reason
-    assert text in reason
+    disconnected = posted.next(ev.Disconnected)
+    assert f"answered {status}" in disconnected.reason
+    assert text in disconnected.reason
+    assert disconnected.rejected is (status == 400)
 
 
 @pytest.mark.parametrize(

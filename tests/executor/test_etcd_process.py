@@ -23,12 +23,12 @@ from etcdmesos.adapters.processes.etcd import (
     etcd_version,
     prepare,
 )
-from etcdmesos.adapters.sandbox.files import FILE, SandboxRecord
+from etcdmesos.adapters.sandbox.files import FILE, SandboxRecord, is_full
 from etcdmesos.errors import RecordUnreadable, StoreUnavailable
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Prepare, ProbeMember, SignalEtcd, StartEtcd
 from etcdmesos.executor.crashes import REMOVED
-from etcdmesos.executor.model import ExecutorRecord
+from etcdmesos.executor.model import ExecutorRecord, Held
 from etcdmesos.executor.plans import arguments
 from etcdmesos.statemachine.step import Event
 from tests.executor.test_agent import Posted
@@ -37,6 +37,7 @@ from tests.executor.test_own_data import serves
 from tests.executor.world import SPEC
 from tests.free_ports import free_port
 from tests.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
+from tests.small_disk import fill, small_disk
 from tests.waiting import until
 
 pytestmark = pytest.mark.real
@@ -327,6 +328,25 @@ def test_the_record_is_kept(tmp_path: Path) -> None:
     assert store.load() is None
     store.save(ExecutorRecord(epoch=3, task_id="t"))
     assert SandboxRecord(tmp_path).load() == ExecutorRecord(epoch=3, task_id="t")
+
+
+def test_the_record_is_saved_on_a_full_disk(tmp_path: Path) -> None:
+    """Whether it grows or shrinks, it stays readable."""
+    with small_disk(tmp_path / "disk", mebibytes=1) as disk:
+        store = SandboxRecord(disk)
+        store.save(ExecutorRecord(epoch=3))
+        fill(disk / "filler")
+        for held in (Held(epoch=4, generation=2), None):
+            store.save(ExecutorRecord(epoch=4, held=held))
+            assert store.load() == ExecutorRecord(epoch=4, held=held)
+
+
+def test_a_disk_with_little_space_is_full(tmp_path: Path) -> None:
+    """etcd allocates each file of its log, 64 MB, in advance."""
+    with small_disk(tmp_path / "disk", mebibytes=65) as disk:
+        assert not is_full(disk)
+        (disk / "filler").write_bytes(bytes(2 << 20))
+        assert is_full(disk)
 
 
 def test_a_damaged_record_is_not_an_empty_one(tmp_path: Path) -> None:

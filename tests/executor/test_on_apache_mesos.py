@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from etcdmesos.adapters.sandbox.own_data import in_use
 from etcdmesos.apache_mesos import ApacheMesos
 from etcdmesos.protocol.orders import Hold, Order, Seed, TakeSnapshot, Tool, encode
 from tests.embedded.scheduler import Json, Scheduler, get_json
@@ -61,6 +62,28 @@ def test_an_agent_that_demands_proof(tmp_path: Path) -> None:
         assert Gateway(spec.client_url, PATIENCE).status().serving_voter
         scheduler.call("KILL", task_id={"value": TASK})
         update(scheduler, "TASK_KILLED")
+
+
+def test_an_agent_that_has_forgotten_the_executor(tmp_path: Path) -> None:
+    """A held member outlives its agent.  When the agent returns without its checkpoints, the
+    executor exits, so that a new task can take the data over."""
+    with (
+        mesos(tmp_path / "mesos", agents=1, agent={"recovery_timeout": "1secs"}) as real,
+        Scheduler(real.master.address) as scheduler,
+    ):
+        launch(scheduler)
+        agent_id = update(scheduler, "TASK_RUNNING", healthy=True)["agent_id"]
+        hold = encode(Hold(task_id=TASK, epoch=2, generation=2, in_force=1, at_once=True))
+        data, folder = b64encode(hold).decode(), sandbox(real).resolve()
+        scheduler.call("MESSAGE", agent_id=agent_id, executor_id={"value": TASK}, data=data)
+        update(scheduler, "TASK_RUNNING", healthy=False)
+        real.agents[0].kill()
+        (latest,) = real.agents[0].folder.rglob("meta/slaves/latest")
+        latest.unlink()
+        real.agents[0].start()
+        until(lambda: not in_use(folder), "the executor has exited")
+        log = (folder / "executor.log").read_text()
+        assert log.index("answered 400") < log.index("the agent is gone for good")
 
 
 @pytest.mark.long

@@ -218,6 +218,13 @@ def test_what_a_seed_has_set_aside_is_the_members_own(task_of: Tasks, spec: Memb
     (seed.sandbox / DATA).rename(first.sandbox / DATA)
     own = OwnData(sandbox=str(first.sandbox), member_id=member_id)
     assert own_data.find(own, seed.sandbox, NAME) == aside
+    # Without a member id: the seed's data if it is complete, or else what was set aside last.
+    unknown = evolve(own, member_id="")
+    assert own_data.find(unknown, seed.sandbox, NAME) == first.sandbox / DATA
+    for generation in (1, 10):
+        shutil.copytree(aside, aside.with_name(f"{NAME}-{generation}"))
+    shutil.rmtree(first.sandbox / DATA / "member/wal")
+    assert own_data.find(unknown, seed.sandbox, NAME) == aside.with_name(f"{NAME}-10")
 
 
 def test_a_seed_that_came_to_nothing_makes_way_on_a_volume(

@@ -253,8 +253,10 @@ def take_over(own: OwnData, sandbox: Path, target: Path) -> None:
 
 
 def _aside(own: OwnData, sandbox: Path, name: str) -> Path | None:
-    """The data of `own` if it is in that sandbox and a reseed has a seed in its place."""
-    paths = sorted((sandbox / ASIDE).glob(f"{name}-*"))
+    """The data of `own` if it is in that sandbox and a reseed has a seed in its place.  Without a
+    member id, that is the data which was set aside last."""
+    found = (sandbox / ASIDE).glob(f"{name}-*")
+    paths = sorted(found, key=lambda path: generation_of(path.name), reverse=True)
     return next((path for path in paths if _is_of(path, own.member_id)), None)
 
 
