@@ -77,6 +77,7 @@ events:
   move_out_asked: The operator wants members outside in place of those here.
   defrag_asked: The operator wants space freed in etcd.
   declare_dead_asked: The operator declares members dead of which Mesos has lost sight.
+  release_asked: The operator wants the data of former members deleted.
   forget_asked: The operator wants the record put aside, as Mesos has removed the framework.
 
 transitions:
@@ -125,6 +126,7 @@ transitions:
   - {trigger: uninstall_asked, source: '*', before: take_uninstall, why: a cluster can be ended at any time}
   - {trigger: forget_asked, source: '*', before: take_forget, why: "the framework may be over in any phase"}
   - {trigger: declare_dead_asked, source: '*', before: take_declare_dead, why: "any phase may wait for members that Mesos has lost sight of"}
+  - {trigger: release_asked, source: '*', before: take_release, why: "that data may take the room for a restore, or for a new member"}
   - {trigger: pause_asked, source: [recovering, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost], before: take_pause, why: "what is in flight is finished first"}
   - {trigger: resume_asked, source: '*', before: take_resume, why: "a pause may be on record in any phase"}
   - {trigger: backup_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost], before: take_backup_asked, why: it is taken as soon as a member can give one}

@@ -128,6 +128,11 @@ COMMANDS = (
                 WAIT,
             ), more_flags=lambda module: module.FLAGS,
             offers=lambda module: (module.LATEST,), listed_by="backup list"),
+    Command("release", _OPERATIONS, "delete the data that is kept of former members, to make room "
+            "for new ones; writes that only this data has are lost",
+            ("name...",),
+            (f.Flag("dry-run", f.boolean, False, "only print what would be deleted"),),
+            listed_by="volumes"),
     Command("defrag", _OPERATIONS, "free space when etcd refuses writes (NOSPACE): compact all "
             "history, defragment the members one by one, and disarm the alarm",
             flags=(f.Flag("dry-run", f.boolean, False, "only print the steps"),)),

@@ -96,6 +96,11 @@ def declare_dead(client: AdminClient, values: Values, output: Output) -> None:
     _ask(client, values, output, Asked("declare-dead", {"members": list(values["name"])}))
 
 
+def release(client: AdminClient, values: Values, output: Output) -> None:
+    """Delete the data of former members, or show what that would do."""
+    _ask(client, values, output, Asked("release", {"members": list(values["name"])}))
+
+
 def restore(client: AdminClient, values: Values, output: Output) -> None:
     """Restore a cluster from a backup, or show what that would do."""
     from etcdmesos.backups.source import LATEST  # slow to import for the other commands here

@@ -202,10 +202,15 @@ def volumes(client: AdminClient, _values: Values, output: Output) -> None:
     told = client.get("status").get("volumes", [])
     lines = [Line("no persistent volumes: members keep their data in their sandboxes")]
     if told:
-        rows = [{**one, "size": _size(one["size"] << 20)} for one in told]
+        rows = [{**one, "size": _size(one["size"] << 20), "state": _state(one)} for one in told]
         head, *others = table(rows, VOLUMES, output.width).split("\n")
         lines = [Line(head, BOLD), *map(Line, others)]
     output.show({"volumes": told}, lines)
+
+
+def _state(volume: Mapping[str, Any]) -> str:
+    until = volume.get("until")
+    return f"{volume['state']} until {until}" if until else str(volume["state"])
 
 
 def endpoints(client: AdminClient, _values: Values, output: Output) -> None:

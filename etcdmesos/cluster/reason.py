@@ -98,6 +98,11 @@ class Code(enum.Enum):
     VOLUME_KEPT = "the volume of {member} is kept, as it may have writes that the cluster lacks"
     VOLUME_MAY_BE_NEEDED = "the volume of {member} is kept until a quorum serves"
 
+    # The data of former members
+    DATA_TAKES_ROOM = (
+        "{kept}: to make room, delete that data with etcd-mesos-ctl release {arguments}"
+    )
+
     # A lost record is rebuilt
     REBUILDING_RECORD = "rebuilding the record"
     WAITING_FOR_MEMBER_LIST = (

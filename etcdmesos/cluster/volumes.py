@@ -6,7 +6,7 @@ Mesos would keep both for ever, and any framework with that role could read the 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from attrs import evolve
 
@@ -55,6 +55,16 @@ def leave_volumes(
         if member.volume and member.tasks and member.name not in known
     ]
     return context.update(record=_with_more(record, gone)) if gone else context
+
+
+def give_up_volumes(context: Context, names: Collection[str]) -> Context:
+    """Note that no cluster needs the data on the volumes of these former members."""
+    unix = context.model.unix_time(context.now)
+    left = tuple(
+        evolve(one, until=unix, disposable=True) if one.member in names else one
+        for one in context.model.record.volumes_left
+    )
+    return context.update_record(volumes_left=left)
 
 
 def note_volumes(context: Context, offers: Sequence[Offer]) -> Context:

@@ -304,6 +304,28 @@ def without_volume(volume: Resource) -> Resource:
     return evolve(volume, tags={**rest, "disk": disk} if disk else rest)
 
 
+def released(resource: Resource) -> Resource:
+    """What a member's volume or reservation is offered as once it is destroyed and unreserved."""
+    tags = (without_volume(resource) if volume_id(resource) else resource).tags
+    free = {**{key: value for key, value in tags.items() if key != "reservation"}, "role": "*"}
+    return Resource(name=resource.name, amount=resource.amount, ranges=resource.ranges, tags=free)
+
+
+def merged(resources: Iterable[Resource]) -> tuple[Resource, ...]:
+    """`resources` with scalars of the same kind added up, as Mesos offers them."""
+    found: list[Resource] = []
+    for one in resources:
+        whole = one.ranges or one.tags.get("disk", {}).get("source", {}).get("type") == "MOUNT"
+        same = (
+            i for i, other in enumerate(found) if (other.name, other.tags) == (one.name, one.tags)
+        )
+        if (index := None if whole else next(same, None)) is None:
+            found.append(one)
+        else:
+            found[index] = evolve(one, amount=found[index].amount + one.amount)
+    return tuple(found)
+
+
 def claimed(resources: Iterable[Resource], claim: Claim) -> tuple[Resource, ...]:
     """What of `resources` is reserved for `claim`, its volume included."""
     return tuple(resource for resource in resources if claim_of(resource) == claim)

@@ -37,7 +37,13 @@ if TYPE_CHECKING:
 
 __all__ = ["CopyWatch"]
 
-ACCEPT_A_LOSS = (e.ReseedAsked, e.RestoreAsked, e.DeclareDeadAsked, e.UninstallAsked)
+ACCEPT_A_LOSS = (
+    e.ReleaseAsked,
+    e.ReseedAsked,
+    e.RestoreAsked,
+    e.DeclareDeadAsked,
+    e.UninstallAsked,
+)
 """The requests with which an operator accepts that writes may be lost."""
 
 

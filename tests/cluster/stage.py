@@ -27,11 +27,13 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RollingUpdate, RunMode, Settings, VolumeSettings
 from etcdmesos.cluster.status.dry_runs import dry_run_of_reseed
 from etcdmesos.cluster.status.findings import findings
+from etcdmesos.cluster.status.leftovers import dry_run_of_release
 from etcdmesos.cluster.status.progress import dry_run_of_rollout as rollout_dry_run
 from etcdmesos.cluster.status.report import health as healthz
 from etcdmesos.cluster.status.report import stats
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Unavailability
+from etcdmesos.mesos.resources import Resource, as_volume, reserved
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.orders import (
@@ -398,6 +400,13 @@ class Stage(BackupDirectives, DefragDirectives, MovingDirectives, RestoreDirecti
             self.say(f"dry run: {line}")
         self.feed(e.DeclareDeadAsked(number=1, members=names), " ".join(names))
 
+    def do_release(self, *names: str) -> None:
+        """Asked over the admin interface, after a dry run."""
+        assert self.model is not None
+        for line in dry_run_of_release(self.model, self.now, names)["lines"]:
+            self.say(f"dry run: {line}")
+        self.feed(e.ReleaseAsked(number=1, members=names), " ".join(names))
+
     def do_dry_run(self, member: str = "") -> None:
         assert self.model is not None
         for line in dry_run_of_reseed(self.model, self.now, member)["lines"]:
@@ -489,19 +498,28 @@ class Stage(BackupDirectives, DefragDirectives, MovingDirectives, RestoreDirecti
         """One offer from each agent: `offers a b:cpus=0.5 c:ports=31000-31000+31005-31005`,
         `offers a:zone=z1:rack=r1` (region, zone, and an attribute), `offers a:down=600-900` (when
         it is down for maintenance), `offers a:id=a2:name=host-z` (it has another id and another
-        name than before)."""
+        name than before), `offers a:volume=etcd-1` (with that member's volume)."""
         offers = []
         for text in agents:
             agent, *amounts = text.split(":")
             self.count[agent] += 1
             options = _options(amounts)
             agent_id, name = options.pop("id", agent), options.pop("name", f"host-{agent}")
+            volumes = tuple(map(self._volume_of, options.pop("volume", "").split()))
             made = make.offer(f"{agent}-{self.count[agent]}", agent, **_amounts(options))
+            made = evolve(made, resources=(*made.resources, *volumes))
             allocated = {"allocation_info": {"role": self.settings.role}}
             resources = tuple(evolve(r, tags={**r.tags, **allocated}) for r in made.resources)
             offers.append(evolve(made, agent_id=agent_id, hostname=name, resources=resources))
         event = e.OffersReceived(offers=tuple(offers))
         self.feed(event, " ".join(offer.id for offer in offers))
+
+    def _volume_of(self, member: str) -> Resource:
+        assert self.model is not None
+        assert self.settings.volumes is not None
+        claim = self.model.record.claim_of(member)
+        disk = Resource(name="disk", amount=self.settings.volumes.size, tags={"role": "*"})
+        return as_volume(reserved([disk], claim, self.settings.role, "")[0], claim, "")
 
     def do_rescind(self, offer_id: str) -> None:
         self.feed(e.OfferRescinded(offer_id=offer_id), offer_id)

@@ -492,7 +492,8 @@ components:
               member: {type: string}
               hostname: {type: string, description: The agent's}
               size: {type: integer, description: In MiB}
-              state: {enum: [in use, kept for a day, to be destroyed]}
+              state: {enum: [in use, member is dead, kept, to be destroyed]}
+              until: {type: string, description: "Until when it is kept: a time, or a condition"}
             required: [member, hostname, size, state]
       required: [phase, phase_since, serving, role, holder, why, reasons, under_way, findings,
                  failure_tolerance, cluster_name, cluster_size,

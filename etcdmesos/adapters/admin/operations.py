@@ -30,6 +30,7 @@ from etcdmesos.cluster.state.events import (
     MoveOutAsked,
     OperatorAsked,
     PauseAsked,
+    ReleaseAsked,
     ReplaceAsked,
     ReseedAsked,
     ResizeAsked,
@@ -42,6 +43,7 @@ from etcdmesos.cluster.state.events import (
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.dry_runs import dry_run_of_reseed as reseed_dry_run
 from etcdmesos.cluster.status.dry_runs import dry_run_of_restore as restore_dry_run
+from etcdmesos.cluster.status.leftovers import dry_run_of_release
 from etcdmesos.cluster.status.progress import dry_run_of_defrag as defrag_dry_run
 from etcdmesos.cluster.status.progress import dry_run_of_rollout as rollout_dry_run
 from etcdmesos.errors import BadUsage
@@ -190,6 +192,13 @@ OPERATIONS = (
         dry_run=lambda model, now, told: departure.dry_run_of_declaring_dead(
             model, now, told["members"]
         ),
+    ),
+    Operation(
+        name="release",
+        asks=ReleaseAsked,
+        summary="Delete the data that is kept of former members",
+        about={"members": "their names"},
+        dry_run=lambda model, now, told: dry_run_of_release(model, now, told["members"]),
     ),
     Operation(
         name="defrag",

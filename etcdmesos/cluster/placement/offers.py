@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from attrs import evolve
 
+from etcdmesos.cluster.leftovers.room import crowding
 from etcdmesos.cluster.membership.bootstrap import gathering
 from etcdmesos.cluster.membership.departure import leaving
 from etcdmesos.cluster.membership.failures import reasons_to_replace
@@ -21,7 +22,6 @@ from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.volumes import offers_wanted
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import claim_of
-from etcdmesos.units import iso
 
 SOON_WANTED = 1.0
 """Seconds for which Mesos does not repeat an offer that will be of use in a moment."""
@@ -82,9 +82,10 @@ def _give_back(context: Context, wanted: bool, hosts: Collection[str]) -> Contex
     """Decline offers that can't be used, that were held for too long, or that could not be declined
     before.  Those of `hosts` are kept: members will be restarted on their data there."""
     staying = _staying(context) if wanted and context.model.offers else []
-    ruled_out = _ruled_out(context, staying) if wanted else {}
-    if ruled_out != context.model.ruled_out:
-        context = context.update(ruled_out=ruled_out)
+    crowded = _crowded(context.model) if wanted else {}
+    ruled_out = _ruled_out(context, staying, crowded) if wanted else {}
+    if (ruled_out, crowded) != (context.model.ruled_out, context.model.crowded):
+        context = context.update(ruled_out=ruled_out, crowded=crowded)
     model, settings = context.model, context.model.settings
     if not model.offers and not model.unreturned:
         return context
@@ -151,22 +152,30 @@ def _staying(context: Context) -> list[Member]:
     ]
 
 
-def _ruled_out(context: Context, staying: Sequence[Member]) -> Mapping[str, str]:
+def _crowded(model: Model) -> Mapping[str, tuple[str, ...]]:
+    """By agent, the former members whose data made its present or last offer too small."""
+    offers = [held.offer for held in model.offers.values()]
+    crowded = without(model.crowded, *(offer.agent_id for offer in offers))
+    for agent in placement.lacking(offers, model.settings):
+        if names := crowding(model, [offer for offer in offers if offer.agent_id == agent]):
+            crowded[agent] = names
+    return crowded
+
+
+def _ruled_out(
+    context: Context, staying: Sequence[Member], crowded: Collection[str]
+) -> Mapping[str, str]:
     """By agent, why its present or last offer can't be used, in words."""
     model, settings = context.model, context.model.settings
     offers = [held.offer for held in model.offers.values()]
     more, unix = model.record.target_size - len(staying) > 1, model.unix_time(context.now)
     small = placement.lacking(offers, settings)
-    lost = {member.agent_id for member in model.record.lost_members if member.volume}
     ruled_out = dict(model.ruled_out)
     for offer in offers:
         broken = refusal(settings.constraints, offer, staying, more_to_come=more)
         reason = small.get(offer.agent_id) or str(broken or "")
-        left = (one.until for one in model.record.volumes_left if one.agent_id == offer.agent_id)
-        if offer.agent_id in small and (until := max(left, default=0.0)) > unix:
-            reason = f"volumes of the former cluster, kept until {iso(until)}"
-        elif offer.agent_id in small and offer.agent_id in lost:
-            reason = "volumes of the lost members"
+        if offer.agent_id in crowded:
+            reason = "the data of former members"
         elif offer.agent_id in small and (other := _reserved_by_another(offer, model.record)):
             reason = f"what framework {other} has reserved"
         if goes_down(model, offer.unavailability, unix):

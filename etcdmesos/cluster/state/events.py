@@ -423,6 +423,13 @@ class DeclareDeadAsked(OperatorAsked):
 
 
 @frozen(kw_only=True)
+class ReleaseAsked(OperatorAsked):
+    """Delete the data that is kept of these former members."""
+
+    members: tuple[str, ...]
+
+
+@frozen(kw_only=True)
 class ForgetAsked(OperatorAsked):
     """Put aside the record of the cluster of this name, whose framework Mesos has removed."""
 

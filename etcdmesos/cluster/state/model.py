@@ -393,6 +393,9 @@ class Model(Stateful):
     ruled_out: Mapping[str, str] = {}
     """While offers are wanted: agents whose last offer could not be used, and why (a constraint, or
     too little of a resource)."""
+    crowded: Mapping[str, tuple[str, ...]] = {}
+    """Of these agents, those that would have room without the data of former members, with their
+    names."""
     short_of: Mapping[str, str] = {}
     """By member name: why a member that ended could not be restarted on its data by the last offer
     of its agent."""

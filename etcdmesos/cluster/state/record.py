@@ -266,7 +266,7 @@ class LeftVolume:
     started: bool = True
     """Whether its member ever ran; if not, the volume may not have been created."""
     disposable: bool = False
-    """It has no data that any cluster could need."""
+    """It has no data that any cluster could need, or the operator has accepted its loss."""
     asked: float = 0.0
     """When Mesos was last asked to destroy it (Unix time); 0: not yet."""
 

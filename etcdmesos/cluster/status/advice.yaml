@@ -35,6 +35,9 @@ reasons:
   seed_has_writes, seed_may_have_writes: >-
     The scheduler cannot verify the new cluster.  Repair the network or the agent.  `etcd-mesos-ctl reseed` discards the
     seed of a reseed with its writes, and tries the next member
+  data_takes_room: >-
+    Add an agent, or wait until the data is deleted.  If you do not need [the writes that it may
+    have](reseeding.md#data-that-takes-the-room-of-a-new-member), run `etcd-mesos-ctl release` with the names in the text
   waiting_for_offers, too_few_offers, waiting_for_room: >-
     The text says what excludes agents: make room on them, lower `-sandbox-*-limit`, add agents, or loosen
     `-constraints`.  If it names nothing, there are fewer agents than members, and each runs one.  What is free on an agent

@@ -10,12 +10,15 @@ from typing import Any
 
 from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.health.assessment import Assessment, assess, fresh_view, kinds_of, quorum
+from etcdmesos.cluster.leftovers.room import with_kept_data
 from etcdmesos.cluster.reason import sentence
 from etcdmesos.cluster.restore.permission import under_way
 from etcdmesos.cluster.rollout.given import quota_of
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import DestroyVolume
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.status import backups, progress
+from etcdmesos.cluster.status import backups, leftovers, progress
 from etcdmesos.cluster.status import recovery as restoring
 from etcdmesos.cluster.status import recovery as telling
 from etcdmesos.cluster.status.findings import Finding, findings
@@ -62,7 +65,7 @@ def stats(model: Model, now: float) -> dict[str, Any]:
         **restoring.restore_stats(model),
         "backups": backups.backup_stats(model, now),
         "defrag": progress.defrag_stats(model),
-        "volumes": volumes(model),
+        "volumes": volumes(model, now),
         "outside": outside(model),
         "findings": [
             {
@@ -92,21 +95,29 @@ def members(model: Model, now: float) -> list[dict[str, Any]]:
     ]
 
 
-def volumes(model: Model) -> list[dict[str, Any]]:
-    """The persistent volumes on record: those of members, and those that are to be destroyed."""
-    record = model.record
+def volumes(model: Model, now: float) -> list[dict[str, Any]]:
+    """The persistent volumes of members and of former members."""
+    record, kept = model.record, with_kept_data(model)
+    found = [
+        (one.name, one.hostname, one.volume, "member is dead" if model.ended(one) else "in use")
+        for one in record.members
+    ]
+    found += [(one.name, one.hostname, one.volume, "kept") for one in record.lost_members]
+    for left in record.volumes_left:
+        stays = left.member in kept and not gate.allows(model, DestroyVolume(left), now)
+        found.append(
+            (left.member, left.hostname, left.size, "kept" if stays else "to be destroyed")
+        )
     return [
-        {"member": one.name, "hostname": one.hostname, "size": round(one.volume), "state": "in use"}
-        for one in (*record.members, *record.lost_members)
-        if one.volume
-    ] + [
         {
-            "member": left.member,
-            "hostname": left.hostname,
-            "size": round(left.size),
-            "state": "kept for a day" if left.until and not left.asked else "to be destroyed",
+            "member": name,
+            "hostname": hostname,
+            "size": round(size),
+            "state": state,
+            "until": leftovers.kept_until(model, name, now) if state == "kept" else "",
         }
-        for left in record.volumes_left
+        for name, hostname, size, state in found
+        if size
     ]
 
 

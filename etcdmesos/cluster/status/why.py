@@ -40,6 +40,7 @@ from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.backups import remedy
 from etcdmesos.cluster.status.findings import findings
+from etcdmesos.cluster.status.leftovers import of_the_room
 from etcdmesos.cluster.status.moving import of_the_adoption, of_the_move
 from etcdmesos.cluster.status.progress import of_the_rollout
 from etcdmesos.cluster.status.recovery import (
@@ -64,7 +65,8 @@ def why(model: Model, now: float) -> str:
 
 def reasons(model: Model, now: float) -> tuple[Reason, ...]:
     """The same for machines: first what the phase is about, then what is wrong or missing."""
-    return tuple(_REASONS[model.phase](model, now)) or (Reason(Code.PHASE_OVER),)
+    of_the_phase = tuple(_REASONS[model.phase](model, now)) or (Reason(Code.PHASE_OVER),)
+    return (*of_the_phase, *of_the_room(model, now))
 
 
 def standing_by(model: Model) -> str:

@@ -21,7 +21,7 @@ const LABELS = {
   rollout: "Update members",
 };
 const OF_A_MEMBER = ["restart", "replace", "move-leader"];
-const DANGEROUS = ["declare-dead", "reseed", "restore", "forget", "uninstall"];
+const DANGEROUS = ["declare-dead", "release", "reseed", "restore", "forget", "uninstall"];
 const CHANGING = ["healthy", "degraded", "reconfiguring"]; // phases in which members can be changed
 
 /** Without a quorum etcd takes no changes. */
