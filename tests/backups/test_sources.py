@@ -113,17 +113,29 @@ def test_the_newest_is_the_one_that_has_most_whatever_the_clock_said() -> None:
     )
     assert choose(catalogue(ahead, more), Source(), OURS) == more
     assert choose(catalogue(ahead, more, grown), Source(), OURS) == grown
-    theirs = manifest(20, OTHERS, revision=1)
+    theirs = manifest(20, OTHERS, revision=2)
     assert choose(catalogue(ahead, more, theirs), Source(), "") == theirs
     assert choose(catalogue(ahead, theirs, evolve(more, taken_at=1300.0)), Source(), "") == (
         evolve(more, taken_at=1300.0)
     )
 
 
+def test_a_cluster_that_no_client_wrote_to_is_never_the_newest() -> None:
+    """One that was started empty by mistake, or reseeded from an older copy."""
+    good, empty = manifest(1, revision=51), manifest(2, OTHERS, revision=1)
+    assert choose(catalogue(good, empty), Source(), "") == good
+    reseeded = evolve(manifest(3, revision=10**9 + 51, generation=2), unchanged_from=7)
+    assert choose(catalogue(good, reseeded), Source(), OURS) == good
+    newer = evolve(reseeded, unchanged_from=60)
+    assert choose(catalogue(good, newer), Source(), OURS) == newer
+    written = manifest(4, revision=10**9 + 52, generation=2)
+    assert choose(catalogue(good, reseeded, written), Source(), OURS) == written
+
+
 def test_who_was_made_from_anothers_backup_has_more() -> None:
     """Whatever the dates are, unless the other one went on."""
     theirs = manifest(50, OTHERS, revision=9)
-    ours = evolve(manifest(10), restored_from=theirs.name)
+    ours = evolve(manifest(10, revision=9), restored_from=theirs.name)
     assert choose(catalogue(theirs, ours), Source(), "") == ours
     went_on = manifest(51, OTHERS, revision=10)
     assert choose(catalogue(theirs, ours, went_on), Source(), "") == went_on

@@ -33,8 +33,13 @@ class BackupDirectives:
         raise NotImplementedError
 
     def do_catalogue(self, *ages: str) -> None:
-        """The target is read: these backups lie there, each so many seconds old."""
-        found = backed_up.catalogue(ages=tuple(float(age) for age in ages))
+        """The target is read: these backups lie there, each so many seconds old; `60@150` has
+        revision 150."""
+        told = sorted(
+            (float(age), int(has or 9)) for age, _, has in (a.partition("@") for a in ages)
+        )
+        made = (evolve(backed_up.manifest(backed_up.name_at(a), a), revision=r) for a, r in told)
+        found = evolve(backed_up.catalogue(), backups=tuple(made))
         self.feed(e.CatalogueRead(catalogue=found), " ".join(ages))
 
     def do_backup_now(self) -> None:

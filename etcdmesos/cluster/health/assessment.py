@@ -177,7 +177,8 @@ def busy_with_data(model: Model, member: Member) -> bool:
 
 def down(model: Model, member: Member) -> Down | None:
     """Why the executor of `member` runs without its etcd; None if it has not said so."""
-    return model.down.get(member.tasks[-1].id) if model.down and member.tasks else None
+    said = model.down.get(member.tasks[-1].id) if model.down and member.tasks else None
+    return None if said is None else said[0]
 
 
 def loading(model: Model, member: Member) -> bool:

@@ -46,7 +46,8 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
 
 def _late_to_start(model: Model, member: Member, now: float) -> bool:
     """Whether `member`, which was never seen serving, had the time for it."""
-    if any(status.state is TaskState.RUNNING for status in statuses(model, member)):
+    heard = statuses(model, member)
+    if any(one.state is TaskState.RUNNING and one.healthy is not False for one in heard):
         return False  # its executor sees it serve before we do
     restart = model.restarts.get(member.name)
     since = max(model.attempt_since, restart.at if restart is not None else 0.0)

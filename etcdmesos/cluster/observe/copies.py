@@ -78,10 +78,14 @@ def take_description(context: Context, report: CopyReport, executor_id: str) -> 
 def with_down(context: Context, task_id: str, said: str) -> Context:
     """Note why etcd of that task does not run, or ("") that it may."""
     model, down = context.model, next((one for one in Down if one == said), None)
-    if model.down.get(task_id) is down:
+    if model.down.get(task_id, (None,))[0] is down:
         return context
     others = without(_running(model, model.down), task_id)
-    context = context.update(down=others if down is None else {**others, task_id: down})
+    if down is None:
+        return context.update(down=others)
+    # The gate needs to know whether the others still commit writes.
+    progress = evolve(model.progress, probe_at=context.now)
+    context = context.update(down={**others, task_id: (down, context.now)}, progress=progress)
     member = model.record.owner(task_id)
     if member is None or down not in (Down.REMOVED, Down.DATA_GONE):
         return context

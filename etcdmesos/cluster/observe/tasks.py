@@ -94,7 +94,11 @@ def _claim(context: Context, status: TaskStatus) -> Context:
             executor_id=status.executor_id or status.task_id,
         )
         found = evolve(member, agent_id=task.agent_id, tasks=(task,))
-        context = context.update(out_of_reach=without(context.model.out_of_reach, made_up.id))
+        mesos = context.model.mesos
+        context = context.update(
+            out_of_reach=without(context.model.out_of_reach, made_up.id),
+            mesos=evolve(mesos, unaccounted=mesos.unaccounted - {made_up.id}),
+        )
         return context.update_member(evolve(found, sandbox=task.sandbox(record.framework_id)))
     if record.owner(status.task_id) is None and is_newer(record, status.task_id):
         return context.update(unexpected=context.model.unexpected | {status.task_id})

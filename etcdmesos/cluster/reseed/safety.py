@@ -179,8 +179,17 @@ def watch(context: Context) -> Context:
         )
     since = now if known.reached_since is None else known.reached_since
     reached_since = since if in_reach(model) else None
-    context = context.update(quorum_watch=evolve(known, seen_at=now, reached_since=reached_since))
+    since = now if known.majority_since is None else known.majority_since
+    majority_since = since if majority_reachable(model) else None
+    known = evolve(known, seen_at=now, reached_since=reached_since, majority_since=majority_since)
+    context = context.update(quorum_watch=known)
     return context.wake_by(now + min(model.settings.probe_interval, model.settings.watch_gap / 2))
+
+
+def majority_reachable(model: Model) -> bool:
+    """Whether the executors of enough voters for a quorum take orders."""
+    reach = {member.name for member in in_reach(model)}
+    return any(has_quorum(len(one & reach), len(one)) for one in configurations(model.record))
 
 
 def quorum_is_back(context: Context) -> Context:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from etcdmesos.cluster.decisions import NotYet
+from etcdmesos.cluster.health.assessment import down
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.members import (
     failed,
@@ -23,6 +24,7 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.protocol import orders
+from etcdmesos.protocol.member_spec import Down
 
 
 @frozen
@@ -52,6 +54,8 @@ def failure(model: Model, seed: Member, exceeded: float | None) -> str:
         return f"ended as the seed: {model.tasks[seed.tasks[-1].id].explanation}"
     if why := failed(report_of(model, seed), orders.Seed):
         return f"could not be restored: {why}"
+    if seed_started(model, seed) and down(model, seed) in (Down.CRASHING, Down.DATA_GONE):
+        return f"could not run as the seed: {model.tasks[seed.tasks[-1].id].cause}"
     health = model.view(seed.name).latest
     if seed_restarted(model.record) and health and health.cluster_id == model.record.cluster_id:
         return "ended before it had restored the snapshot"

@@ -40,7 +40,7 @@ from etcdmesos.cluster.reseed.members import (
 )
 from etcdmesos.cluster.reseed.orders import send_orders, unanswered
 from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
-from etcdmesos.cluster.reseed.safety import quorum_gone, watch
+from etcdmesos.cluster.reseed.safety import majority_reachable, quorum_gone, watch
 from etcdmesos.cluster.reseed.seed import Failed, judge, plan_verification
 from etcdmesos.cluster.restore.permission import awaits_answer, end_loan, lend
 from etcdmesos.cluster.safety import gate
@@ -162,11 +162,19 @@ def _due(context: Context, reseed: Reseed) -> Decision | NotYet:
     if reseed.stage in (ReseedStage.MEASURING, ReseedStage.HOLDING, ReseedStage.COPYING):
         if not reseed.living and not quorum_gone(model, context.now):
             return d.QuorumReturned(why="the old quorum is back")
+        if not reseed.by_operator and _majority_returned(model):
+            return d.QuorumReturned(why="enough members are back for a quorum")
         if model.settings.artifacts.restorer is None:
             return d.GivenUp(why="this scheduler cannot restore snapshots")
         if reseed.living and not raises_revisions(model):
             return d.GivenUp(why="this scheduler has no tool that raises revisions")
     return _DUE[reseed.stage](context, reseed)
+
+
+def _majority_returned(model: Model) -> bool:
+    """Whether a majority is reachable that was not when the attempt began."""
+    before = model.quorum_watch
+    return before is not None and before.majority_since is None and majority_reachable(model)
 
 
 def _ends_at(model: Model, limit: float) -> float:

@@ -116,13 +116,13 @@ _BEFORE_THE_MEMBER = (RestoreStage.CHOOSING, RestoreStage.LAUNCHING)
 
 
 def _data_returned(context: Context) -> bool:
-    """Whether a lost member can go on from its data, which nobody has tried yet.  It has more than
-    any backup; but what the operator ordered is carried out."""
+    """Whether a task has returned, or a lost member can be restarted on its data for the first
+    time.  It may have more than any backup; but what the operator ordered is carried out."""
     model, restore = context.model, context.model.record.restore
     if restore is None or restore.by_operator or restore.stage not in _BEFORE_THE_MEMBER:
         return False
-    if any(task.id in model.strays() for m in model.record.lost_members for task in m.tasks):
-        return True
+    if model.record.served and model.strays():
+        return True  # the gate finds out what they hold
     found = next_restart(evolve(d.go_back(context).model, phase="lost"), context.now)
     return found is not None and found.member.name not in model.restarts
 

@@ -4,9 +4,17 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from etcdmesos.cluster.health.assessment import assess, corrupt, defragmenting, voters
+from etcdmesos.cluster.health.assessment import (
+    assess,
+    corrupt,
+    defragmenting,
+    down,
+    has_quorum,
+    voters,
+)
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Member
 
 
 @frozen(kw_only=True)
@@ -53,3 +61,13 @@ def serving_ids(model: Model, now: float) -> frozenset[str]:
     # As they report them: a member that was never seen before its removal has none in the record.
     healths = (model.view(name).latest for name in assess(model, now).agreeing)
     return frozenset(one.member_id for one in healths if one is not None) - corrupt(model, now)
+
+
+def serves_without(model: Model, member: Member, now: float) -> bool:
+    """Whether the other voters are a quorum, and have committed a write since the executor of
+    `member` said that its etcd is down."""
+    _, since = model.down[member.tasks[-1].id]
+    spent, members = budget(model, now), voters(model.record)
+    out = {member.name, *spent.down, *spent.stopping}
+    serving = [m for m in members if m.name not in out and down(model, m) is None]
+    return has_quorum(len(serving), len(members)) and (model.progress.made_at or 0.0) >= since

@@ -11,8 +11,9 @@ What may stop a member?
   that serves: only while all voters serve (`budget.py`) and no more urgent operation is in progress
   (`operations.py`).  Such a voter is removed only if more serve than are wanted.
 - The removal of a failed voter, if the voters that serve are a quorum of those that remain.
-- An etcd that keeps failing, in order to restart or replace it: while a quorum serves, or if a new
-  task would have other flags.  Never because its disk is full.
+- An etcd that keeps failing, in order to restart or replace it: while a quorum serves, if a new
+  task would have other flags, or if its data is gone or a reseed could not use it.  Never because
+  its disk is full.
 - An abandoned bootstrap or restore, whose members have no acknowledged writes.
 - A reseed, or a restore over a living cluster.  It stops etcd and keeps the data.  It kills only an
   executor that does not confirm that; if that one may have the newest copy, the attempt is given
@@ -59,7 +60,7 @@ from etcdmesos.cluster.restore.record import RestoreStage
 from etcdmesos.cluster.rollout.given import differences
 from etcdmesos.cluster.safety import acts, copies, origin, recovery
 from etcdmesos.cluster.safety.acts import Act, Granted, Verdict, Wait
-from etcdmesos.cluster.safety.budget import exhausted, serving_ids
+from etcdmesos.cluster.safety.budget import exhausted, serves_without, serving_ids
 from etcdmesos.cluster.safety.operations import Operation, blocker, in_progress
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.model import Context, KillAsked, Model
@@ -129,10 +130,13 @@ def _stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
 
 def _stop_failed(model: Model, member: Member, failure: Down, now: float) -> Verdict:
     """A new task may cure an etcd that keeps failing; a full disk is only cured by room."""
-    if failure is Down.DISK_FULL or model.record.reseed or model.pause(now) is not None:
+    attempt = model.record.reseed or under_way(model)
+    if failure is Down.DISK_FULL or attempt or model.pause(now) is not None:
         return _if_saved(False)
-    if assess(model, now).serving:
+    if failure is Down.DATA_GONE or serves_without(model, member, now):
         return Granted()
+    if failure is Down.CRASHING and model.record.reseed_failures:
+        return Granted()  # etcd could not run on a copy of the data either
     restarts = model.restarts.get(member.name)
     untried = restarts is None or restarts.tries < TRIES
     other_flags = differences(model, member, given_now(model.record, model.settings))

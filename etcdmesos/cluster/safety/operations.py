@@ -53,7 +53,8 @@ def _restoring(model: Model, _now: float) -> bool:
     return under_way(model) is not None or (reseed is not None and reseed.sets_back)
 
 
-def _changing(model: Model, _now: float) -> bool:
+def changing(model: Model) -> bool:
+    """Whether etcd's member list is being changed, or a learner has yet to be promoted."""
     return model.record.change is not None or learner(model.record) is not None
 
 
@@ -71,7 +72,7 @@ _IN_PROGRESS: Mapping[Operation, Callable[[Model, float], bool]] = {
     Operation.UNINSTALL: lambda model, _: model.record.uninstalling,
     Operation.RESTORE: _restoring,
     Operation.RESEED: lambda model, _: pending(model),
-    Operation.MEMBERSHIP: _changing,
+    Operation.MEMBERSHIP: lambda model, _: changing(model),
     Operation.RESTART: _restarting,
     Operation.PAUSE: lambda model, now: model.pause(now) is not None,
     Operation.PREPARE_RESTORE: lambda model, _: model.restore_prepared() is not None,

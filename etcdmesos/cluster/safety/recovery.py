@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.health.assessment import (
+    ELECTION_WITHIN,
     STOPPED,
     assess,
     down,
@@ -98,10 +99,14 @@ def may_reseed(model: Model, now: float) -> Verdict:
     if now < again:
         return Wait(Reason(Code.RESEED_BACKOFF, said=setback, left=again - now), again)
     verdict = _waited_long_enough(model, watch.waiting_since, now)
-    if isinstance(verdict, Granted) and (lost := _just_lost(model, now)):
-        until = max(model.lost_at[member.name] for member in lost) + settings.reseed_timeout
-        return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until)
-    return verdict
+    if isinstance(verdict, Wait):
+        return verdict
+    # Each copy is waited for, and members that have just returned get time to elect a leader.
+    ends = [model.lost_at[m.name] + settings.reseed_timeout for m in _just_lost(model, now)]
+    if watch.majority_since is not None:
+        ends.append(watch.majority_since + min(ELECTION_WITHIN, settings.reseed_timeout))
+    until = max(ends, default=now)
+    return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until) if now < until else verdict
 
 
 def _just_lost(model: Model, now: float) -> list[Member]:

@@ -260,6 +260,8 @@ class QuorumWatch:
     """When that was last checked."""
     reached_since: float | None = None
     """Since when a member has been in reach without a break; None while none is."""
+    majority_since: float | None = None
+    """Since when the executors of a majority have been reachable; None while they are not."""
 
     @property
     def waiting_since(self) -> float:
@@ -374,8 +376,8 @@ class Model(Stateful):
     """By task id: which data each executor holds."""
     questioned: Mapping[str, Questioned] = {}
     """By task id: the requests for that."""
-    down: Mapping[str, Down] = {}
-    """By task id: why etcd does not run, although its executor does."""
+    down: Mapping[str, tuple[Down, float]] = {}
+    """By task id: why etcd does not run although its executor does, and since when."""
     lost_at: Mapping[str, float] = {}
     """By member name: when this scheduler saw it end or become unreachable, if it has not answered
     since."""

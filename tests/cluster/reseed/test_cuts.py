@@ -81,7 +81,7 @@ def test_cut_after_every_write_and_taken_over_it_ends_the_same() -> None:
         lambda: scene({4: 10, 5: 12}, dead=(1, 2, 3)),
         lambda: scene({1: 10}, dead=(), away=(2, 3)),
         lambda: scene({1: 10, 2: 20}, dead=(3,), away=(4, 5)),
-        lambda: _with_a_bad_disk(scene({4: 10, 5: 12}, dead=(1, 2, 3))),
+        lambda: _with_a_bad_disk(scene({4: 12, 5: 12}, dead=(1, 2, 3))),
     )
     for worlds in ways:
         whole = worlds()
@@ -104,16 +104,25 @@ def _taken_over_and_reseeded(here: Scene, model: Model) -> bool:
 
 
 def _with_a_bad_disk(here: Scene) -> Scene:
-    here.survivors["etcd-5"].bad_disk = True
+    here.survivors["etcd-4"].bad_disk = True
     return here
 
 
 def test_a_bad_disk_is_left_as_it_was_and_the_next_one_tried() -> None:
     """In a generation of its own; the one that failed ends with the others of the past."""
-    here = _with_a_bad_disk(scene({4: 10, 5: 12}, dead=(1, 2, 3)))
+    here = _with_a_bad_disk(scene({4: 12, 5: 12}, dead=(1, 2, 3)))
     assert here.settle(reseeded)
-    assert here.model.record.reseeds[-1].member == "etcd-4"
+    assert here.model.record.reseeds[-1].member == "etcd-5"
     assert here.model.record.generation == 3
+
+
+def test_an_older_copy_is_not_used_in_place_of_one_that_fails() -> None:
+    """The newer one is tried again, and the operator is told how to accept the loss."""
+    here = _with_a_bad_disk(scene({4: 12, 5: 10}, dead=(1, 2, 3)))
+    assert here.settle(lambda model: model.record.reseed_failures == 2)
+    assert not reseeded(here.model)
+    assert "etcd-4 has revision 12" in here.model.record.reseed_setback
+    assert "reseed -member" in here.model.record.reseed_setback
 
 
 @given(st.data())
@@ -136,7 +145,8 @@ def test_whatever_is_lost_it_ends_and_nobody_else_could_serve(data: st.DataObjec
         survivor.deaf = data.draw(st.integers(0, 7)) == 0
         survivor.answers = data.draw(st.integers(0, 3)) > 0
     best_first = sorted(here.survivors.values(), key=lambda one: -one.index)
-    useful = [one for one in best_first if not one.bad_disk and not one.deaf]
+    obeying = [one for one in best_first if not one.deaf]
+    useful = [one for one in obeying if not one.bad_disk and one.index == obeying[0].index]
     lost = data.draw(st.lists(st.booleans(), max_size=30), "lost")
     losses = iter(lost)
     here.lose = lambda: next(losses, False)
@@ -147,8 +157,7 @@ def test_whatever_is_lost_it_ends_and_nobody_else_could_serve(data: st.DataObjec
     elif alive and useful:
         assert here.settle(reseeded), f"{here.model.phase}: {here.model.record.reseed}"
         # Whom no order reaches for long is ended like a deaf one, and no candidate.
-        tried = useful if any(lost) else useful[:1]
-        assert here.model.record.reseeds[-1].revision in {one.index for one in tried}
+        assert here.model.record.reseeds[-1].revision == useful[0].index
     else:
         assert not here.settle(reseeded, IN_VAIN)
 

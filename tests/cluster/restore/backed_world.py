@@ -172,7 +172,7 @@ class Scene(World):
         order = orders.decode(command.data)
         assert isinstance(order, orders.Order)
         node = self.nodes.get(order.task_id)
-        if node is None or self.fails():
+        if node is None or isinstance(order, orders.DescribeCopy) or self.fails():
             return []
         report = node.obey(order, self.urls)
         if self.fails():
