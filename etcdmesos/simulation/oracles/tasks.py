@@ -27,11 +27,19 @@ from etcdmesos.statemachine.step import RecordLoaded
 
 @oracle(Invariant.STRAYS, Stepped)
 def strays_are_ended(books: Books, fact: Stepped) -> Iterator[str]:
-    """A task that lives and is not on record is asked to end, again and again, until it does."""
+    """A task that lives and is not on record is asked to end, again and again, until it does.
+    Without a quorum it may have the newest copy, and may stay."""
     model = fact.step.model
     if model.phase == "recovering" or not model.store.loaded:
         return
     told, settings = books.to(fact.process), books.settings
+    voters = sum(one.role is Role.VOTER for one in model.record.members)
+    if (
+        told.alive
+        and model.record.served
+        and not has_quorum(len(told.serving_ids(settings)), voters)
+    ):
+        return
     now_asked = {x.task_id for x in fact.step.commands if isinstance(x, Kill)}
     patience = settings.grace + settings.kill_again + 1.0
     for task_id in sorted(told.alive):
