@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import itertools
 import math
+import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -20,6 +21,7 @@ from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status import report
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.protocol import orders
+from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.backups.storage import PARTY as BACKUPS
 from etcdmesos.simulation.backups.storage import UNIX_START
@@ -29,7 +31,7 @@ from etcdmesos.simulation.etcd.members import hexadecimal
 from etcdmesos.simulation.hosts import Host, OnDisk
 from etcdmesos.simulation.oracles.books import sandbox_of
 from etcdmesos.simulation.reach_watch import ReachWatch
-from etcdmesos.statemachine.step import Command
+from etcdmesos.statemachine.step import Command, Event
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.member_watch import MemberWatch
@@ -37,13 +39,7 @@ if TYPE_CHECKING:
 
 __all__ = ["CopyWatch"]
 
-ACCEPT_A_LOSS = (
-    e.ReleaseAsked,
-    e.ReseedAsked,
-    e.RestoreAsked,
-    e.DeclareDeadAsked,
-    e.UninstallAsked,
-)
+ACCEPT_A_LOSS = (e.ReseedAsked, e.RestoreAsked, e.DeclareDeadAsked, e.UninstallAsked)
 """The requests with which an operator accepts that writes may be lost."""
 
 
@@ -70,6 +66,11 @@ class CopyWatch:
         """The position of the newest one that clients were directed to."""
         self._choices: dict[str, f.Census] = {}
         """By the token of a seed, what existed when it was ordered."""
+        self._launched: list[str] = []
+        """The tokens that tasks were launched with, oldest first."""
+        self._abandoned: set[str] = set()
+        """The tokens of bootstraps after which a later cluster has begun.  If one of them still
+        begins, it replaces nothing."""
         self._from_backups: set[str] = set()
         """Tokens of the seeds that were restored from backups."""
         self._released: set[str] = set()
@@ -89,12 +90,23 @@ class CopyWatch:
         if fact.before.settings.run_mode is RunMode.UNINSTALL and fact.step.save is not None:
             self._world.see(f.LossAccepted(request="-uninstall"))
         answers = (one for one in fact.step.commands if isinstance(one, c.AnswerOperator))
-        if isinstance(fact.event, ACCEPT_A_LOSS) and any(one.accepted for one in answers):
-            self._world.see(f.LossAccepted(request=type(fact.event).__name__))
+        if any(one.accepted for one in answers):
+            self._accepted(fact.event)
         if self._announced < len(self._clusters) - 1:
             self._look_at_members(fact)
         if fact.step.model.phase == "healthy":
             self._forgotten_since = math.inf
+
+    def _accepted(self, request: Event) -> None:
+        if isinstance(request, ACCEPT_A_LOSS):
+            self._world.see(f.LossAccepted(request=type(request).__name__))
+        elif isinstance(request, e.ReleaseAsked):
+            stored = list(self._on_disks())
+            # All that lies beside a member's own data directory goes with it.
+            named = "|".join(map(re.escape, request.members))
+            own = (one for one in stored if re.search(f"/({named})(-[0-9]+)?$", one.path))
+            folders = {sandbox_of(one.path) for one in own}
+            self._declared_gone |= {one.data for one in stored if sandbox_of(one.path) in folders}
 
     def _look_at_members(self, fact: f.Stepped) -> None:
         """Ask `/members`, as a client does, whether a newer cluster serves."""
@@ -116,6 +128,9 @@ class CopyWatch:
         order = orders.decode(command.data) if isinstance(command, c.SendMessage) else None
         if isinstance(order, orders.Seed) and order.token not in self._choices:
             self._choices[order.token] = self.census()
+        for task in command.tasks if isinstance(command, c.Launch) else ():
+            if (token := MemberSpec.from_json(task.data).token) not in self._launched:
+                self._launched.append(token)
 
     def obeyed(self, command: Command) -> None:
         """The Mesos master carries out a scheduler's call."""
@@ -150,6 +165,12 @@ class CopyWatch:
         if process.cluster_id in self._clusters or process.options.name == f.NAMESAKE:
             return
         token = process.options.token
+        if token in self._abandoned:
+            return
+        if token in self._launched:
+            self._abandoned.update(
+                set(self._launched[: self._launched.index(token)]) - self._choices.keys()
+            )
         census = self._choices.get(token) or self.census()
         self._clusters.append(process.cluster_id)
         self._world.see(

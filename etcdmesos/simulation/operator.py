@@ -310,15 +310,26 @@ class Operator:
             self.restore(older=self._world.options.restore_older)
 
     def look_after(self) -> None:
-        """From now on, order a reseed whenever that is what is waited for.  Members outside that
-        are in its way are ended, unless a quorum can come together."""
+        """From now on, request a reseed or release volumes when the status asks for it.  External
+        members that block a reseed are stopped, unless a quorum can form."""
         world, waits = self._world, self._waits()
         world.clock.call_after(LOOKS_EVERY, self.look_after)
         if waits & RESEED_WAITED_FOR:
             self.reseed()
+        if Code.DATA_TAKES_ROOM in waits:
+            self._release()
         if Code.OUTSIDERS_VOTE in waits and world.observer.settled().lost_majority:
             assert world.outsiders is not None
             world.outsiders.declare_dead()
+
+    def _release(self) -> None:
+        """`POST /release` with the members that the status names."""
+        model, now = self._world.scheduler.model, self._world.scheduler.now
+        for reason in reasons(model, now) if model is not None else ():
+            if reason.code is Code.DATA_TAKES_ROOM:
+                self._asked += 1
+                members = tuple(reason.about["arguments"].split())
+                self._world.scheduler.post(e.ReleaseAsked(number=self._asked, members=members))
 
     def _waits(self) -> set[Code]:
         """What the scheduler says that it waits for."""

@@ -119,15 +119,13 @@ def unfinished(fact: Settled, model: Model) -> str:
 
 
 def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
-    """Whether volumes that an operator must release leave no room, and the status says so: those of
-    the cluster before a reseed or restore, or of a framework whose record is lost."""
-    if not {Code.WAITING_FOR_ROOM, Code.WAITING_FOR_OFFERS} & _codes(fact, model):
-        return False
-    said = why(model, fact.now)
+    """Whether volumes leave no room, and the status says so: those of former members, unless an
+    operator releases them, or those of a framework whose record is lost."""
     if model.phase == "bootstrapping":
-        return "has reserved" in said
-    kept = any(left.until for left in model.record.volumes_left)
-    return kept and fact.commits and not fact.lost_majority and "volume" in said
+        return Code.WAITING_FOR_OFFERS in _codes(fact, model) and "has reserved" in why(
+            model, fact.now
+        )
+    return not fact.operator and Code.DATA_TAKES_ROOM in _codes(fact, model)
 
 
 def _codes(fact: Settled, model: Model) -> set[Code]:

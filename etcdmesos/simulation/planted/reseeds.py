@@ -10,6 +10,8 @@ from attrs import evolve
 from etcdmesos.cluster.controller import ACTIONS
 from etcdmesos.cluster.health.assessment import voters
 from etcdmesos.cluster.reseed.record import ReseedStage
+from etcdmesos.cluster.safety import recovery
+from etcdmesos.cluster.safety.acts import Granted
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.model import Context, Model, ProgressView
 from etcdmesos.executor.commands import PutBack, RunCopy, StartEtcd
@@ -24,6 +26,7 @@ from etcdmesos.simulation.planted.registry import (
     Action,
     executor_with,
     planted,
+    replacing,
     scheduler_with,
 )
 from etcdmesos.statemachine.step import Command, Event, Step
@@ -329,7 +332,7 @@ def takes_the_first_survivor() -> Cores:
         }
         return {"reports": reports}
 
-    return _believing(lie)
+    return replacing(_believing(lie), recovery, _none_newer=lambda *_: Granted())
 
 
 @planted("attempts_have_their_own_generations")
