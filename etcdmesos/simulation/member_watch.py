@@ -139,9 +139,8 @@ class MemberWatch:
         return outsiders is not None and outsiders.starts(outsider)
 
     def _living(self, record: Record) -> list[EtcdProcess]:
-        return [
-            p for p in self._world.etcd.processes if hexadecimal(p.cluster_id) == record.cluster_id
-        ]
+        running = (p for p in self._world.etcd.processes if p.serving_peers)
+        return [p for p in running if hexadecimal(p.cluster_id) == record.cluster_id]
 
 
 def _lacks_quorum(voters: list[Member], left: set[str]) -> bool:

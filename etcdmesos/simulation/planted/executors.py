@@ -92,7 +92,9 @@ def begins_without_the_data_that_is_there() -> Cores:
 @planted("it_ends_well")
 def never_restarts() -> Cores:
     """An etcd that crashed is left lying, and its executor lives on."""
-    return executor_with(conditions={"restart_due": lambda _: False})
+    return executor_with(
+        {"plan_restart": lambda context: context}, {"restart_due": lambda _: False}
+    )
 
 
 @planted("updates_reach_their_agents", "it_ends_well")

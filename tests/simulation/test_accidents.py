@@ -1,4 +1,4 @@
-"""The real cores lose no write in accidents that plain etcd would survive."""
+"""The real cores recover from ordinary accidents, and lose no write that they could keep."""
 
 from __future__ import annotations
 
@@ -8,11 +8,13 @@ import pytest
 
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.simulation import data_losses
+from tests.simulation import data_losses, plain_moments
 from tests.simulation.worst_moments import phase
 
 
-@pytest.mark.parametrize("accident", data_losses.ALL, ids=lambda one: one.__name__)
+@pytest.mark.parametrize(
+    "accident", [*data_losses.ALL, *plain_moments.ALL], ids=lambda one: one.__name__
+)
 def test_the_cluster_recovers(accident: Callable[[], World]) -> None:
     world = accident()
     settle(world, 300.0)
