@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from attrs import evolve
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -50,6 +51,13 @@ def test_those_beyond_the_count_go_oldest_first() -> None:
     made = [manifest(DAY * (n + 1), number=n) for n in range(5)]
     gone = expired(catalogue(*made), Keep(count=2), OURS)
     assert gone == (made[4].name, made[3].name, made[2].name)
+
+
+def test_the_last_one_before_a_reseed_stays() -> None:
+    """The new cluster may lack what it has."""
+    old = [manifest(DAY * (9 - n), number=n, revision=10 + n) for n in range(2)]
+    new = [evolve(manifest(DAY * (5 - n), number=n + 2), generation=2) for n in range(2)]
+    assert expired(catalogue(*old, *new), Keep(count=1), OURS) == (old[0].name, new[0].name)
 
 
 def test_those_beyond_the_age_go() -> None:

@@ -6,6 +6,7 @@ import http.client
 import json
 import os
 import signal
+import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -13,9 +14,10 @@ from typing import Any
 
 from attrs import define, field
 
-from tests.end_to_end.acknowledged import Writer, loss, put
+from tests.end_to_end.acknowledged import Writer, call, loss, put
 from tests.end_to_end.schedulers import VERSION, Scheduler, Stand, healthy, stand
 from tests.end_to_end.stand import destroy, etcd_binary, etcd_process, executor_process, until
+from tests.real_etcd import PATIENT
 
 TIMEOUT = 5.0
 """-reseed-timeout of every scheduler here: the least that is taken."""
@@ -190,3 +192,37 @@ def etcd_of(here: Cluster, name: str) -> int:
 
 def executor_of(here: Cluster, name: str) -> int:
     return executor_process(here.stand.folder, name)
+
+
+class Gate:
+    """Before the etcd of one member: whatever starts it waits until it is let through."""
+
+    def __init__(self, sandbox: Path) -> None:
+        self._ticket = sandbox / "ticket"
+        (sandbox / "etcd").rename(sandbox / "etcd-itself")
+        script = (
+            "#!/bin/sh\nuntil mv ticket used 2>/dev/null; do sleep 0.05; done\n"
+            'exec ./etcd-itself "$@"\n'
+        )
+        (sandbox / "etcd").write_text(script)
+        (sandbox / "etcd").chmod(0o755)
+
+    def let_one_through(self) -> None:
+        self._ticket.touch()
+
+
+def lead(here: Cluster, name: str) -> None:
+    """Have that member lead."""
+    urls = {member["name"]: member["clientURL"] for member in here.members().values()}
+    said = status(urls[name])
+    member = said["header"]["member_id"]
+    for url in urls.values():
+        if status(url)["header"]["member_id"] == said["leader"] != member:
+            etcdctl = [str(etcd_binary(here.version, "etcdctl")), f"--endpoints={url}"]
+            command = [*etcdctl, *PATIENT, "move-leader", f"{int(member):x}"]
+            subprocess.run(command, check=True, timeout=90, capture_output=True)
+    until(lambda: status(urls[name])["leader"] == member, f"{name} leads")
+
+
+def status(client_url: str) -> dict[str, Any]:
+    return call(client_url, "/v3/maintenance/status", {})

@@ -8,7 +8,6 @@ member's etcd waits at a gate before it starts.
 from __future__ import annotations
 
 import os
-import subprocess
 from collections.abc import Mapping
 from fcntl import LOCK_EX, LOCK_UN, flock
 from pathlib import Path
@@ -16,27 +15,17 @@ from typing import Any, TextIO
 
 import pytest
 
-from tests.end_to_end.acknowledged import call
-from tests.end_to_end.reseeds import Cluster, cluster, etcd_of, executor_of, stopped
-from tests.end_to_end.stand import etcd_binary, on_each_etcd, until
-from tests.real_etcd import PATIENT
-
-
-class Gate:
-    """Before the etcd of one member: whatever starts it waits until it is let through."""
-
-    def __init__(self, sandbox: Path) -> None:
-        self._ticket = sandbox / "ticket"
-        (sandbox / "etcd").rename(sandbox / "etcd-itself")
-        script = (
-            "#!/bin/sh\nuntil mv ticket used 2>/dev/null; do sleep 0.05; done\n"
-            'exec ./etcd-itself "$@"\n'
-        )
-        (sandbox / "etcd").write_text(script)
-        (sandbox / "etcd").chmod(0o755)
-
-    def let_one_through(self) -> None:
-        self._ticket.touch()
+from tests.end_to_end.reseeds import (
+    Cluster,
+    Gate,
+    cluster,
+    etcd_of,
+    executor_of,
+    lead,
+    status,
+    stopped,
+)
+from tests.end_to_end.stand import on_each_etcd, until
 
 
 @pytest.mark.long
@@ -147,23 +136,6 @@ def test_quorum_goes_while_a_learner_learns(tmp_path: Path, version: str) -> Non
         assert told["member"] == "etcd-3"
         assert name not in here.members()
         here.kept_what_it_promised(told)
-
-
-def lead(here: Cluster, name: str) -> None:
-    """Have that member lead."""
-    urls = {member["name"]: member["clientURL"] for member in here.members().values()}
-    said = status(urls[name])
-    member = said["header"]["member_id"]
-    for url in urls.values():
-        if status(url)["header"]["member_id"] == said["leader"] != member:
-            etcdctl = [str(etcd_binary(here.version, "etcdctl")), f"--endpoints={url}"]
-            command = [*etcdctl, *PATIENT, "move-leader", f"{int(member):x}"]
-            subprocess.run(command, check=True, timeout=90, capture_output=True)
-    until(lambda: status(urls[name])["leader"] == member, f"{name} leads")
-
-
-def status(client_url: str) -> dict[str, Any]:
-    return call(client_url, "/v3/maintenance/status", {})
 
 
 def learner(here: Cluster) -> tuple[str, str]:

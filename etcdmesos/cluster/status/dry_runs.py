@@ -30,6 +30,7 @@ from etcdmesos.cluster.restore.permission import (
     unfit,
 )
 from etcdmesos.cluster.restore.setting_back import objection_to_setting_back
+from etcdmesos.cluster.safety.copies import newest_backup, of_member
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
@@ -96,6 +97,9 @@ def _steps_of_a_reseed(model: Model, member: str, refused: str) -> list[str]:
     if refused:
         return [f"nothing would be done: {refused}"]
     seed = member or "the one with the highest commit index"
+    backup = None if member else newest_backup(model)
+    shown = max((of_member(model, one).revision for one in in_reach(model)), default=0)
+    source = f"backup {backup.name}" if backup and backup.revision > shown else "its snapshot"
     warned = [f"warning: {_warning(model, learners)}"] if (learners := only_learners(model)) else []
     as_they_are = "with the snapshot's revisions, so clients may see them go back"
     raised = "with raised revisions" if raises_revisions(model) else as_they_are
@@ -105,7 +109,7 @@ def _steps_of_a_reseed(model: Model, member: str, refused: str) -> list[str]:
         "1. every member that answers saves a snapshot",
         f"2. etcd is stopped on {names}, and the data is kept",
         "3. if the best of them gave no snapshot, one is made from a copy of its data",
-        f"4. {seed} puts its data aside and restores its snapshot as a new cluster, {raised}",
+        f"4. {seed} puts its data aside and restores {source} as a new cluster, {raised}",
         "5. once that commits writes, with the seed as its only member, all others are killed",
         "6. new members join it as learners",
     ]

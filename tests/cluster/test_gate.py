@@ -1,0 +1,58 @@
+"""Only the gate stops members and discards data, and the invariants notice other attempts."""
+
+from __future__ import annotations
+
+import runpy
+from pathlib import Path
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.cluster.invariants.step import check
+from etcdmesos.cluster.safety import acts, gate
+from etcdmesos.cluster.state.commands import DeleteBackup, Kill
+from etcdmesos.errors import InvariantBroken
+from etcdmesos.statemachine.step import Step
+from tests.cluster import backed_up, make
+from tests.cluster.stage import Stage
+
+ROOT = Path(__file__).parents[2]
+DAY = 86400.0
+
+
+def played(*lines: str) -> Stage:
+    stage = Stage()
+    stage.play("\n".join(lines))
+    return stage
+
+
+def test_a_planner_that_creates_a_destructive_command_fails_the_check() -> None:
+    """Under whichever name it has imported it."""
+    created_in = runpy.run_path(str(ROOT / "packaging" / "check_gate.py"))["created_in"]
+    source = "from x import Kill as End\nEnd()\norders.Hold()\nisinstance(one, Shutdown)\n"
+    assert list(created_in(source)) == [(2, "Kill"), (3, "Hold")]
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_voters_of_a_healthy_cluster_are_not_killed(count: int) -> None:
+    """The gate refuses it, and the invariants do so without the gate."""
+    stage = played("given healthy")
+    tasks = [member.tasks[-1] for member in stage.model.record.members[:count]]
+    assert not any(gate.allows(stage.model, acts.StopTask.of(task), stage.now) for task in tasks)
+    kills = tuple(Kill(task_id=task.id, agent_id=task.agent_id) for task in tasks)
+    with pytest.raises(InvariantBroken, match="would be killed"):
+        check(stage.model, Step(model=stage.model, commands=kills))
+
+
+def test_the_backup_that_undoes_a_restore_is_not_deleted() -> None:
+    """Although -backup-keep has no use for it."""
+    stage = played("given healthy backups=yes keep=1")
+    undoing, other = backed_up.name_at(2 * DAY), backed_up.name_at(3 * DAY)
+    record = evolve(stage.model.record, restores=(make.restored(1, "etcd-1", before=undoing),))
+    catalogue = backed_up.catalogue(ages=(60.0, DAY, 2 * DAY, 3 * DAY))
+    model = evolve(stage.model, record=record)
+    model = evolve(model, backups=evolve(model.backups, catalogue=catalogue))
+    assert gate.allows(model, acts.DeleteOldBackup(other), stage.now)
+    assert not gate.allows(model, acts.DeleteOldBackup(undoing), stage.now)
+    with pytest.raises(InvariantBroken, match="undoes a restore"):
+        check(model, Step(model=model, commands=(DeleteBackup(name=undoing),)))
