@@ -83,6 +83,10 @@ class Code(enum.Enum):
     DISKS_FULL = (
         "{members} will serve again without any loss once there is disk space: free some on {hosts}"
     )
+    ETCD_CRASHES = (
+        "etcd keeps failing on {members}, whose data may be intact: repair the cause (see "
+        "etcd-mesos-ctl logs), or run etcd-mesos-ctl reseed"
+    )
     COPY_NEWER = (
         "{holder} has revision {has}, and the best copy that can be used only {kept}: repair it, "
         "or accept the loss with etcd-mesos-ctl reseed -member"

@@ -24,7 +24,7 @@ When is a copy discarded?
 - A task that is no member any more is killed, which releases its sandbox.  Without a quorum it is
   asked first, and it stays if it has the newest copy.
 - A reseed begins only after quorum is lost (`recovery.py`), and not by itself while the missing
-  voters have their data on reachable agents and only lack resources or disk space.
+  voters have readable data on reachable agents.
 - The seed is the newest reachable copy, or the newest backup if that is newer.  Only the operator
   can choose an older one.  For a copy that may be newer and can't be read, -reseed-policy decides
   how long to wait.

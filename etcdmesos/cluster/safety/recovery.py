@@ -88,7 +88,7 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.QUORUM_NOT_LOST))
     if not settings.auto_reseed:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
-    if (intact := _stranded(model, now, "reseed") or _short_of_disk(model)) is not None:
+    if (intact := _stranded(model, now, "reseed") or _down_with_data(model)) is not None:
         return Wait(intact)
     setback = model.record.reseed_setback
     if learners := only_learners(model):
@@ -164,13 +164,23 @@ def _stranded(model: Model, now: float, command: str) -> Reason | None:
     return Reason(Code.DATA_NEEDS_ROOM, members=names, command=command) if names else None
 
 
-def _short_of_disk(model: Model) -> Reason | None:
-    """That the quorum returns as soon as full disks have room again."""
-    full = [member for member in in_reach(model) if down(model, member) is Down.DISK_FULL]
-    if not _complete_a_quorum(model, full, configurations(model.record)):
-        return None
-    hosts = tuple(dict.fromkeys(member.hostname for member in full))
-    return Reason(Code.DISKS_FULL, members=tuple(member.name for member in full), hosts=hosts)
+def _down_with_data(model: Model) -> Reason | None:
+    """That the quorum returns as soon as etcd can run again where executors keep its data."""
+    possible, reach = configurations(model.record), in_reach(model)
+    full = [member for member in reach if down(model, member) is Down.DISK_FULL]
+    if _complete_a_quorum(model, full, possible):
+        hosts = tuple(dict.fromkeys(member.hostname for member in full))
+        return Reason(Code.DISKS_FULL, members=tuple(m.name for m in full), hosts=hosts)
+    crashing = [m for m in reach if down(model, m) is Down.CRASHING and _readable(model, m)]
+    if _complete_a_quorum(model, (*full, *crashing), possible):
+        return Reason(Code.ETCD_CRASHES, members=tuple(member.name for member in crashing))
+    return None
+
+
+def _readable(model: Model, member: Member) -> bool:
+    """Unless its executor cannot read the cluster ID or the revision from the data."""
+    report = copies.described(model, member)
+    return report is None or bool(report.cluster_id and report.revision)
 
 
 def _not_given_up(model: Model, names: Iterable[str]) -> tuple[str, ...]:

@@ -29,6 +29,9 @@ reasons:
   data_needs_room, disks_full: >-
     No data is lost yet, so the scheduler does not reseed.  Free resources or disk space on these agents.  `etcd-mesos-ctl
     reseed` accepts the loss instead
+  etcd_crashes: >-
+    `etcd-mesos-ctl logs` shows why.  After a bad flag, restart the scheduler without it.  If the data is damaged,
+    `etcd-mesos-ctl reseed` starts a new cluster from the newest copy that works
   copy_newer, copy_may_be_newer: >-
     The member with the newest copy cannot become the seed: `etcd-mesos-ctl logs` says why.  Repair that, or name another
     member with `etcd-mesos-ctl reseed -member`
