@@ -57,6 +57,9 @@ class Boot:
             process.log.append("db file is flocked by another process, or taking too long")
         elif directory.damaged:
             process.exit(1, "failed to read WAL, cannot be repaired")
+        elif not directory.empty and process.host.name in self._world.slow_replays:
+            process.replaying = directory
+            process.after(self._world.slow_replays.pop(process.host.name), self._load)
         elif not directory.empty:
             self._go_on(directory)
         else:
@@ -71,13 +74,7 @@ class Boot:
                 process.panic("removed all voters")
                 return
             directory.force_new_cluster()
-        seconds = self._world.slow_replays.pop(process.host.name, 0.0)
-        if not seconds:
-            self._run(directory)
-            return
-        process.directory, directory.holder = directory, process
-        process.replayed = directory.first_members()
-        process.after(seconds, self._run, directory)
+        self._run(directory)
 
     def _run(self, directory: DataDirectory, known: tuple[Member, ...] = ()) -> None:
         process, options = self._process, self._process.options
@@ -188,7 +185,7 @@ class Boot:
             process.exit(1, "error validating peerURLs: unmatched member while checking PeerURLs")
             return
         own = next(m for m in existing if process.options.peer_url in m.peer_urls)
-        new = DataDirectory(member_id=own.id, cluster_id=peer.cluster_id)
+        new = DataDirectory(member_id=own.id, cluster_id=(peer.replaying or peer).cluster_id)
         self._run(self._keep(directory, new), existing)
 
     def _keep(self, old: DataDirectory, new: DataDirectory) -> DataDirectory:

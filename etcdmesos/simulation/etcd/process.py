@@ -74,8 +74,8 @@ class EtcdProcess:
         self.log: list[str] = []
         """What it logs that anybody might look for."""
         self.directory: DataDirectory | None = None
-        self.replayed: tuple[Member, ...] | None = None
-        """While it replays its log: the member list as far as it has come."""
+        self.replaying: DataDirectory | None = None
+        """The data whose log it is replaying slowly.  Meanwhile it answers on its peer port."""
         self.links = Links(self)
         self.server = Server(self)
         self.writer = Writer(self)
@@ -114,14 +114,14 @@ class EtcdProcess:
 
     def listed(self) -> tuple[Member, ...]:
         """The member list that its peer port returns.  It needs no quorum, and may be old."""
-        return self.raft.state.list() if self.replayed is None else self.replayed
+        return self.replaying.first_members() if self.replaying else self.raft.state.list()
 
     # Life
 
     def run(self, directory: DataDirectory, raft: Raft, wait: float | None) -> None:
         """Serve peers from now on."""
         self.directory = directory
-        self.replayed = None
+        self.replaying = None
         self._raft = raft
         self.phase = Phase.RUNNING
         self._flushed = max(directory.backend_index, raft.state.applied)

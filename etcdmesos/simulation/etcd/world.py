@@ -104,7 +104,7 @@ class EtcdWorld:
     def at_peer_url(self, url: str) -> EtcdProcess | None:
         """The process that answers requests for its member list at a URL."""
         for process in self.processes:
-            answers = process.serving_peers or process.replayed is not None
+            answers = process.serving_peers or process.replaying is not None
             if answers and process.options.peer_url == url:
                 return process
         return None
