@@ -96,13 +96,13 @@ transitions:
   - {trigger: framework_refused, source: '*', before: give_up_framework, why: another try would be refused as well}
   - {trigger: offers_received, source: '*', before: take_offers, why: the plan decides which are wanted}
   - {trigger: offer_rescinded, source: '*', before: drop_offer, why: a rescinded offer is never used}
-  - {trigger: task_updated, source: '*', before: take_task_update, why: a status is a fact in every phase}
+  - {trigger: task_updated, source: '*', before: [take_task_update, take_leftover_status], why: a status is a fact in every phase}
   - {trigger: inverse_offers_received, source: '*', before: take_inverse_offers, why: members are replaced before their machines go down}
   - {trigger: inverse_offer_rescinded, source: '*', before: drop_inverse_offer, why: "the schedule says whether the window is off"}
   - {trigger: maintenance_read, source: '*', before: take_maintenance, why: members are replaced before their machines go down}
   - {trigger: last_words_read, source: '*', before: take_last_words, why: "it may say why the task ended"}
   - {trigger: agent_lost, source: '*', before: drop_offers_of_agent, why: its tasks are reported one by one}
-  - {trigger: executor_said, source: '*', before: [take_message, take_backup_report, take_certificate_request], why: an executor reports how it stands}
+  - {trigger: executor_said, source: '*', before: [take_message, take_leftover_report, take_backup_report, take_certificate_request], why: an executor reports how it stands}
   - {trigger: catalogue_read, source: '*', before: take_catalogue, why: it decides when the next backup is due and which old ones to delete}
   - {trigger: upload_prepared, source: '*', before: take_upload_target, why: an executor can be told}
   - {trigger: backup_verified, source: '*', before: take_verified, why: old backups may be deleted now}
@@ -189,11 +189,11 @@ reconcile:
   # What may be asked of the outside, phase by phase.
   - {source: recovering, actions: [stop_watching, stop_timers, plan_putting_aside, plan_rebuild, note_existing_cluster, keep_links, plan_restarts, plan_probes, plan_offers], why: "observe, and change nothing; but restart members that ended on their data, as a new master says nothing for minutes about agents that did not return"}
   - {source: bootstrapping, actions: [note_existing_cluster, keep_links, plan_volumes, restore_if_new, adopt_if_new, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
-  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, plan_volumes, plan_restarts, plan_maintenance, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_backups, plan_backup_retention, plan_defrag], why: "watch the members, replace lost ones, and kill strays"}
-  - {source: reseeding, actions: [keep_links, restart_seed, plan_reseed, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_backups], why: "the attempt alone decides about members"}
-  - {source: paused, actions: [keep_links, stop_watching, watch_pause, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_backups, plan_backup_retention], why: "watch, and change nothing; but kill strays, as one could serve as a second cluster"}
-  - {source: lost, actions: [keep_links, watch, plan_restarts, plan_descriptions, plan_kills, plan_volumes, plan_offers, look_at_backups, restore_if_lost], why: "restart members on their data, restore a backup, and kill strays"}
-  - {source: restoring, actions: [keep_links, plan_volumes, look_at_backups, restart_seed, plan_restore, plan_descriptions, plan_kills, plan_probes, plan_offers], why: one member is made from the backup}
+  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, plan_restarts, keep_leftovers, plan_maintenance, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_backups, plan_backup_retention, plan_defrag], why: "watch the members, replace lost ones, and kill strays"}
+  - {source: reseeding, actions: [keep_links, hold_leftovers, restart_seed, plan_reseed, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_backups], why: "the attempt alone decides about members"}
+  - {source: paused, actions: [keep_links, hold_leftovers, stop_watching, watch_pause, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_backups, plan_backup_retention], why: "watch, and change nothing; but kill strays, as one could serve as a second cluster"}
+  - {source: lost, actions: [keep_links, hold_leftovers, watch, plan_restarts, plan_descriptions, plan_kills, plan_volumes, plan_offers, look_at_backups, restore_if_lost], why: "restart members on their data, restore a backup, and kill strays"}
+  - {source: restoring, actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, look_at_backups, restart_seed, plan_restore, plan_descriptions, plan_kills, plan_probes, plan_offers], why: one member is made from the backup}
   - {source: uninstalling, actions: [keep_links, plan_uninstall, plan_kills, plan_volumes, plan_offers], why: "end its tasks, its framework and its record"}
 
 ignored:

@@ -67,6 +67,7 @@ _CERTIFICATES = "etcdmesos.cli.ctl.certificates"
 _CLUSTERS = "etcdmesos.cli.ctl.clusters"
 _COMPLETION = "etcdmesos.cli.ctl.completion"
 _EXPLAIN = "etcdmesos.cli.ctl.explain"
+_LOST_WRITES = "etcdmesos.cli.ctl.lost_writes"
 _OPERATIONS = "etcdmesos.cli.ctl.operations"
 _RESTORE = "etcdmesos.cli.ctl.restore"
 _STATUS = "etcdmesos.cli.ctl.status"
@@ -128,6 +129,9 @@ COMMANDS = (
                 WAIT,
             ), more_flags=lambda module: module.FLAGS,
             offers=lambda module: (module.LATEST,), listed_by="backup list"),
+    Command("lost-writes", _LOST_WRITES, "after a reseed or restore: list the writes of a former "
+            "member that the cluster lacks, and put back the ones you choose; without NAME: the "
+            "member that has the most", ("name?",), more_flags=lambda module: module.FLAGS),
     Command("release", _OPERATIONS, "delete the data that is kept of former members, to make room "
             "for new ones; writes that only this data has are lost",
             ("name...",),

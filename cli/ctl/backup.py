@@ -122,6 +122,8 @@ def _lines(told: Mapping[str, Any], width: int | None) -> list[Line]:
 
 
 def _whose(backup: Mapping[str, Any]) -> str:
+    if backup.get("leftover"):
+        return f"{backup['member']} (left behind)"
     return f"{backup['member']} (no quorum)" if backup["survivor"] else str(backup["member"])
 
 
@@ -193,7 +195,7 @@ def wanted(library: Library, values: Values) -> Manifest:
     name = "" if values["backup"] == LATEST else values["backup"]
     if name and not is_name(name):
         raise BadUsage(f"{name}: is not the name of a backup; `backup list` shows them")
-    found = [m for m in library.catalogue().backups if name in ("", m.name)]
+    found = [m for m in library.catalogue().backups if m.name == name or not (name or m.leftover)]
     if not found:
         raise NoBackup(f"there is no backup {name}".rstrip() + f" of {values['cluster_name']}")
     return found[0]

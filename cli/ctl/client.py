@@ -129,6 +129,22 @@ class AdminClient:
         asked = self._ask(address, f"/v1/{path}", headers=headers if self._token.text else None)
         return self._decoded(address, f"/v1/{path}", *asked)
 
+    def download(self, path: str, seconds: float) -> Iterator[bytes]:
+        """A file below /v1 that needs the token.  Raises BadUsage, NoAnswer and Refused."""
+        if not self._token.text:
+            raise BadUsage(self._token.missing)
+        address, headers = self._found()[0], {"Authorization": f"Bearer {self._token.text}"}
+        url, limits = f"{self._url(address)}/v1/{path}", Limits(total=seconds, idle=4 * SECONDS)
+        try:
+            with request("GET", url, limits=limits, headers=headers, who=self._who) as answer:
+                if answer.status != http.client.OK:
+                    self._decoded(
+                        address, f"/v1/{path}", answer.status, answer.body(LONGEST_ANSWER)
+                    )
+                yield from answer.blocks()
+        except RequestFailed as error:
+            raise NoAnswer(f"{address} did not send the whole file: {error}") from None
+
     def metrics(self) -> str:
         """What the leader tells Prometheus.  Raises NoAnswer."""
         address = self._found()[0]

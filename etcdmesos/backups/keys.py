@@ -22,6 +22,8 @@ class Entry:
     """The lease that it ends with; 0 for none."""
     revision: int = 0
     """When it was last written."""
+    created: int = field(default=0, eq=False)
+    """The revision at which it was created."""
 
 
 class Kind(enum.Enum):

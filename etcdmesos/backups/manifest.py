@@ -129,6 +129,9 @@ class Manifest:
     survivor: bool = False
     """Of a member without quorum, before a reseed: acknowledged writes may be missing, and others
     be in it that never were."""
+    leftover: bool = False
+    """Of a former member that returned after a reseed or restore.  It has writes that the cluster
+    lacks, and lacks all newer ones, so it is only used when it is named."""
     restored_from: str = ""
     """The backup of another framework that the cluster was once made from; "" for none."""
     unchanged_from: int = 0
@@ -160,6 +163,8 @@ def decode(data: bytes, cluster: str, name: str) -> Manifest:
 
 GENERATIONS_KEPT = 11
 """The present one, and those before the last ten reseeds and restores."""
+LEFTOVERS_KEPT = 86400.0
+"""Seconds."""
 YOUNG = 3600.0
 """Seconds.  Nothing younger is ever deleted (kops: cleanup.go)."""
 
@@ -211,7 +216,7 @@ class Catalogue:
 
     @property
     def newest(self) -> Manifest | None:
-        return self.backups[0] if self.backups else None
+        return next((one for one in self.backups if not one.leftover), None)
 
 
 def expired(
@@ -226,7 +231,8 @@ def expired(
     generations.  Nothing younger than an hour, and what was left unfinished only while there is a
     newer one that counts.
     """
-    ours = newest_first(m for m in catalogue.backups if origin_in(m.name) == origin)
+    every = newest_first(m for m in catalogue.backups if origin_in(m.name) == origin)
+    ours = tuple(manifest for manifest in every if not manifest.leftover)
     if not ours:
         return ()
     kept = _last_of_generations(ours)
@@ -243,7 +249,17 @@ def expired(
         and catalogue.read_at - begun_at > YOUNG
         and begun_at < ours[0].taken_at
     ]
+    gone += [(one.taken_at, one.name) for one in _old_leftovers(every, catalogue.read_at)]
     return tuple(name for _, name in sorted(gone))
+
+
+def _old_leftovers(every: tuple[Manifest, ...], read_at: float) -> Iterable[Manifest]:
+    """Each stays for a day.  The one with the most writes stays with its generation."""
+    latest = sorted({one.generation for one in every})[-GENERATIONS_KEPT:]
+    leftovers = [one for one in every if one.leftover]
+    best = {one.generation: one for one in reversed(leftovers) if one.generation in latest}
+    old = (one for one in leftovers if read_at - one.taken_at > LEFTOVERS_KEPT)
+    return (one for one in old if one not in best.values())
 
 
 def _last_of_generations(ours: tuple[Manifest, ...]) -> set[str]:
@@ -289,10 +305,15 @@ def _unwanted(number: int, age: float, keep: Keep) -> bool:
 
 
 def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
-    """`backups` in order; those of one framework stand together."""
+    """`backups` in order; those of one framework stand together, and leftovers come last."""
     by_framework: dict[str, list[Manifest]] = {}
+    leftovers: list[Manifest] = []
     for manifest in backups:
-        by_framework.setdefault(origin_in(manifest.name), []).append(manifest)
+        if manifest.leftover:
+            leftovers.append(manifest)
+        else:
+            by_framework.setdefault(origin_in(manifest.name), []).append(manifest)
+    leftovers.sort(key=partial(_content, set()), reverse=True)
     for ours in by_framework.values():
         generations = {manifest.generation for manifest in ours}
         ours.sort(key=partial(_content, generations), reverse=True)
@@ -305,7 +326,7 @@ def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
         return (_written(ours[0]), went_on, *_date(ours[0]))
 
     in_order = sorted(by_framework.values(), key=rank, reverse=True)
-    return tuple(manifest for ours in in_order for manifest in ours)
+    return tuple(manifest for ours in (*in_order, leftovers) for manifest in ours)
 
 
 def _written(manifest: Manifest) -> bool:

@@ -135,7 +135,8 @@ def choose(
             return name == source.name
         return origin in ("", origin_in(name)) and name not in refused
 
-    found = newest_first(m for m in catalogue.backups if wanted(m.name))
+    usable = (m for m in catalogue.backups if source.name or not m.leftover)
+    found = newest_first(m for m in usable if wanted(m.name))
     broken = [
         name
         for name in catalogue.broken

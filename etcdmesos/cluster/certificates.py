@@ -35,7 +35,7 @@ def take_certificate_request(context: Context) -> Context:
         or _being_signed(model, request)
     ):
         return context
-    member = model.record.owner(request.task_id)
+    member = model.record.holder(request.task_id)
     assert member is not None
     contents = of_member(
         framework=model.record.framework_name,
@@ -66,7 +66,7 @@ def objection_to_certificate(event: Event, model: Model) -> str:
     if request is None or not model.in_charge:
         return ""
     assert isinstance(event, e.ExecutorSaid)
-    member = model.record.owner(request.task_id)
+    member = model.record.holder(request.task_id)
     task = member.tasks[-1] if member is not None else None
     if task is None:
         return (
@@ -86,7 +86,7 @@ def take_signed(context: Context) -> Context:
     context = context.update(uncertified="")
     if not (model.in_charge and model.mesos.subscribed):
         return context
-    member = model.record.owner(signed.task_id)
+    member = model.record.holder(signed.task_id)
     if member is None or member.tasks[-1].id != signed.task_id:
         return context
     left = max(0.0, signed.until - model.unix_time(context.now))

@@ -18,7 +18,10 @@ from etcdmesos.cluster.defrag import running as defrag
 from etcdmesos.cluster.health import assessment
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.invariants.step import FENCED, check
+from etcdmesos.cluster.leftovers import orders as leftover_orders
+from etcdmesos.cluster.leftovers import plan as leftovers
 from etcdmesos.cluster.leftovers import release
+from etcdmesos.cluster.leftovers import tasks as leftover_tasks
 from etcdmesos.cluster.membership import bootstrap, maintenance, newcomers, reconcile, relaunch
 from etcdmesos.cluster.membership.own_data import members_awaited, next_restart
 from etcdmesos.cluster.moving import adoption
@@ -164,7 +167,8 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(backup_retention, copies, origin, retention),
     *(maintenance, mesos, newcomers, offers, operator, operator_tasks, outcomes),
     *(reconcile, relaunch, reseeding, restoring, rollout, safety, schedule, setting_back),
-    *(release, store, tasks, volumes),
+    *(leftover_orders, leftover_tasks, leftovers, release),
+    *(store, tasks, volumes),
 )
 """What `statecharts/cluster.yaml` has done; each is defined with its subject."""
 CONDITIONS: Mapping[str, Callable[[Context], bool]] = globals()

@@ -103,6 +103,27 @@ class Code(enum.Enum):
     VOLUME_MAY_BE_NEEDED = "the volume of {member} is kept until a quorum serves"
 
     # The data of former members
+    WRITES_LOST = (
+        "{member} had {count:# write|# writes} that this cluster lacks: run etcd-mesos-ctl "
+        "lost-writes before {until}[ (the upload of its snapshot failed: {said})]"
+    )
+    WRITES_MAY_BE_LOST = (
+        "{member} may have writes that this cluster lacks: run etcd-mesos-ctl lost-writes before "
+        "{until}[ (the upload of its snapshot failed: {said})]"
+    )
+    LEFTOVER_AWAITED = (
+        "{member} may have writes that this cluster lacks: waiting for {hostname} to return"
+    )
+    LEFTOVER_NEEDS_ROOM = (
+        "{member} may have writes that this cluster lacks: waiting for {hostname} to offer room "
+        "for a task that reads its data"
+    )
+    LEFTOVER_RETURNED = "{member} has returned: stopping its etcd, and reading its data"
+    LEFTOVER_UNREADABLE = (
+        "{member} may have writes that this cluster lacks, but its data on {hostname}[ in {path}] "
+        "cannot be read: {said}"
+    )
+    LEFTOVER_KEPT = "{member} is kept, as it may have writes that the cluster lacks"
     DATA_TAKES_ROOM = (
         "{kept}: to make room, delete that data with etcd-mesos-ctl release {arguments}"
     )
@@ -430,7 +451,7 @@ class Code(enum.Enum):
     SEED_FAILED = "{member} {said}"
     NO_SECOND_CLUSTER = "no second cluster can serve"
     MEMBERS_MAY_SERVE = "{members} cannot be reached and may still serve"
-    OLD_MEMBERS_MAY_SERVE = "a second cluster may serve until the old members are killed"
+    OLD_MEMBERS_MAY_SERVE = "a second cluster may serve until the old members are stopped"
 
     # What a seed has not shown yet
     SEED_SILENT = "it has not answered as a new cluster yet"

@@ -33,7 +33,7 @@ from etcdmesos.executor.model import ExecutorRecord, Model
 from etcdmesos.executor.settings import PROBE_INTERVAL, Settings
 from etcdmesos.protocol.member_spec import SERVE_WHEN_DRAINED, generation_of
 from etcdmesos.simulation.backups.storage import Storage
-from etcdmesos.simulation.backups.upload import UploadPort
+from etcdmesos.simulation.backups.upload import NoUploadPort, UploadPort
 from etcdmesos.simulation.core_host import CoreHost
 from etcdmesos.simulation.etcd.data_directory import DataDirectory
 from etcdmesos.simulation.etcd.members import hexadecimal
@@ -329,6 +329,8 @@ class ExecutorHost:
         self.core.attach(IdentityPort(clock, container, self.core.post))
         if hosts.storage is not None:
             self.core.attach(UploadPort(hosts.storage, hosts, container, self.core.post))
+        else:
+            self.core.attach(NoUploadPort(self.core.post))
         self.core.on_exit = self._exited
         host.processes.append(self)
         hosts.running.append(self)

@@ -9,7 +9,7 @@ from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.reseed.record import Reseed
 from etcdmesos.cluster.restore.record import Restore
 from etcdmesos.cluster.state import commands as c
-from etcdmesos.cluster.state.record import Change, Member, Origin, Record
+from etcdmesos.cluster.state.record import Change, Leftover, Member, Origin, Record
 from etcdmesos.protocol.orders import (
     Backup,
     CancelBackup,
@@ -57,6 +57,8 @@ def record(saved: Record) -> str:
     if saved.restores:
         done = saved.restores[-1]
         parts.append(f"restored from {done.source} at {done.revision} of {done.highest_revision}")
+    if saved.leftovers:
+        parts.append(f"leftovers: {' '.join(map(leftover, saved.leftovers))}")
     if saved.pause is not None:
         parts.append(f"paused: {saved.pause.reason}")
     if saved.move is not None:
@@ -78,6 +80,15 @@ def member(recorded: Member) -> str:
     leaving = "(leaving)" if recorded.leaving else "(to restart)" if recorded.renewal else ""
     where = "outside" if recorded.outside is not None else recorded.agent_id
     return f"{recorded.name}={recorded.step.value}@{where}{ended}{leaving}"
+
+
+def leftover(recorded: Leftover) -> str:
+    """Its task, and how far it is."""
+    state = (
+        f"at {recorded.revision}" if recorded.revision else ("awaited", "back")[recorded.returned]
+    )
+    more = ("uploaded" * bool(recorded.backup), "released" * recorded.released, recorded.failure)
+    return f"{recorded.task.id}({', '.join(filter(None, (state, *more)))})"
 
 
 def change(recorded: Change) -> str:

@@ -619,7 +619,7 @@ class Stage(BackupDirectives, DefragDirectives, MovingDirectives, RestoreDirecti
 
     def _agent_of(self, task_id: str) -> str:
         assert self.model is not None
-        owner = self.model.record.owner(task_id)
+        owner = self.model.record.holder(task_id)
         return "z" if owner is None else owner.agent_id
 
     # What people look at

@@ -165,6 +165,6 @@ def test_the_names_never_change() -> None:
         *("dead", "out_of_reach", "silent", "starting", "learner", "no_leader"),
         *("diverging_leaders", "term_flapping", "cluster_id_mismatch"),
         *("stuck_commit_index", "stuck_applied_index", "nospace", "corrupt", "backup", "no_access"),
-        *("principal", "etcd_version", "quota", "record_exposed", "certificate"),
+        *("principal", "etcd_version", "quota", "record_exposed", "lost_writes", "certificate"),
         *("no_quorum", "role"),
     }

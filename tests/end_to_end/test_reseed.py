@@ -183,12 +183,12 @@ def test_the_old_majority_comes_back_before_the_seed_starts(tmp_path: Path) -> N
 @pytest.mark.long
 def test_two_of_three_hosts_go_out_of_reach_and_come_back(tmp_path: Path) -> None:
     """Reseeded after the time-out, once Mesos has given them up; then the old members are shut out
-    and killed, and not one byte of theirs gets into the new cluster."""
+    and stopped, and not one byte of theirs gets into the new cluster."""
     with cluster(tmp_path, mesos=QUICK_TO_LOSE) as here:
         hosts = {name: here.members()[name]["hostname"] for name in ("etcd-1", "etcd-2")}
-        old = [find(here, name) for name in hosts for find in (etcd_of, executor_of)]
+        etcds = [etcd_of(here, name) for name in hosts]
         with here.writing() as writer:
-            with stopped(*old):
+            with stopped(*etcds, *(executor_of(here, name) for name in hosts)):
                 began = time.monotonic()
                 # One host is cut off, the other one stands still.
                 here.tell("agent/lose", agent=hosts["etcd-1"])
@@ -201,7 +201,7 @@ def test_two_of_three_hosts_go_out_of_reach_and_come_back(tmp_path: Path) -> Non
             with here.writing(*hosts, name="old") as at_the_old_one:
                 for agent in hosts.values():
                     here.tell("agent/return", agent=agent)
-                until(lambda: not any(map(running, old)), "the old members end")
+                until(lambda: not any(map(running, etcds)), "the old members are stopped")
         assert not set(hosts) & set(here.members())
         here.writers.remove(at_the_old_one)
         here.kept_what_it_promised(told)

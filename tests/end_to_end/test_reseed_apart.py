@@ -33,7 +33,7 @@ PARTED = ("etcd-1", "etcd-2")
 
 def test_a_majority_that_is_parted_and_serves(tmp_path: Path) -> None:
     """By the policy `proven` nothing is begun.  By `timeout` it is, once Mesos has given them up,
-    and a second cluster is said to be possible, which there is; it is killed when it comes back,
+    and a second cluster is said to be possible, which there is; it is stopped when it comes back,
     and what was written to it is missing and told."""
     with (
         other_network() as elsewhere,
@@ -63,10 +63,10 @@ def test_a_majority_that_is_parted_and_serves(tmp_path: Path) -> None:
         assert not told["proven"]
         assert "a second cluster may have served" in told["text"]
         assert put_elsewhere(here, elsewhere, old)
-        processes = [find(here, name) for name in PARTED for find in (etcd_of, executor_of)]
+        processes = [etcd_of(here, name) for name in PARTED]
         for agent in hosts.values():
             here.tell("agent/return", agent=agent)
-        until(lambda: not any(map(running, processes)), "the old members end")
+        until(lambda: not any(map(running, processes)), "the old members are stopped")
         assert not put_elsewhere(here, elsewhere, old, seconds=2)
         missing = here.kept_what_it_promised(told)
         assert set(old.acknowledged.values()) <= set(missing)

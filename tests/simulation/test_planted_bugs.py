@@ -21,6 +21,7 @@ from etcdmesos.simulation.swarm import draw
 from etcdmesos.simulation.world import World
 from tests.simulation import data_losses, plain_moments
 from tests.simulation.disk_moments import all_disks_are_full, etcds_crash_in_turn
+from tests.simulation.leftover_moments import a_partition_heals
 from tests.simulation.mesos_moments import (
     a_machine_vanishes,
     a_member_with_a_certificate_is_lost,
@@ -178,6 +179,7 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "certifies_the_healthy_alone": a_member_with_a_certificate_is_lost,
     "clears_away_what_was_set_aside": a_seed_finds_no_room,
     "discards_a_seed_that_serves": data_losses.the_master_is_away_while_a_seed_serves,
+    "leftovers_keep_serving": a_partition_heals,
     "forgets_what_it_waited_for": data_losses.a_successor_lacks_the_flag,
     "forgets_where_the_data_is": data_losses.the_power_fails_after_a_rebuild,
     "keeps_empty_volumes": data_losses.empty_volumes_fill_the_agents,

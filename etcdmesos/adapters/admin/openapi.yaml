@@ -28,6 +28,25 @@ paths:
                 properties:
                   members: {type: array, items: {$ref: "#/components/schemas/Member"}}
                 required: [members]
+  /v1/leftovers/snapshot:
+    get:
+      summary: The snapshot of a former member that has writes which the cluster lacks
+      operationId: leftover-snapshot
+      description: Read from its agent on request.  It has all keys and values of that member.
+      security: [{token: []}]
+      parameters:
+        - {name: member, in: query, required: true, schema: {type: string, minLength: 1}}
+      responses:
+        "200":
+          description: An etcd snapshot
+          content:
+            application/octet-stream:
+              schema: {type: string, format: binary}
+        "401": {$ref: "#/components/responses/Problem"}
+        "403": {$ref: "#/components/responses/Problem"}
+        "404": {$ref: "#/components/responses/Problem"}
+        "409": {$ref: "#/components/responses/Problem"}
+        "502": {$ref: "#/components/responses/Problem"}
   /v1/logs:
     get:
       summary: The end of a member's log
@@ -483,6 +502,25 @@ components:
                 outcome: {type: string}
                 failed: {type: boolean}
               required: [under_way, done, outcome, failed]
+        leftovers:
+          description: Former members whose data may have writes that the cluster lacks
+          type: array
+          items:
+            type: object
+            properties:
+              member: {type: string}
+              hostname: {type: string, description: The agent's}
+              state: {enum: [awaited, measuring, measured, unreadable]}
+              base_revision:
+                type: integer
+                description: "The revision that the new cluster started from; 0 if it started from other data"
+              revision: {type: [integer, "null"], description: "Of its data, once that is measured"}
+              writes: {type: [integer, "null"], description: "How many revisions the cluster lacks, if that is known"}
+              until: {type: string, description: Until when it is awaited or kept}
+              backup: {type: string, description: The name of its snapshot at the backup target}
+              failure: {type: string, description: Why it was not measured or uploaded}
+              text: {type: string}
+            required: [member, hostname, state, base_revision, revision, writes, until, backup, failure, text]
         volumes:
           description: Persistent volumes, also of former members
           type: array
@@ -595,6 +633,7 @@ components:
         cluster_id: {type: string}
         etcd_version: {type: string}
         survivor: {type: boolean, description: "Taken without quorum, before a reseed"}
+        leftover: {type: boolean, description: "Of a former member that returned; it is never `latest`"}
       required: [name, taken_at, revision, size, sha256, member, generation, cluster_id, etcd_version, survivor]
     Operation:
       type: object

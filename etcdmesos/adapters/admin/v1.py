@@ -24,6 +24,7 @@ from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
 from etcdmesos.adapters.admin.event_log import Entry, EventLog
+from etcdmesos.adapters.admin.leftovers import snapshot_response
 from etcdmesos.adapters.admin.operations import OPERATIONS, Operation, Operator, document
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, answered, who_asks
 from etcdmesos.adapters.http.server import Json, json_line
@@ -163,6 +164,14 @@ def v1_app(
             raise Refused(404, "no logs are shown here")
         return Json(logs.answer(request, snapshot, tokens))
 
+    def left_behind(request: Request) -> Response:
+        who_asks(request, tokens, "the data of former members is not shown")
+        if logs is None:
+            raise Refused(404, "no sandboxes are shown here")
+        return snapshot_response(
+            logs.sandboxes, snapshot()[0], request.query_params.get("member", "")
+        )
+
     def known(request: Request) -> Response:
         return Json({"name": who_asks(request, tokens)})
 
@@ -206,6 +215,7 @@ def v1_app(
             Route("/findings", shows(v1.findings)),
             Route("/backups", shows(v1.backups)),
             Route("/logs", written),
+            Route("/leftovers/snapshot", left_behind),
             Route("/events", happened),
             Route("/watch", followed),
             Route("/whoami", known),

@@ -38,7 +38,7 @@ _DEEPEST = 64
 """More levels than a tree of this kind can have: something is wrong."""
 
 # The fields of etcd's KeyValue.
-_KEY, _MOD_REVISION, _VALUE, _LEASE = 1, 3, 5, 6
+_KEY, _CREATE_REVISION, _MOD_REVISION, _VALUE, _LEASE = 1, 2, 3, 5, 6
 _REVISION_BYTES = 17
 """Of an entry's name; one of a deletion is longer by a mark."""
 
@@ -172,4 +172,5 @@ class Database(AbstractContextManager["Database"]):
             value=texts.get(_VALUE, b""),
             lease=numbers.get(_LEASE, 0),
             revision=numbers.get(_MOD_REVISION, 0),
+            created=numbers.get(_CREATE_REVISION, 0),
         )

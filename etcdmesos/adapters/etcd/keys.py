@@ -50,7 +50,7 @@ class Keys:
     def below(self, prefix: bytes) -> Iterator[Entry]:
         """The keys that begin with `prefix`, in their order.  Each is as it was when its page was
         read, which is when the last key of the page before had been taken."""
-        start, limit = prefix, PAGE
+        start, limit = prefix or b"\0", PAGE
         while True:
             wanted = {"key": _text(start), "range_end": _text(after(prefix)), "limit": limit}
             try:
@@ -172,6 +172,7 @@ def _entries(answer: Mapping[str, Any]) -> list[Entry]:
             value=b64decode(found.get("value", "")),
             lease=int(found.get("lease", 0)),
             revision=int(found["mod_revision"]),
+            created=int(found.get("create_revision", 0)),
         )
         for found in answer.get("kvs", ())
     ]
@@ -192,8 +193,24 @@ def put_back(
     `tell` is called after each transaction.  Raises GatewayError.
     """
     progress, since = Progress(), keys.revision(wanted.prefix)
-    for batch in batches(due(backup, keys.below(wanted.prefix), wanted, progress, since)):
-        left = [] if wanted.dry_run else keys.put_back(batch)
+    found = due(backup, keys.below(wanted.prefix), wanted, progress, since)
+    return write(found, keys, progress, tell, dry_run=wanted.dry_run)
+
+
+def write(
+    differences: Iterable[Difference],
+    keys: Keys,
+    progress: Progress,
+    tell: Callable[[Progress], None],
+    *,
+    dry_run: bool,
+) -> Progress:
+    """Make these keys as they are wanted, unless they have changed since they were read.
+
+    Returns `progress`, in which they are counted.  Raises GatewayError.
+    """
+    for batch in batches(differences):
+        left = [] if dry_run else keys.put_back(batch)
         for one in batch:
             if one in left:
                 names = progress.too_large if one.key in keys.too_large else progress.left

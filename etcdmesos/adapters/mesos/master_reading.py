@@ -10,7 +10,7 @@ import contextlib
 import json
 import re
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from typing import Protocol, TypeVar
 from urllib.parse import urlencode
 
@@ -190,6 +190,7 @@ class MasterReader:
 
 SECONDS = 5.0
 """For each question, to the master and to an agent."""
+DOWNLOAD = Limits(idle=30.0, total=3600.0)
 PIECE_BYTES = 16 * 1024
 """Of a file, in one answer; agents give no more than four times that."""
 LOOKED_THROUGH = 16 * PIECE_BYTES
@@ -268,6 +269,23 @@ class Sandboxes:
             data = self._asked(agent, path, begin)[1][: end - begin]
             text = data.decode(errors="replace") + text
 
+    def download(self, agent_id: str, path: str) -> Generator[bytes, None, None]:
+        """A whole file, block by block.  Raises Unreadable, also while it is read."""
+        agent = self._agent(agent_id)
+        try:
+            with request(
+                "GET",
+                f"{agent.url}/files/download?{urlencode({'path': path})}",
+                limits=DOWNLOAD,
+                headers=self._headers,
+                cancellation=self._cancellation,
+                who=self._who,
+            ) as answer:
+                _check(agent, answer)
+                yield from answer.blocks()
+        except (RequestFailed, BadUsage) as error:
+            raise Unreadable(f"agent {agent.place} does not answer: {error}") from error
+
     def close(self) -> None:
         """Give up what is under way, and what may come.  Does not block."""
         self._master.close()
@@ -305,10 +323,7 @@ class Sandboxes:
                 cancellation=self._cancellation,
                 who=self._who,
             ) as answer:
-                if answer.status != 200:
-                    why = _REFUSALS.get(answer.status) or answer.excerpt()
-                    kind = Missing if answer.status == 404 else Unreadable
-                    raise kind(f"agent {agent.place} answered {answer.status}: {why}")
+                _check(agent, answer)
                 # Agents pass on bytes that are no text.
                 told = json.loads(answer.body(_ANSWER_BYTES).decode("utf-8", "surrogateescape"))
                 return int(told["offset"]), told["data"].encode("utf-8", "surrogateescape")
@@ -316,6 +331,14 @@ class Sandboxes:
             raise Unreadable(f"agent {agent.place} does not answer: {error}") from error
         except (AttributeError, KeyError, RecursionError, TypeError, ValueError) as error:
             raise Unreadable(f"the answer of agent {agent.place} cannot be read") from error
+
+
+def _check(agent: MasterAddress, answer: Response) -> None:
+    """Raises Unreadable unless the agent sends the file."""
+    if answer.status != 200:
+        why = _REFUSALS.get(answer.status) or answer.excerpt()
+        kind = Missing if answer.status == 404 else Unreadable
+        raise kind(f"agent {agent.place} answered {answer.status}: {why}")
 
 
 def _without(noise: re.Pattern[str] | None, text: str) -> str:

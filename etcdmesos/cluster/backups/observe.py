@@ -6,6 +6,7 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
 from etcdmesos.cluster.backups.schedule import fail, with_run
+from etcdmesos.cluster.leftovers.upload import note_upload
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -80,6 +81,9 @@ def take_verified(context: Context) -> Context:
     """A backup is complete; the list is read again, after which old ones may be deleted."""
     manifest, view = event_of(context, e.BackupVerified).manifest, context.model.backups
     ours = _is(view.run, manifest.name)
+    if manifest.leftover:
+        view = evolve(view, run=None if ours else view.run, look_at=context.now)
+        return note_upload(context.update(backups=view), manifest.member, manifest.name)
     counted = evolve(
         view,
         run=None if ours else view.run,
@@ -183,7 +187,7 @@ def take_backup_asked(context: Context) -> Context:
         return refused(context, "this scheduler takes no backups: start it with -backup-url")
     if refusal := not_now(context):
         return refused(context, refusal)
-    if view.run is not None:
+    if view.run is not None and not view.run.of_leftover:
         return accepted(context, f"a backup of {view.run.member} is under way")
     asked = evolve(view, asked=True, look_at=min(view.look_at, context.now))
     when = "as soon as a member can give one"

@@ -13,6 +13,7 @@ from attrs import evolve
 from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
 from etcdmesos.cluster.cutover import published, revision_of
 from etcdmesos.cluster.health.assessment import CORRUPT, Assessment, assess, defragmenting, loading
+from etcdmesos.cluster.leftovers.upload import note_failed_upload
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.copies import backups
 from etcdmesos.cluster.state.commands import (
@@ -117,7 +118,7 @@ def _plan_calling_off(context: Context) -> Context:
         return context
     task_id, name = model.backups.called_off
     context = context.update(backups=evolve(model.backups, called_off=None))
-    member = model.record.owner(task_id)
+    member = model.record.holder(task_id)
     if member is None or model.known_dead(task_id):
         return context
     order = orders.CancelBackup(task_id=task_id, epoch=model.record.epoch, name=name)
@@ -190,12 +191,12 @@ def _plan_run(context: Context, settings: BackupSettings) -> Context:
     context = context.wake_by(run.ends_at)
     if run.stage is not BackupStage.SENDING:
         return context  # the target's answer is awaited, with its own time limit
-    member = context.model.record.owner(run.task_id)
+    member = context.model.record.holder(run.task_id)
     if member is None or context.model.known_dead(run.task_id):
         return fail(context, f"{run.member} has ended")
     report = run.report
     if report is not None and report.sending is Sending.FAILED:
-        if lacks_access(report.reason) and not run.second:
+        if lacks_access(report.reason) and not (run.second or run.of_leftover):
             return _again(context, run)
         return fail(context, f"{run.member}: {report.reason}")
     if report is not None and report.sending is Sending.SENT:
@@ -251,6 +252,7 @@ def _count(context: Context, member: Member, run: BackupRun, settings: BackupSet
         sha256=report.sha256,
         tool=settings.tool,
         survivor=run.survivor is not None,
+        leftover=run.of_leftover,
         restored_from=_ancestor(model.record),
         unchanged_from=0 if run.survivor else _unchanged_from(model.record, report.revision),
     )
@@ -317,6 +319,9 @@ def fail(context: Context, reason: str) -> Context:
     view, settings = context.model.backups, context.model.settings.backups
     assert settings is not None
     run = view.run
+    if run is not None and run.of_leftover:
+        context = note_failed_upload(context, run.task_id, reason)
+        return _call_off(context.update(backups=evolve(view, run=None)), run)
     failures = view.failures + 1
     again = context.now + doubling(settings.again_first, settings.interval, failures)
     failed = evolve(
@@ -383,7 +388,7 @@ def backed_up(model: Model, now: float) -> bool:
 def ask_for_backup(context: Context) -> Context:
     """Have one taken soon; after a failure that happens by itself."""
     view = context.model.backups
-    if view.asked or view.failures or view.run is not None:
+    if view.asked or view.failures or (view.run is not None and not view.run.of_leftover):
         return context
     return context.update(backups=evolve(view, asked=True))
 

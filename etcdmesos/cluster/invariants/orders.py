@@ -68,14 +68,17 @@ def _check_deletion(model: Model, name: str) -> None:
         raise InvariantBroken("another framework's backup would be deleted")
     ours = [one for one in catalogue.backups if origin_in(one.name) == origin_in(name)]
     later = {one.generation for one in ours if one.generation > doomed.generation}
-    same = (one for one in ours if one.generation == doomed.generation and one != doomed)
+    rest = (one for one in ours if one != doomed and one.leftover == doomed.leftover)
+    same = (one for one in rest if one.generation == doomed.generation)
     if len(later) < GENERATIONS_KEPT and all(one.revision < doomed.revision for one in same):
         raise InvariantBroken("the last backup before a reseed or restore would be deleted")
 
 
 def _check_order(model: Model, order: Backup | CancelBackup) -> None:
-    if order.epoch != model.record.epoch or model.record.owner(order.task_id) is None:
+    if order.epoch != model.record.epoch or model.record.holder(order.task_id) is None:
         raise InvariantBroken("an order for a task that is not on record, or of another epoch")
+    if model.settings.backups is None and model.record.leftover_of(order.task_id) is not None:
+        return  # a copy into its own sandbox
     run = model.backups.run
     if isinstance(order, Backup) and (run is None or run.name != order.name):
         raise InvariantBroken("one backup at a time")
@@ -179,7 +182,10 @@ def check_orders(before: Model, step: Step[Model, Record]) -> None:
         if isinstance(command, SendMessage):
             order = orders.decode(command.data)
             restore = under_way(step.model)
-            if isinstance(order, ReseedOrder) and restore is not None:
+            if isinstance(order, ReseedOrder) and step.model.record.leftover_of(order.task_id):
+                if not isinstance(order, Hold | MeasureCopy):
+                    raise InvariantBroken("a former member is only stopped and measured")
+            elif isinstance(order, ReseedOrder) and restore is not None:
                 check_order(step.model, restore, order)
             elif isinstance(order, ReseedOrder):
                 _check(step.model, order)

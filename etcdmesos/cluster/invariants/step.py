@@ -108,6 +108,7 @@ def _check_volumes(step: Step[Model, Record]) -> None:
     """Of members that are on record with a volume, nothing is destroyed."""
     record = step.model.record
     members = {m.name for m in (*record.members, *record.lost_members) if m.volume}
+    members |= {one.name for one in record.leftovers if not one.released}
     for command in step.commands:
         if isinstance(command, DestroyVolumes):
             owners = {volume_id(volume).partition(".")[0] for volume in command.volumes}
@@ -178,6 +179,11 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
     if launched and step.save is None:
         raise InvariantBroken("a launch without a record that says so")
     for task in launched:
+        if step.model.record.leftover_of(task.id) is not None:
+            spec = MemberSpec.from_json(task.data)
+            if not (spec.restores and spec.data_from) or before.record.holder(task.id):
+                raise InvariantBroken(f"{spec.name} is no member, and would start etcd")
+            continue
         # What was not durable before was not launched either.
         if before.store.loaded and before.record.owner(task.id) is not None:
             raise InvariantBroken(f"{task.id} would be launched a second time")

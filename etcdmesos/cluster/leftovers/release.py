@@ -1,4 +1,4 @@
-"""The operator's request to delete the data of former members."""
+"""Lets the data of former members go: when the gate no longer keeps it, or the operator asks."""
 
 from __future__ import annotations
 
@@ -6,12 +6,33 @@ from collections.abc import Collection
 
 from attrs import evolve
 
+from etcdmesos.cluster.leftovers.known import with_leftover
 from etcdmesos.cluster.leftovers.room import with_kept_data
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Wait
 from etcdmesos.cluster.state.events import ReleaseAsked
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.volumes import give_up_volumes, leave_volumes
 from etcdmesos.statemachine.context import event_of
+
+
+def release_if_due(context: Context, leftover: Leftover) -> Context:
+    """Its task becomes a stray, which is killed, and its volume is destroyed."""
+    model, now = context.model, context.now
+    verdict = gate.permit(model, DropLeftover(leftover), now)
+    if not isinstance(verdict, Wait):
+        return _drop(context, [leftover.name])
+    if not leftover.released and gate.allows(model, EvictLeftover(leftover), now):
+        context = with_leftover(context, evolve(leftover, released=True))
+        context = give_up_volumes(context, [leftover.name])
+    return context if verdict.until is None else context.wake_by(verdict.until)
+
+
+def _drop(context: Context, names: Collection[str]) -> Context:
+    kept = tuple(one for one in context.model.record.leftovers if one.name not in names)
+    return give_up_volumes(context, names).update_record(leftovers=kept)
 
 
 def objection_to_release(model: Model, names: Collection[str]) -> str:
@@ -33,10 +54,10 @@ def take_release(context: Context) -> Context:
     if objection := not_now(context) or objection_to_release(context.model, names):
         return refused(context, objection)
     context = leave_volumes(context, (lost for lost in record.lost_members if lost.name in names))
-    context = give_up_volumes(context, names).update_record(
+    context = _drop(context, names).update_record(
         lost_members=tuple(
             evolve(lost, volume=0.0, data_gone=True) if lost.name in names else lost
             for lost in record.lost_members
         )
     )
-    return accepted(context, f"Released the data of {', '.join(names)}. Its agent deletes it.")
+    return accepted(context, f"released the data of {', '.join(names)}: it will be deleted")

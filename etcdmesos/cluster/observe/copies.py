@@ -50,6 +50,8 @@ def _to_ask(model: Model, now: float) -> Iterator[TaskStatus]:
         if status.state not in TAKES_ORDERS or task_id in model.kills:
             continue
         member = model.record.owner(task_id)
+        if model.record.leftover_of(task_id) is not None:
+            continue
         if member is None:
             wanted = doubtful and model.awaits_description(task_id, now)
         elif model.view(member.name).failing_since is not None and doubtful:

@@ -112,7 +112,8 @@ def _launch_settled(context: Context, command: c.Command) -> Context:
         return context
     context = _return_later(context, command.offer_ids)
     if isinstance(context.event, e.CommandUnknown):
-        ids = [t.id for t in command.tasks if not context.model.known_dead(t.id)]
+        ours = (t for t in command.tasks if context.model.record.owner(t.id) is not None)
+        ids = [t.id for t in ours if not context.model.known_dead(t.id)]
         return context.update(mesos=context.model.mesos.asking_for(ids, context.now))
     refused = {
         task.id: TaskStatus(

@@ -23,7 +23,7 @@ def usable(model: Model, now: float) -> list[Offer]:
     """The offers held, of agents on which a member may be launched now."""
     past, unix = model.agents_of_the_past() | _being_left(model), model.unix_time(now)
     return [
-        _beside(model, held.offer)
+        without_members_ports(model, held.offer)
         for held in model.offers.values()
         if held.offer.agent_id not in past and not goes_down(model, held.offer.unavailability, unix)
     ]
@@ -82,7 +82,7 @@ def _being_left(model: Model) -> frozenset[str]:
     return frozenset(member.agent_id for member in model.record.members if member.leaving)
 
 
-def _beside(model: Model, offer: Offer) -> Offer:
+def without_members_ports(model: Model, offer: Offer) -> Offer:
     """`offer` without the ports of members at its address: an agent that has come back under a new
     id offers them again, while etcd still lists them."""
     listed = [port for m in model.record.members if m.host == offer.address for port in m.ports]

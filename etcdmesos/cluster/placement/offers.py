@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from attrs import evolve
 
+from etcdmesos.cluster.leftovers import tasks as leftovers
 from etcdmesos.cluster.leftovers.room import crowding
 from etcdmesos.cluster.membership.bootstrap import gathering
 from etcdmesos.cluster.membership.departure import leaving
@@ -37,6 +38,9 @@ def plan_offers(context: Context) -> Context:
     wanted = _wanted(context.model, context.now)
     hosts = frozenset(member.host for member in due(context.model, context.now))
     asks = wanted or bool(hosts) or offers_wanted(context.model, context.now)
+    asks = asks or leftovers.offers_wanted(context.model, context.now)
+    if wanted == (context.model.room_wanted_since is None):
+        context = context.update(room_wanted_since=context.now if wanted else None)
     context = _ask_again(_give_back(context, wanted, hosts), hosts)
     return _ask_why(_suppress_or_revive(context, asks))
 
@@ -105,8 +109,8 @@ def _give_back(context: Context, wanted: bool, hosts: Collection[str]) -> Contex
     unwanted = tuple(dict.fromkeys([*late, *useless, *overdue]))
     if not unwanted:
         return context
-    # Volumes are destroyed once this scheduler has recovered, and may be on these agents.
-    volumes = model.record.uninstalling or model.record.volumes_left
+    # Once this scheduler has recovered, it may need these agents for volumes or leftovers.
+    volumes = model.record.uninstalling or model.record.volumes_left or model.record.leftovers
     refuse = SOON_WANTED if volumes and model.phase == "recovering" else settings.refuse
     return context.update(offers=held, unreturned=waiting).emit(
         Decline(offer_ids=unwanted, refuse_seconds=refuse)

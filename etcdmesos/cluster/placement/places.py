@@ -155,7 +155,7 @@ def own_place(
     The agent may have a new id by now.  Resources reserved for the member are labelled with
     `claim`.
     """
-    there = _of_its_machine(offers, member)
+    there = of_its_machine(offers, member)
     ports, plain_metrics = (member.peer_port, member.client_port), settings.plain_metrics
     for pool in _pools(there).values():
         volumes = [r for r in pool.resources if volume_id(r) == claim.volume_id]
@@ -179,7 +179,7 @@ def own_shortage(
     """What the former machine of `member` offers too little of to restart it there, in words; ""
     for nothing, None if `offers` have none of it."""
     offers = tuple(offers)
-    there = _of_its_machine(offers, member)
+    there = of_its_machine(offers, member)
     if not there:
         now = next((one.address for one in offers if one.hostname == member.hostname), None)
         return now and f"no address {member.host}, where its peers look for it (it has {now} now)"
@@ -197,7 +197,7 @@ def own_shortage(
     return " and ".join(short or lacking([offer], settings).values())
 
 
-def _of_its_machine(offers: Iterable[Offer], member: Member) -> list[Offer]:
+def of_its_machine(offers: Iterable[Offer], member: Member) -> list[Offer]:
     """Those of the machine on which `member` ran: the one at its address, where its peers look for
     it.  After a restart that may have another name, unless a machine of that name is elsewhere."""
     offers = list(offers)

@@ -10,6 +10,7 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.schedule import send_survivor
 from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind, succeed
 from etcdmesos.cluster.decisions import Decision, Machine
+from etcdmesos.cluster.leftovers.choice import after_reseed
 from etcdmesos.cluster.membership.changes import dismiss
 from etcdmesos.cluster.reseed.members import Candidate, held, report_of
 from etcdmesos.cluster.reseed.record import Chosen, Reseed, Reseeded, ReseedStage
@@ -172,6 +173,7 @@ def flip(context: Context, reseed: Reseed, seed: Member) -> Context:
         seed,
         reseed.generation,
         highest_revision=max(record.highest_revision, view.latest.revision),
+        leftovers=after_reseed(model, reseed, context.now),
         **history,
     )
 

@@ -7,7 +7,7 @@ from typing import Self
 from attrs import frozen
 
 from etcdmesos.cluster.reason import Reason
-from etcdmesos.cluster.state.record import LeftVolume, Member, RecordedTask
+from etcdmesos.cluster.state.record import Leftover, LeftVolume, Member, RecordedTask
 from etcdmesos.etcd.members import ListedMember
 from etcdmesos.mesos.tasks import TaskStatus
 from etcdmesos.protocol.orders import SavedSnapshot
@@ -141,6 +141,27 @@ class DestroyVolume(Act):
     """Destroy a former member's volume, with its data."""
 
     volume: LeftVolume
+
+
+@frozen
+class HoldLeftover(Act):
+    """Stop the etcd of a former member that has returned.  Its executor keeps the data."""
+
+    leftover: Leftover
+
+
+@frozen
+class EvictLeftover(Act):
+    """Release a leftover's task and volume to make room for a new member."""
+
+    leftover: Leftover
+
+
+@frozen
+class DropLeftover(Act):
+    """Remove a leftover from the record, which releases its task and volume."""
+
+    leftover: Leftover
 
 
 @frozen

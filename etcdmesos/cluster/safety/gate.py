@@ -34,6 +34,11 @@ When is a copy discarded?
   restored over a living cluster only after a new backup that undoes the restore.
 - A former member's volume is destroyed only while a quorum serves, and a day after a reseed or
   restore at the earliest.  That does not apply to an empty one, or during an uninstall.
+- A former member that may be newer than the new cluster (a leftover) is awaited for a week.  When
+  it returns, its etcd is stopped, and its task and volume are kept for a day.  They are released
+  earlier if it has nothing that the cluster lacks, or if a new member needs the room and the
+  backup target has its snapshot.  Its task is killed if it does not confirm that etcd is stopped.
+- `etcd-mesos-ctl release` accepts the loss of a leftover or of a former member's volume.
 - What reseeds set aside in a sandbox is deleted after the cluster has been healthy for a day.
 - A backup is deleted only if -backup-keep does not keep it, and no reseed or restore is in
   progress.  The last one before each reseed or restore stays.
@@ -51,6 +56,8 @@ from attrs import evolve
 from etcdmesos.backups.manifest import expired, origin_of
 from etcdmesos.cluster.connections import missing_link
 from etcdmesos.cluster.health.assessment import assess, down, has_quorum, voters
+from etcdmesos.cluster.leftovers.known import ignores_hold
+from etcdmesos.cluster.leftovers.room import no_room, taking_room
 from etcdmesos.cluster.membership.own_data import TRIES
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.members import addressed, seed_of
@@ -107,6 +114,8 @@ def _stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
     record, member = model.record, model.record.owner(act.task_id)
     if record.uninstalling:
         return Granted()
+    if (leftover := record.leftover_of(act.task_id)) is not None:
+        return _if_saved(ignores_hold(model, leftover) or act.task_id in model.kills)
     if member is None:
         return _release_sandbox(model, act.task_id, now)
     reseed, restore = record.reseed, record.restore
@@ -205,11 +214,28 @@ def _destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Verdic
         return Granted()
     if any(m.name == volume.member and m.volume for m in (*record.members, *record.lost_members)):
         return _if_saved(False)
+    if (leftover := record.leftover(volume.member)) is not None and not leftover.released:
+        return Wait(Reason(Code.VOLUME_KEPT, member=volume.member))
     if unix < volume.until:
         return Wait(Reason(Code.VOLUME_KEPT, member=volume.member), now + volume.until - unix)
     if volume.disposable or not record.served or assess(model, now).serving:
         return Granted()
     return Wait(Reason(Code.VOLUME_MAY_BE_NEEDED, member=volume.member))
+
+
+def _evict_leftover(model: Model, act: acts.EvictLeftover, now: float) -> Verdict:
+    needed = no_room(model, now) and act.leftover.name in taking_room(model, now)
+    return _if_saved(needed and bool(act.leftover.backup))
+
+
+def _drop_leftover(model: Model, act: acts.DropLeftover, now: float) -> Verdict:
+    one, unix = act.leftover, model.unix_time(now)
+    if 0 < one.revision <= one.base or (one.member.data_gone and not one.backup):
+        return Granted()
+    kept = Reason(Code.LEFTOVER_KEPT, member=one.name)
+    if unix < one.until:
+        return Wait(kept, now + one.until - unix)
+    return Granted() if assess(model, now).serving else Wait(kept)
 
 
 def _delete_backup(model: Model, act: acts.DeleteOldBackup, now: float) -> Verdict:
@@ -228,8 +254,9 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     last = catalogue.newest
     apart = 2 * (settings.interval + settings.limit_of(last.size if last else 0))
     old = expired(catalogue, settings.keep, origin_of(model.record.framework_id), apart)
-    undoing = {restored.before for restored in model.record.restores}
-    return tuple(name for name in old if name not in undoing)
+    needed = {restored.before for restored in model.record.restores}
+    needed |= {leftover.backup for leftover in model.record.leftovers}
+    return tuple(name for name in old if name not in needed)
 
 
 _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
@@ -247,6 +274,9 @@ _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
     acts.RestoreOverLiving: lambda model, _, now: recovery.may_restore_over_living(model, now),
     acts.DeleteSetAside: _delete_set_aside,
     acts.DestroyVolume: _destroy_volume,
+    acts.HoldLeftover: lambda model, act, _: _if_saved(act.leftover in model.record.leftovers),
+    acts.EvictLeftover: _evict_leftover,
+    acts.DropLeftover: _drop_leftover,
     acts.DeleteOldBackup: _delete_backup,
     acts.TearDown: lambda model, *_: _if_saved(model.record.uninstalling),
 }
@@ -294,6 +324,14 @@ def hold_order(model: Model, member: Member, now: float) -> orders.Order | None:
         return None
     in_force = model.record.generation
     return orders.Hold(**addressed(model, member), in_force=in_force, at_once=reseed.living)
+
+
+def leftover_hold_order(model: Model, act: acts.HoldLeftover, now: float) -> orders.Order | None:
+    """The order that stops the etcd of a leftover."""
+    if not allows(model, act, now):
+        return None
+    task, epoch, generation = act.leftover.task, model.record.epoch, model.record.generation
+    return orders.Hold(task_id=task.id, epoch=epoch, generation=generation, in_force=generation)
 
 
 def seed_order(

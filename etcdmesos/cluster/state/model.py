@@ -21,6 +21,7 @@ from etcdmesos.cluster.state.views import (
     AdoptionView,
     BackupView,
     DefragRun,
+    LeftoverView,
     RestoreView,
     SettingBack,
     Terms,
@@ -398,6 +399,10 @@ class Model(Stateful):
     crowded: Mapping[str, tuple[str, ...]] = {}
     """Of these agents, those that would have room without the data of former members, with their
     names."""
+    room_wanted_since: float | None = None
+    """Since when offers have been wanted for a new member; None while none are."""
+    leftovers: Mapping[str, LeftoverView] = {}
+    """By task id."""
     short_of: Mapping[str, str] = {}
     """By member name: why a member that ended could not be restarted on its data by the last offer
     of its agent."""
@@ -452,11 +457,11 @@ class Model(Stateful):
         return ending.union(status.agent_id for status in self.strays().values())
 
     def strays(self) -> dict[str, TaskStatus]:
-        """By id, the running tasks that belong to no member."""
+        """By id, the running tasks that belong to no member and no leftover."""
         return {
             task_id: status
             for task_id, status in self.tasks.items()
-            if status.state in ALIVE and self.record.owner(task_id) is None
+            if status.state in ALIVE and self.record.holder(task_id) is None
         }
 
     def awaits_description(self, task_id: str, now: float) -> bool:

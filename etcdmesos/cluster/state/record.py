@@ -271,6 +271,43 @@ class LeftVolume:
     """When Mesos was last asked to destroy it (Unix time); 0: not yet."""
 
 
+@frozen(kw_only=True)
+class Leftover:
+    """A member of a former cluster, whose data may have writes that the present one lacks."""
+
+    member: Member
+    """With one task: its last one, or the one that was launched to keep its data."""
+    cluster_id: str
+    generation: int
+    """The generation of the cluster that it belonged to; `cluster_id` is that cluster's, too."""
+    base: int
+    """The revision of that cluster from which the next one started; 0 if it started from other
+    data."""
+    since: float
+    """Unix time."""
+    until: float
+    """Until when it is awaited or, after its return, kept (Unix time)."""
+    returned: bool = False
+    launches: int = 0
+    """How many tasks were launched on its data since that was last measured."""
+    revision: int = 0
+    """The revision of its data; 0 until that is measured."""
+    failure: str = ""
+    """Why it could not be measured."""
+    backup: str = ""
+    """The name of its snapshot at the backup target, once that is verified."""
+    released: bool = False
+    """Its task and volume have made room for a new member, and only `backup` is left."""
+
+    @property
+    def name(self) -> str:
+        return self.member.name
+
+    @property
+    def task(self) -> RecordedTask:
+        return self.member.tasks[-1]
+
+
 class ChangeKind(enum.Enum):
     """What a membership change does to etcd's list."""
 
@@ -381,6 +418,8 @@ class Record:
     """The last successful ones, oldest first."""
     volumes_left: tuple[LeftVolume, ...] = ()
     """In the order in which their members left."""
+    leftovers: tuple[Leftover, ...] = ()
+    """Oldest first."""
     pause: Pause | None = None
     rollout: Rollout | None = None
     move: Move | None = None
@@ -437,6 +476,21 @@ class Record:
                 if task.id == task_id:
                     return member
         return None
+
+    def leftover(self, name: str) -> Leftover | None:
+        return next((one for one in self.leftovers if one.name == name), None)
+
+    def leftover_of(self, task_id: str) -> Leftover | None:
+        """The leftover whose data the task `task_id` keeps."""
+        for one in self.leftovers:
+            if one.task.id == task_id and not (one.released or self.uninstalling):
+                return one
+        return None
+
+    def holder(self, task_id: str) -> Member | None:
+        """The member or leftover that the task `task_id` belongs to."""
+        leftover = self.leftover_of(task_id)
+        return self.owner(task_id) if leftover is None else leftover.member
 
     @property
     def origin(self) -> Origin:
@@ -532,7 +586,7 @@ _converter.register_structure_hook(Restored, _read_restored)
 _converter.register_unstructure_hook(
     Record,
     make_dict_unstructure_fn(
-        Record, _converter, move=_later, left_outside=_later, starts_from=_later
+        Record, _converter, move=_later, left_outside=_later, starts_from=_later, leftovers=_later
     ),
 )
 

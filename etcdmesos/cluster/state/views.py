@@ -13,7 +13,7 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.restore.record import Point, RestoreStage
 from etcdmesos.etcd.members import Alarm, FoundCluster
-from etcdmesos.protocol.orders import BackupReport, Kept, UploadTarget
+from etcdmesos.protocol.orders import BackupReport, Kept, Report, Sending, UploadTarget
 
 # What is known about backups: part of the model, but never on record.
 
@@ -41,6 +41,8 @@ class Survivor:
     generation: int
     """The generation of the cluster that has lost its quorum; `cluster_id` is that cluster's,
     too."""
+    leftover: bool = False
+    """It is a former member instead, which has returned after the new cluster had started."""
 
 
 @frozen(kw_only=True)
@@ -67,6 +69,10 @@ class BackupRun:
     report: BackupReport | None = None
     second: bool = False
     """Whether this is the second try, after etcd refused the token."""
+
+    @property
+    def of_leftover(self) -> bool:
+        return self.survivor is not None and self.survivor.leftover
 
 
 @frozen(kw_only=True)
@@ -108,6 +114,25 @@ class BackupView:
     """Completed since this scheduler started."""
     failed: int = 0
     """Failed since this scheduler started."""
+
+
+@frozen(kw_only=True)
+class LeftoverView:
+    """What this scheduler has observed about the task of a leftover."""
+
+    report: Report | None = None
+    sent_at: float | None = None
+    """When the present order was last sent; None if it never was."""
+    holds: int = 0
+    """How many orders to stop etcd it has not confirmed."""
+    ended_at: float = 0.0
+    ask_at: float = 0.0
+    """When to ask Mesos for the task's state (again)."""
+    upload_at: float = 0.0
+    failed_uploads: int = 0
+    upload_failure: str = ""
+    export: Sending = Sending.UNDER_WAY
+    """The state of the copy of its snapshot from its volume into its sandbox."""
 
 
 # What is known about freeing space: part of the model, but never on record.

@@ -145,6 +145,9 @@ findings:
     do: >-
       Start the scheduler with the former role.  To change it, [roll members
       on](operating.md#roll-members-on-to-something-new) while all of them serve
+  lost_writes:
+    means: A member of the former cluster has returned with writes that the reseed or restore left behind
+    do: "[List them, and put back the ones you need](reseeding.md#recover-lost-writes), within a day"
   backup:
     means: The last backup failed, or old ones cannot be deleted
     do: The text says what the target answered; see [stores](backups.md#stores)
@@ -168,6 +171,7 @@ events:
   change: A change of etcd's member list began, or is over.
   reseed: A new cluster is started from a survivor.
   restore: The cluster is made from a backup.
+  leftover: A former member has returned after a reseed or restore, or its data is no longer kept.
   backup: A backup was completed, failed or was deleted.
   defrag: Space was freed in etcd.
   task: What Mesos or an executor reports of a member's task.

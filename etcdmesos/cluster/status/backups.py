@@ -77,6 +77,7 @@ def _described(manifest: Manifest) -> dict[str, Any]:
         "cluster_id": manifest.cluster_id,
         "etcd_version": manifest.etcd_version,
         "survivor": manifest.survivor,
+        "leftover": manifest.leftover,
     }
 
 

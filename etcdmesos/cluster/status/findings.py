@@ -28,6 +28,7 @@ from etcdmesos.cluster.reason import Code, Reason, of_a_task, of_an_end
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.cluster.state.views import RISES, WINDOW
+from etcdmesos.cluster.status.leftovers import lost_writes
 from etcdmesos.cluster.status.progress import remedy
 from etcdmesos.cluster.status.recovery import of_the_loss
 from etcdmesos.etcd.errors import distrusts
@@ -64,6 +65,7 @@ class FindingKind(enum.Enum):
     RECORD_EXPOSED = "record_exposed"
     CERTIFICATE = "certificate"
     ROLE = "role"
+    LOST_WRITES = "lost_writes"
 
 
 @frozen(kw_only=True)
@@ -103,6 +105,7 @@ def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
         *_of_the_role(model),
         *_of_newcomers(model, now),
         *_of_secrets(model, now),
+        *(_finding(FindingKind.LOST_WRITES, reason, name) for name, reason in lost_writes(model)),
     ]
 
 

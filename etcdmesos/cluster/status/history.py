@@ -35,6 +35,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Change, Member, Record, Step
 from etcdmesos.cluster.status.backups import backup_news
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
+from etcdmesos.cluster.status.leftovers import leftover_news
 from etcdmesos.cluster.status.progress import defrag_news
 from etcdmesos.cluster.status.recovery import reseed_news, restore_news
 from etcdmesos.cluster.status.why import reasons, why
@@ -63,6 +64,7 @@ def history_of(
         *_heard(event, before),
         *_refused(event, before),
         *_recorded(before.record, step.model.record),
+        *leftover_news(before.record, step.model),
         *_asked(step),
         *_backed_up(before, step.model),
         *_restored(event, before, step.model),

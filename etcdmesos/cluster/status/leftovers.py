@@ -5,37 +5,144 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from etcdmesos.cluster.cutover import BUMP
+from etcdmesos.cluster.leftovers.known import runs, snapshot_of, view_of
 from etcdmesos.cluster.leftovers.release import objection_to_release
 from etcdmesos.cluster.leftovers.room import taking_room, with_kept_data
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Leftover, Record
+from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.units import iso
+
+
+def described(model: Model) -> list[dict[str, Any]]:
+    """The `leftovers` of /stats."""
+    return [
+        {
+            "member": one.name,
+            "hostname": one.member.hostname,
+            "state": _state(model, one),
+            "base_revision": one.base,
+            "revision": one.revision or None,
+            "writes": _writes(one),
+            "until": iso(one.until),
+            "backup": one.backup,
+            "failure": one.failure or _upload_failure(model, one),
+            "text": str(_reason(model, one)),
+        }
+        for one in model.record.leftovers
+    ]
+
+
+def _state(model: Model, leftover: Leftover) -> str:
+    if leftover.revision:
+        return "measured"
+    if leftover.failure:
+        return "unreadable"
+    return "measuring" if runs(model, leftover) else "awaited"
+
+
+def _writes(leftover: Leftover) -> int | None:
+    """How many revisions it has that the cluster lacks; None if revisions do not tell."""
+    count = max(0, leftover.revision - leftover.base)
+    return count if leftover.revision and leftover.base and count < BUMP else None
+
+
+def _upload_failure(model: Model, leftover: Leftover) -> str:
+    return "" if leftover.backup else view_of(model, leftover).upload_failure
+
+
+def _reason(model: Model, leftover: Leftover) -> Reason:
+    member = leftover.member
+    about = {"member": member.name, "hostname": member.hostname, "until": iso(leftover.until)}
+    if leftover.revision:
+        about["said"] = _upload_failure(model, leftover)
+        if (writes := _writes(leftover)) is None:
+            return Reason(Code.WRITES_MAY_BE_LOST, **about)
+        return Reason(Code.WRITES_LOST, count=writes, **about)
+    if leftover.failure:
+        return Reason(Code.LEFTOVER_UNREADABLE, said=leftover.failure, path=member.sandbox, **about)
+    if runs(model, leftover):
+        return Reason(Code.LEFTOVER_RETURNED, **about)
+    return Reason(Code.LEFTOVER_NEEDS_ROOM if leftover.returned else Code.LEFTOVER_AWAITED, **about)
+
+
+def lost_writes(model: Model) -> Iterator[tuple[str, Reason]]:
+    """The former members that the operator should look at, each with the reason."""
+    for one in model.record.leftovers:
+        if one.revision > one.base or one.failure:
+            yield one.name, _reason(model, one)
+
+
+def leftover_news(before: Record, after: Model) -> Iterator[HistoryEntry]:
+    """What a step changed about the leftovers."""
+    if before.leftovers is after.record.leftovers or not before.served:
+        return
+    now = {one.name: one for one in after.record.leftovers}
+    for was in before.leftovers:
+        one, name = now.get(was.name), was.name
+        if one is None:
+            yield _entry(f"{name} is no longer kept{_why_dropped(after, was)}")
+            continue
+        changed = (one.revision, one.failure) != (was.revision, was.failure)
+        if changed or (runs(after, one) and not was.returned):
+            reason = _reason(after, one)
+            yield _entry(str(reason), str(reason.code), warning=one.revision > one.base)
+        if one.backup != was.backup:
+            yield _entry(f"the snapshot of {name} is backup {one.backup}")
+        if one.released and not was.released:
+            yield _entry(f"{name} makes room for a new member; its snapshot stays at the target")
+
+
+def _why_dropped(model: Model, leftover: Leftover) -> str:
+    snapshot = snapshot_of(model, leftover)
+    if snapshot is not None and snapshot.revision <= leftover.base:
+        return ": it has no writes that this cluster lacks"
+    return f": backup {leftover.backup} has its data" if leftover.backup else ""
+
+
+def _entry(text: str, reason: str = "", *, warning: bool = False) -> HistoryEntry:
+    return HistoryEntry(kind=HistoryKind.LEFTOVER, text=text, reason=reason, warning=warning)
 
 
 def of_the_room(model: Model, now: float) -> Iterator[Reason]:
     """That kept data leaves no room for a new member."""
-    if names := taking_room(model):
+    if names := taking_room(model, now):
         kept = tuple(_kept(model, name, now) for name in names)
         yield Reason(Code.DATA_TAKES_ROOM, members=names, kept=kept, arguments=" ".join(names))
 
 
 def _kept(model: Model, name: str, now: float) -> str:
     """What is kept of that member, where, and until when."""
-    host = with_kept_data(model)[name]
-    return f"the volume of {name} on {host} is kept until {kept_until(model, name, now)}"
+    host, leftover = with_kept_data(model)[name], model.record.leftover(name)
+    what = "sandbox" if leftover is not None and not leftover.member.volume else "volume"
+    return f"the {what} of {name} on {host} is kept until {kept_until(model, name, now)}"
 
 
 def kept_until(model: Model, name: str, now: float) -> str:
     """Until when the data of that former member is kept: a time, or a condition."""
-    until = next((one.until for one in model.record.volumes_left if one.member == name), None)
-    if until is None:
+    kept = model.record.leftover(name)
+    left = kept or next((one for one in model.record.volumes_left if one.member == name), None)
+    if left is None:
         return "a day after the restore"
-    return iso(until) if until > model.unix_time(now) else "a quorum serves"
+    return iso(left.until) if left.until > model.unix_time(now) else "a quorum serves"
 
 
 def dry_run_of_release(model: Model, now: float, names: Sequence[str]) -> dict[str, Any]:
     """What the release of `names` would delete."""
     if refused := objection_to_release(model, names):
         return {"refused": refused, "lines": [f"nothing would be done: {refused}"]}
-    lines = [f"{_kept(model, name, now)}, and would be deleted now" for name in names]
-    return {"refused": "", "lines": [*lines, "writes that only this data has would be lost"]}
+    return {"refused": "", "lines": [x for name in names for x in _deletion(model, name, now)]}
+
+
+def _deletion(model: Model, name: str, now: float) -> Iterator[str]:
+    leftover = model.record.leftover(name)
+    if leftover is None or not leftover.released:
+        yield f"{_kept(model, name, now)}, and would be deleted now"
+    if leftover is not None and leftover.backup:
+        yield f"backup {leftover.backup} would stay, but lost-writes would no longer list {name}"
+    elif leftover is not None and (writes := _writes(leftover)):
+        yield f"writes that only {name} has would be lost: {writes}"
+    else:
+        yield f"writes that only {name} has would be lost"

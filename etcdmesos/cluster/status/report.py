@@ -66,6 +66,7 @@ def stats(model: Model, now: float) -> dict[str, Any]:
         "backups": backups.backup_stats(model, now),
         "defrag": progress.defrag_stats(model),
         "volumes": volumes(model, now),
+        "leftovers": leftovers.described(model),
         "outside": outside(model),
         "findings": [
             {

@@ -144,9 +144,10 @@ class Written:
 def written_by(model: Model, member: str, *, before: bool = False) -> Written | None:
     """The last task of `member`, even if that has been replaced, or the one `before` it; None if
     there is no record of one."""
+    record = model.record
     recorded = [
         task
-        for one in (*model.record.members, *model.record.lost_members)
+        for one in (*record.members, *record.lost_members, *(x.member for x in record.leftovers))
         if one.name == member and one.outside is None
         for task in one.tasks
     ]

@@ -170,6 +170,7 @@ class Labels:
 
 
 TASK_NAME = Purpose.SERVER.value
+LEFTOVER_NAME = "etcd-leftover"
 SECURE_CLIENTS = "etcd-client-ssl"
 """The name that `etcdctl --discovery-srv` looks up in DNS."""
 EXECUTOR_FILE = "etcd-mesos-executor"
@@ -332,6 +333,24 @@ def server_task(
         ),
         data=spec.to_json(),
         grace_seconds=settings.grace,
+    )
+
+
+def leftover_task(member: Member, place: Place, record: Record, settings: Settings) -> Task:
+    """The task that takes the data of a former member over, and never starts etcd on it.  Neither
+    its name nor its labels are those of a member, so clients and -rebuild-record ignore it."""
+    member = evolve(member, generation=record.generation, metrics_port=0)
+    if settings.tls is None:
+        member = evolve(member, scheme="http", certified=False)
+    task = server_task(member, place, record, settings, own_data=True)
+    alone = f"{member.name}={member.peer_url}"
+    spec = evolve(MemberSpec.from_json(task.data), restores=True, initial_cluster=alone)
+    return evolve(
+        task,
+        name=LEFTOVER_NAME,
+        discovery_name=LEFTOVER_NAME,
+        labels=((CLUSTER, record.cluster_name), (f"{PREFIX}leftover", member.name)),
+        data=spec.to_json(),
     )
 
 

@@ -29,7 +29,7 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Eve
 if TYPE_CHECKING:
     from etcdmesos.simulation.executor_host import ExecutorHosts
 
-__all__ = ["UploadPort", "download"]
+__all__ = ["NoUploadPort", "UploadPort", "download"]
 
 
 STATUS_WITHIN = 2.0
@@ -60,6 +60,22 @@ class _Sending:
     @property
     def file(self) -> str:
         return f"{self.command.name}.db"
+
+
+@define
+class NoUploadPort:
+    """A CommandPort for worlds without a backup target.  A snapshot is only ever copied into the
+    sandbox there, for operators, whose commands do not read it in the simulation."""
+
+    _post: Post[Event]
+    carries_out: tuple[type, ...] = (SendBackup, StopBackup)
+
+    def submit(self, command: Command, /) -> None:
+        """Fail at once."""
+        self._post(CommandFailed(command=command, reason="this is not simulated"))
+
+    def close(self) -> None:
+        """Nothing is held open."""
 
 
 class UploadPort:

@@ -160,7 +160,8 @@ def revisions_never_go_back(books: Books, fact: WriteAcknowledged) -> Iterator[s
 @oracle(Invariant.VOLUMES, CopyDestroyed)
 def volumes_of_members_stay(books: Books, fact: CopyDestroyed) -> Iterator[str]:
     """Unless an operator accepts the loss, no volume is destroyed that holds the data of a listed
-    member, nor, for a day, one that holds acknowledged writes that the cluster lacks."""
+    member, nor, for a day, one that holds acknowledged writes that the cluster and all
+    backups lack."""
     data = books.data
     if not fact.volume or data.accepted or data.announced is None:
         return
@@ -168,6 +169,7 @@ def volumes_of_members_stay(books: Books, fact: CopyDestroyed) -> Iterator[str]:
         yield f"the volume with {fact.copy.name} is destroyed, and that is a member's data"
     writes = books.acknowledged.values()
     lacking = [one.key for one in writes if one.key in fact.copy.keys and data.is_given_up(one)]
+    lacking = [key for key in lacking if not any(key in other.keys for other in fact.others)]
     if lacking and fact.now - data.announced.now < books.settings.keep_for:
         yield f"the volume with {fact.copy.name} is destroyed; the cluster lacks {_named(lacking)}"
 

@@ -49,7 +49,7 @@ def launches_are_on_record(books: Books, fact: Released) -> Iterator[str]:
     for task in fact.command.tasks:
         if task.id in books.launched:
             yield f"{task.id} is launched a second time"
-        member = record.owner(task.id) if record is not None else None
+        member = record.holder(task.id) if record is not None else None
         if record is None or member is None:
             yield f"{task.id} is launched and not on the durable record"
             return
@@ -259,7 +259,7 @@ def the_deposed_are_not_obeyed(books: Books, fact: Obeyed) -> Iterator[str]:
     if isinstance(command, Launch):
         for task in command.tasks:
             given_up = any(task.id in told.asked for told in books.told.values())
-            if record.owner(task.id) is None and not given_up:
+            if record.holder(task.id) is None and not given_up:
                 yield f"{task.id} is launched and not on the durable record"
     elif isinstance(command, Kill | Shutdown) and not record.uninstalling:
         named = command.task_id if isinstance(command, Kill) else command.executor_id
@@ -302,6 +302,8 @@ def orders_are_on_record(books: Books, fact: Released) -> Iterator[str]:
         return
     order = orders.decode(fact.command.data)
     if not isinstance(order, orders.ReseedOrder):
+        return
+    if record.leftover_of(order.task_id) and isinstance(order, orders.Hold | orders.MeasureCopy):
         return
     if record.restore is not None:
         yield from _order_to_restore(record, record.restore, order)

@@ -18,6 +18,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_OPERATOR, Record, Role, Step
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.why import why
+from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation.facts import NAMESAKE, EtcdStarted, Released, Stepped, Stored
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Books, most_members, oracle
@@ -143,6 +144,9 @@ def launches_stay_within_the_size(books: Books, fact: Released) -> Iterator[str]
     record = books.record_of(fact.process)
     if not isinstance(fact.command, Launch) or record is None:
         return
+    specs = [MemberSpec.from_json(task.data) for task in fact.command.tasks]
+    if all(spec.restores and spec.data_from for spec in specs):
+        return  # they keep the data of former members, and never start etcd on it
     dead = books.to(fact.process).dead
     recorded = {task.id for member in record.members for task in member.tasks}
     pending = {task.id for task in fact.command.tasks}

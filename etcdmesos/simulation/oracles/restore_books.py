@@ -6,6 +6,7 @@ from __future__ import annotations
 from attrs import define, field, frozen
 
 from etcdmesos.backups.manifest import Manifest, generation_in
+from etcdmesos.cluster.leftovers import export
 from etcdmesos.cluster.reseed.record import Reseeded
 from etcdmesos.cluster.restore.record import Restore, Restored, RestoreStage
 from etcdmesos.cluster.state.commands import AbandonBackup, Command, PrepareUpload, SendMessage
@@ -162,7 +163,7 @@ def backup_order(command: Command) -> orders.Backup | None:
     if not isinstance(command, SendMessage):
         return None
     order = orders.decode(command.data)
-    return order if isinstance(order, orders.Backup) else None
+    return order if isinstance(order, orders.Backup) and order.name != export.FILE else None
 
 
 def _published(record: Record | None) -> int:

@@ -43,7 +43,7 @@ def strays_are_ended(books: Books, fact: Stepped) -> Iterator[str]:
     now_asked = {x.task_id for x in fact.step.commands if isinstance(x, Kill)}
     patience = settings.grace + settings.kill_again + 1.0
     for task_id in sorted(told.alive):
-        if model.record.owner(task_id) is not None or task_id in now_asked:
+        if model.record.holder(task_id) is not None or task_id in now_asked:
             continue
         asked = told.asked.get(task_id)
         if asked is None or fact.now - asked > patience:
@@ -78,7 +78,9 @@ def shutdowns_follow_a_kill(books: Books, fact: Released) -> Iterator[str]:
     """An executor is shut down only when a KILL of its task was not answered in time."""
     if not isinstance(fact.command, Shutdown):
         return
-    if fact.command.executor_id in books.ended_by_force:
+    record = books.record_of(fact.process)
+    former = record is not None and record.leftover_of(fact.command.executor_id) is not None
+    if former or fact.command.executor_id in books.ended_by_force:
         return  # it did not confirm a hold
     told, settings = books.to(fact.process), books.settings
     # A member's executor has the id of its task.
@@ -96,8 +98,16 @@ def no_stray_survives(_books: Books, fact: Settled) -> Iterator[str]:
     if model is None or model.store.rebuilding:
         return
     for task_id in sorted(fact.alive):
-        if model.record.owner(task_id) is None:
+        if model.record.holder(task_id) is None:
             yield f"{task_id} still runs and is not on record"
+
+
+@oracle(Invariant.STRAYS, Settled)
+def former_members_are_stopped(books: Books, fact: Settled) -> Iterator[str]:
+    """At rest, a task that is kept for the data of a former member runs no etcd."""
+    for leftover in fact.model.record.leftovers if fact.model is not None else ():
+        if leftover.task.id in fact.alive and leftover.task.executor_id in books.running:
+            yield f"{leftover.name} is no member any more, and its etcd still runs"
 
 
 @oracle(Invariant.UPDATES, Stepped)
@@ -215,7 +225,7 @@ def members_have_their_own_volumes(books: Books, fact: Obeyed) -> Iterator[str]:
     if record is None or not isinstance(command, Launch):
         return
     for task in command.tasks if fact.framework_id == record.framework_id else ():
-        member = record.owner(task.id)
+        member = record.holder(task.id)
         own = record.claim_of(member.name).volume_id if member is not None else ""
         for one in task.resources:
             if volume_id(one) not in ("", own):

@@ -122,6 +122,12 @@ def never_kills_strays() -> Cores:
     return scheduler_with(actions={"plan_kills": plan})
 
 
+@planted("former_members_are_stopped")
+def leftovers_keep_serving() -> Cores:
+    """A former member that returns after a reseed is kept, but its etcd is not stopped."""
+    return scheduler_with(actions={"hold_leftovers": lambda context: context})
+
+
 @planted("strays_are_ended", "no_stray_survives", "it_ends_well")
 def asks_once_to_end() -> Cores:
     """One KILL, and no SHUTDOWN when it is lost or ignored."""

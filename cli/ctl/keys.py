@@ -1,0 +1,155 @@
+"""What the commands that put keys back share: reading a snapshot, reaching the members, and
+printing keys."""
+
+from __future__ import annotations
+
+import re
+import tempfile
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from etcdmesos.adapters.backups.library import named
+from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.snapshot import SnapshotHash
+from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.backups.keys import Names, Progress
+from etcdmesos.backups.manifest import is_name
+from etcdmesos.backups.source import LATEST
+from etcdmesos.cli import flags as f
+from etcdmesos.cli.logs import YELLOW
+from etcdmesos.cli.secret_file import read_user
+from etcdmesos.errors import BadUsage, EtcdMesosError
+
+from .backup import PLACE_FLAGS, elsewhere, located, opened, wanted
+from .client import AdminClient
+from .output import Line, Output
+from .status import serving_urls
+
+Values = Mapping[str, Any]
+
+ACCESS_FLAGS = (
+    *PLACE_FLAGS,
+    f.Flag("etcd-credentials-file", f.text, "", "file with user:password, if etcd has users"),
+    f.Flag("ca-cert-file", f.text, "", "for members with TLS: certificate of their authority"),
+    f.Flag("cert-file", f.text, "", "a certificate made by client-cert"),
+    f.Flag("key-file", f.text, "", "its private key"),
+)  # fmt: skip
+"""Where the backups are, and how to reach etcd."""
+
+ANSWER_SECONDS = 10.0
+"""For one page or transaction."""
+TELL_EVERY = 2.0
+"""Seconds between two lines about the progress."""
+MOST_NAMED = 20
+"""Keys that are printed of each kind; JSON and YAML have more."""
+BLOCK_BYTES = 1024 * 1024
+
+
+class NotPutBack(EtcdMesosError):
+    """It could not be done, or not all of it."""
+
+
+class Teller:
+    """Prints how far it is, now and then."""
+
+    def __init__(self, output: Output) -> None:
+        self._output = output
+        self._again = time.monotonic() + TELL_EVERY
+
+    def __call__(self, outcome: Progress) -> None:
+        if time.monotonic() < self._again:
+            return
+        self._again = time.monotonic() + TELL_EVERY
+        self._output.note(f"{outcome.seen} keys so far, {outcome.done.total()} of them put back")
+
+
+# Where the keys come from, and where they go
+
+
+@contextmanager
+def snapshot_file(client: AdminClient, values: Values, output: Output) -> Iterator[Path]:
+    """The file to read: the one that was named, or a backup that is fetched."""
+    text = values["source"] or LATEST
+    path, last = named(text.removeprefix("file://")), text.rpartition("/")[2]
+    if text.startswith("file://") and (path.exists() or not (last == LATEST or is_name(last))):
+        check_snapshot(path)
+        yield path
+        return
+    if "://" in text:
+        folder, _, text = text.rpartition("/")
+        values = elsewhere(client, values, folder)
+    values = {**located(client, values), "backup": "" if text == LATEST else text}
+    found = opened(values)
+    manifest = wanted(found, values)
+    output.note(f"{manifest.name}: revision {manifest.revision}, {manifest.size} bytes")
+    try:
+        with tempfile.TemporaryDirectory(
+            prefix="etcd-mesos-restore-", dir=values["work_dir"] or None
+        ) as folder:
+            path = Path(folder) / "snapshot.db"
+            found.fetch(manifest, path, seconds=values["seconds"])
+            yield path
+    except OSError as error:
+        raise NotPutBack(f"fetching the backup: {error.strerror or error}") from None
+
+
+def check_snapshot(path: Path) -> None:
+    """Raises BadUsage unless a whole snapshot lies there."""
+    found = SnapshotHash()
+    try:
+        with path.open("rb") as file:
+            while block := file.read(BLOCK_BYTES):
+                found.take(block)
+    except OSError as error:
+        raise BadUsage(f"file://{path}: {error.strerror}") from None
+    if not found.sound:
+        raise BadUsage(f"file://{path}: is not a whole snapshot: it does not end in its own hash")
+
+
+def gateways(client: AdminClient, values: Values) -> Sequence[Gateway]:
+    urls, who = serving_urls(client), _who(values)
+    if who is None and urls[0].startswith("https:"):
+        raise BadUsage("members speak TLS: give -ca-cert-file, -cert-file and -key-file")
+    path, user = values["etcd_credentials_file"], None
+    if path:
+        read = partial(read_user, "etcd-credentials-file", path)
+        user = EtcdUser(read, known=read())
+    if who is not None:
+        # On the way to TLS members take both, but some with 3.4 answer over TLS alone.
+        urls = [*(re.sub("^http:", "https:", url) for url in urls), *urls]
+    return [Gateway(url, ANSWER_SECONDS, user, who) for url in dict.fromkeys(urls)]
+
+
+def _who(values: Values) -> Who | None:
+    given = [values[key] for key in ("ca_cert_file", "cert_file", "key_file")]
+    if not any(given):
+        return None
+    if not all(given):
+        raise BadUsage("-ca-cert-file, -cert-file and -key-file: give all of them, or none")
+    return of_files(*given)
+
+
+# Keys in the answer
+
+
+def names_of(names: Names) -> dict[str, Any]:
+    return {"count": names.count, "first": [shown(key) for key in names.first]}
+
+
+def shown(key: bytes) -> str:
+    return key.decode(errors="backslashreplace")
+
+
+def named_keys(names: Names, what: str) -> Iterator[Line]:
+    if not names.count:
+        return
+    yield Line(f"{what}: {names.count}", YELLOW)
+    for key in names.first[:MOST_NAMED]:
+        yield Line(f"  {shown(key)}")
+    if names.count > MOST_NAMED:
+        yield Line(f"  … and {names.count - MOST_NAMED} more (-output=json)")

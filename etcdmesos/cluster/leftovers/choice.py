@@ -1,0 +1,66 @@
+"""Which former members stay in the record when a new cluster takes over?"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from attrs import evolve
+
+from etcdmesos.backups.manifest import origin_of, parts_of
+from etcdmesos.cluster.reseed.members import candidate_of
+from etcdmesos.cluster.reseed.record import Reseed
+from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.safety import copies
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Leftover, Member
+
+MOST = 14
+"""Leftovers in the record: two clusters of the largest size.  The oldest are dropped."""
+AWAITED = 7
+"""How many times longer a leftover is awaited than it is kept after its return.  That is a week,
+after which Mesos deletes a sandbox by default."""
+
+
+def after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ...]:
+    """The record's leftovers once the seed is the cluster."""
+    assert reseed.chosen is not None
+    if reseed.living:
+        return model.record.leftovers  # a backup has everything
+    others = (member for member in model.record.members if member.name != reseed.seed)
+    newer = (member for member in others if _may_be_newer(model, reseed, member))
+    # Clients may have written to an abandoned seed, whose data has another member ID.
+    members = (evolve(m, id="") if m.name in reseed.failed_seeds else m for m in newer)
+    return _with(model, members, reseed.chosen.revision, now)
+
+
+def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
+    held, chosen = candidate_of(model, member), reseed.chosen
+    assert chosen is not None
+    if held is None or copies.of_member(model, member).revision > chosen.revision:
+        return True
+    # A backup was chosen because it is newer than every member that is held.
+    return reseed.point is None and not 0 < held.commit_index <= chosen.commit_index
+
+
+def after_restore(model: Model, point: Point, now: float) -> tuple[Leftover, ...]:
+    """The record's leftovers once the member that restored `point` is the cluster."""
+    record, name = model.record, parts_of(point.name)
+    related = (name.origin, name.generation) == (origin_of(record.framework_id), record.generation)
+    return _with(model, record.lost_members, point.revision if related else 0, now)
+
+
+def _with(model: Model, members: Iterable[Member], base: int, now: float) -> tuple[Leftover, ...]:
+    record, unix = model.record, model.unix_time(now)
+    new = (
+        Leftover(
+            member=evolve(member, tasks=member.tasks[-1:]),
+            cluster_id=record.cluster_id,
+            generation=record.generation,
+            base=base,
+            since=unix,
+            until=unix + AWAITED * model.settings.keep_for,
+        )
+        for member in members
+        if member.tasks and (member.sandbox or member.volume) and not member.data_gone
+    )
+    return (*record.leftovers, *new)[-MOST:]

@@ -1,0 +1,61 @@
+"""Has the snapshot of a leftover sent to the backup target.  `backups/` carries that out."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.cluster.leftovers.known import (
+    held,
+    snapshot_of,
+    view_of,
+    with_leftover,
+    with_view,
+)
+from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.record import Leftover
+from etcdmesos.cluster.state.views import Survivor
+from etcdmesos.protocol.orders import Kept
+from etcdmesos.statemachine.asking import doubling
+
+
+def ask_for_upload(context: Context, leftover: Leftover) -> Context:
+    """Queue its snapshot once no other backup is being taken."""
+    model, backups = context.model, context.model.backups
+    snapshot, report = snapshot_of(model, leftover), held(model, leftover)
+    if model.settings.backups is None or leftover.backup or snapshot is None or report is None:
+        return context
+    if context.now < (upload_at := view_of(model, leftover).upload_at):
+        return context.wake_by(upload_at)
+    if backups.run is not None or backups.survivor is not None:
+        return context
+    queued = Survivor(
+        member=leftover.name,
+        task_id=leftover.task.id,
+        kept=Kept(
+            path=snapshot.path, sha256=snapshot.sha256, revision=snapshot.revision, term=report.term
+        ),
+        size=snapshot.size,
+        cluster_id=leftover.cluster_id,
+        generation=leftover.generation,
+        leftover=True,
+    )
+    return context.update(backups=evolve(backups, survivor=queued))
+
+
+def note_upload(context: Context, member: str, name: str) -> Context:
+    """Save that the snapshot of that former member was verified at the target."""
+    for leftover in context.model.record.leftovers:
+        if leftover.name == member and context.model.in_charge:
+            return with_leftover(context, evolve(leftover, backup=name))
+    return context
+
+
+def note_failed_upload(context: Context, task_id: str, reason: str) -> Context:
+    """Retry later.  The cluster's own backups are not affected."""
+    leftover, settings = context.model.record.leftover_of(task_id), context.model.settings.backups
+    if leftover is None or settings is None:
+        return context
+    failures = view_of(context.model, leftover).failed_uploads + 1
+    again = context.now + doubling(settings.again_first, settings.interval, failures)
+    changes = {"failed_uploads": failures, "upload_failure": reason, "upload_at": again}
+    return with_view(context, leftover, **changes).wake_by(again)

@@ -1,0 +1,38 @@
+"""What a reseed left behind is found and kept, however its members return."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.world import World
+from tests.simulation.leftover_moments import AHEAD, a_partition_heals, the_power_returns
+from tests.simulation.worst_moments import durable, phase
+
+BACKUPS = {"backup_interval": 1800.0}
+VOLUMES = {"volume_size": 4096.0}
+WORLDS = {
+    "sandboxes": {},
+    "volumes": VOLUMES,
+    "tls": {"tls": True, **BACKUPS},
+    "no room": {"one_volume_per_agent": True, **VOLUMES, **BACKUPS},
+}
+
+
+@pytest.mark.parametrize("options", WORLDS.values(), ids=WORLDS)
+@pytest.mark.parametrize("story", [a_partition_heals, the_power_returns])
+def test_lost_writes_are_kept(story: Callable[..., World], options: dict[str, Any]) -> None:
+    """Each write that clients were told of, and that the cluster lacks, is in a measured copy."""
+    world = story(**options)
+    settle(world, 300.0)
+    books, leftovers = world.books, durable(world).leftovers
+    lost = [one.revision for one in books.acknowledged.values() if books.data.is_given_up(one)]
+    assert phase(world) == "healthy"
+    assert tuple(one.name for one in leftovers) == AHEAD
+    assert min(one.base for one in leftovers) < min(lost)
+    assert max(one.revision for one in leftovers) >= max(lost)
+    assert all(bool(one.backup) is ("backup_interval" in options) for one in leftovers)
+    assert all(one.released is ("one_volume_per_agent" in options) for one in leftovers)
