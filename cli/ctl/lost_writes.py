@@ -227,8 +227,9 @@ def _put_back(found: Iterable[LostWrite], keys: Keys, values: Values, output: Ou
         "too_large": names_of(progress.too_large),
     }
     would = "would be " if values["dry_run"] else ""
+    counted = "keys that would be" if would else "keys"
     lines = [
-        Line(f"{would}put back: {told['put']} keys; {would}deleted: {deleted} keys"),
+        Line(f"{counted} put back: {told['put']}; {counted} deleted: {deleted}"),
         *named_keys(progress.unleased, f"{would}put back without the lease that they had"),
         *named_keys(progress.skipped, "skipped, as they had a lease"),
         *named_keys(changed, "skipped, as this cluster has changed them since (see -overwrite)"),

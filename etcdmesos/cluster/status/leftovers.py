@@ -108,9 +108,20 @@ def _entry(text: str, reason: str = "", *, warning: bool = False) -> HistoryEntr
 
 def of_the_room(model: Model, now: float) -> Iterator[Reason]:
     """That kept data leaves no room for a new member."""
-    if names := taking_room(model, now):
+    names = tuple(name for name in taking_room(model, now) if not _leaves_soon(model, name))
+    if names:
         kept = tuple(_kept(model, name, now) for name in names)
         yield Reason(Code.DATA_TAKES_ROOM, members=names, kept=kept, arguments=" ".join(names))
+
+
+def _leaves_soon(model: Model, name: str) -> bool:
+    """Whether its snapshot is on its way to the backup target, after which it makes room."""
+    one = model.record.leftover(name)
+    if one is None or model.settings.backups is None or model.backups.catalogue is None:
+        return False
+    has_task = runs(model, one) or (one.launches > 0 and not one.task.ended)
+    uploads = bool(one.backup) or (has_task and model.phase != "restoring")
+    return uploads and not (one.failure or _upload_failure(model, one))
 
 
 def _kept(model: Model, name: str, now: float) -> str:
