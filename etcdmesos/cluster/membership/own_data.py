@@ -18,7 +18,7 @@ from etcdmesos.cluster.membership.restart_terms import (
     to_go_on,
     version_of,
 )
-from etcdmesos.cluster.placement.places import Place, own_place
+from etcdmesos.cluster.placement.places import NO_VOLUME, Place, own_place
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.members import dead, nobody_left, seed_of
 from etcdmesos.cluster.reseed.safety import configurations, proven, quorum_gone
@@ -253,3 +253,9 @@ def _fit(offers: Iterable[Offer], model: Model, member: Member, missing: bool) -
         others = (other for other in model.record.members if other.name != member.name)
         barred |= {other.agent_id for other in others if other.tasks or not missing}
     return [o for o in offers if o.agent_id not in barred and o.hostname not in names]
+
+
+def lacks_room(model: Model, member: Member) -> bool:
+    """Whether the agent of `member` is reachable with its data, but offers too little to run it."""
+    lacking = model.short_of.get(member.name, "")
+    return bool(lacking) and NO_VOLUME not in lacking and has_data(model, member)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.cluster.safety.copies import is_newer
 from etcdmesos.cluster.safety.origin import is_new
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -142,7 +143,11 @@ def take_master_state(context: Context) -> Context:
     wanted = mesos.subscribed or context.model.store.rebuilding or new
     if event.subscription != mesos.number or not wanted:
         return context
-    return context.update(mesos=evolve(mesos, state=event.state, reason=""))
+    record = context.model.record
+    ours = (one for one in event.state.frameworks if one.id == record.framework_id)
+    tasks = (task.id for one in ours for task in (*one.tasks, *one.completed))
+    unexpected = context.model.unexpected.union(i for i in tasks if is_newer(record, i))
+    return context.update(mesos=evolve(mesos, state=event.state, reason=""), unexpected=unexpected)
 
 
 def take_offers(context: Context) -> Context:

@@ -71,7 +71,7 @@ def take_task_update(context: Context) -> Context:
     if before is not None and before.state in TAKES_ORDERS and status.state not in TAKES_ORDERS:
         lost_at = {member.name: context.now, **context.model.lost_at}
         known_members = {n: at for n, at in lost_at.items() if context.model.record.member(n)}
-        context = context.update(lost_at=known_members)
+        context = _look_at_once(context.update(lost_at=known_members), member)
     loaded = before is not None and may_load_data(before) and not may_load_data(latest)
     if loaded and not status.out_of_reach:
         context = missed_anew(context, member.name)  # how long it read its data says nothing

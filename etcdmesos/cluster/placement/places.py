@@ -173,6 +173,9 @@ def own_place(
     return None
 
 
+NO_VOLUME = "not its volume"
+
+
 def own_shortage(
     offers: Iterable[Offer], member: Member, settings: Settings, claim: Claim
 ) -> str | None:
@@ -193,7 +196,7 @@ def own_shortage(
         if not any(r.begin <= port <= r.end for r in offered)
     ]
     if member.volume and all(volume_id(one) != claim.volume_id for one in resources):
-        short.append("not its volume")
+        short.append(NO_VOLUME)
     return " and ".join(short or lacking([offer], settings).values())
 
 

@@ -19,6 +19,7 @@ from etcdmesos.cluster.health.assessment import (
 from etcdmesos.cluster.membership.own_data import (
     TRIES,
     has_data,
+    lacks_room,
     members_awaited,
     out_of_use,
     wait_for,
@@ -159,8 +160,7 @@ def _stranded(model: Model, now: float, command: str) -> Reason | None:
     """That voters have their data on reachable agents, and only lack what is needed to start."""
     if (lacking := out_of_use(model, now)) is not None:
         return lacking
-    left = (m for m in voters(model.record) if m.name in model.short_of and has_data(model, m))
-    names = tuple(member.name for member in left)
+    names = tuple(m.name for m in voters(model.record) if lacks_room(model, m))
     return Reason(Code.DATA_NEEDS_ROOM, members=names, command=command) if names else None
 
 
@@ -292,7 +292,7 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
         doubt = Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name)
         if model.ended(seed) and restarts is not None and restarts.tries >= TRIES:
             return Granted(doubt)
-        if seed.name in model.short_of:
+        if lacks_room(model, seed):
             return Wait(doubt)
         return _by_policy(model, doubt, act.since, now)
     view, report = model.view(seed.name), copies.described(model, seed)
