@@ -9,6 +9,7 @@ from etcdmesos.cluster.placement.constraints import Agent, refusal
 from etcdmesos.cluster.state.commands import Acknowledge, DestroyVolumes, Kill, Launch, Shutdown
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.record import Member, Role
+from etcdmesos.cluster.status import report
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.simulation.facts import (
     EtcdStarted,
@@ -28,25 +29,19 @@ from etcdmesos.statemachine.step import RecordLoaded
 @oracle(Invariant.STRAYS, Stepped)
 def strays_are_ended(books: Books, fact: Stepped) -> Iterator[str]:
     """A task that lives and is not on record is asked to end, again and again, until it does.
-    Without a quorum it may have the newest copy, and may stay."""
+    While /healthz reports no quorum it may have the newest copy, and may stay."""
     model = fact.step.model
     if model.phase == "recovering" or not model.store.loaded:
         return
     told, settings = books.to(fact.process), books.settings
-    voters = sum(one.role is Role.VOTER for one in model.record.members)
-    if (
-        told.alive
-        and model.record.served
-        and not has_quorum(len(told.serving_ids(settings)), voters)
-    ):
-        return
     now_asked = {x.task_id for x in fact.step.commands if isinstance(x, Kill)}
     patience = settings.grace + settings.kill_again + 1.0
     for task_id in sorted(told.alive):
         if model.record.holder(task_id) is not None or task_id in now_asked:
             continue
         asked = told.asked.get(task_id)
-        if asked is None or fact.now - asked > patience:
+        late = asked is None or fact.now - asked > patience
+        if late and (not model.record.served or report.health(model, fact.now)[0]):
             yield f"{task_id} lives, is not on record and is not asked to end"
 
 
