@@ -52,12 +52,11 @@ def a_third_dies_before_two_are_replaced(cores: Cores | None = None) -> World:
     return world
 
 
-def old_volumes_return_after_a_reseed(cores: Cores | None = None) -> World:
-    """New members are placed beside them."""
-    world = healthy(cores, agents=3, cluster_size=3, volume_size=1024.0, reseed_timeout=10.0)
-    for name in ("etcd-1", "etcd-2"):
-        world.mesos.power_off(by_name(world)[name].container.host.name)
-    reach(world, lambda: bool(durable(world).reseeds))
+def the_volume_of_a_removed_member_returns(cores: Cores | None = None) -> World:
+    """Its agent is the only one with room for the next member."""
+    world = healthy(cores, agents=3, cluster_size=3, volume_size=1024.0)
+    world.mesos.power_off(by_name(world)["etcd-1"].container.host.name)
+    reach(world, lambda: durable(world).member("etcd-1") is None)
     return world
 
 
@@ -93,7 +92,7 @@ ALL = (
     a_replaced_scheduler_wakes_up,
     agents_are_slow_to_find_a_new_master,
     a_third_dies_before_two_are_replaced,
-    old_volumes_return_after_a_reseed,
+    the_volume_of_a_removed_member_returns,
     a_learner_dies,
     the_master_rejects_a_launch,
     the_master_fails_over_while_a_reseed_waits,

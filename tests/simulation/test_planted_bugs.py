@@ -189,7 +189,7 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "kicks_the_other_off": plain_moments.a_replaced_scheduler_wakes_up,
     "reconciles_once": plain_moments.agents_are_slow_to_find_a_new_master,
     "counts_the_quorum_from_the_target_size": plain_moments.a_third_dies_before_two_are_replaced,
-    "takes_the_volume_that_is_there": plain_moments.old_volumes_return_after_a_reseed,
+    "takes_the_volume_that_is_there": plain_moments.the_volume_of_a_removed_member_returns,
     "never_gives_a_learner_up": plain_moments.a_learner_dies,
     "accepts_twice": plain_moments.the_master_rejects_a_launch,
     "the_clock_survives_a_reconnection": plain_moments.the_master_fails_over_while_a_reseed_waits,

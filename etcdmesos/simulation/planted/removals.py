@@ -9,6 +9,8 @@ from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
 from etcdmesos.cluster.health.assessment import assess, has_quorum, learner
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety.acts import DestroyVolume, Wait
 from etcdmesos.cluster.safety.budget import serving_ids
 from etcdmesos.cluster.state.commands import (
     AddLearner,
@@ -23,7 +25,7 @@ from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.mesos.resources import Resource, volume_id
 from etcdmesos.mesos.tasks import Task
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import planned_by, planted, scheduler_with
+from etcdmesos.simulation.planted.registry import gate_with, planned_by, planted, scheduler_with
 
 LONG_AGO = -1e6
 """Seconds: longer ago than any time-out."""
@@ -297,7 +299,8 @@ def takes_the_volume_that_is_there() -> Cores:
         )
         return evolve(done, commands=commands)
 
-    return planned_by(plan)
+    kept = Wait(Reason(Code.NOT_DECIDED))
+    return gate_with({DestroyVolume: lambda *_: kept}, plan_membership=plan)
 
 
 def _on_what_is_there(launch: Launch, offers: Mapping[str, HeldOffer]) -> Launch:

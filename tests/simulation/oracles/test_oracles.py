@@ -7,7 +7,7 @@ from attrs import evolve, frozen
 
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.record import Change, ChangeKind
+from etcdmesos.cluster.state.record import Change, ChangeKind, Leftover
 from etcdmesos.cluster.state.record import Step as MemberStep
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
@@ -45,6 +45,17 @@ SERVING = (*(make.probed(f"etcd-{n}") for n in (1, 2, 3)), make.progressed())
 
 
 ENDED = f.EtcdEnded(executor="etcd-1-1")
+
+
+LEFT_BEHIND = evolve(
+    make.SERVED,
+    leftovers=(
+        Leftover(
+            member=make.member(4), cluster_id="c0", generation=1, base=1, since=0.0, until=9.0
+        ),
+    ),
+)
+KEPT_TASK = make.settled(LEFT_BEHIND, alive=frozenset({"etcd-4-1"}))
 
 
 @frozen
@@ -250,6 +261,11 @@ CASES = {
         keeps=(make.settled(),),
         breaks=(make.settled(alive=frozenset({"stray"})),),
         says="stray still runs",
+    ),
+    "former_members_are_stopped": Case(
+        keeps=(make.etcd_started(4), f.EtcdEnded(executor="etcd-4-1"), KEPT_TASK),
+        breaks=(make.etcd_started(4), KEPT_TASK),
+        says="etcd-4 is no member any more, and its etcd still runs",
     ),
     "acknowledges_what_it_took_in": Case(
         keeps=(
