@@ -128,7 +128,7 @@ COMMANDS = (
                        "it"),
                 WAIT,
             ), more_flags=lambda module: module.FLAGS,
-            offers=lambda module: (module.LATEST,), listed_by="backup list"),
+            offers=lambda module: module.SOURCES, listed_by="backup list"),
     Command("lost-writes", _LOST_WRITES, "after a reseed or restore: list the writes of a former "
             "member that the cluster lacks, and put back the ones you choose; without NAME: the "
             "member that has the most", ("name?",), more_flags=lambda module: module.FLAGS),

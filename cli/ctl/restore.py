@@ -13,6 +13,7 @@ from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.adapters.etcd.keys import Keys, put_back
 from etcdmesos.backups.keys import Kind, Progress, Wanted
+from etcdmesos.backups.source import LATEST
 from etcdmesos.cli import flags as f
 from etcdmesos.errors import BadUsage
 
@@ -23,6 +24,8 @@ from .output import Line, Output
 
 Values = Mapping[str, Any]
 
+SOURCES = (LATEST,)
+"""What the shell offers as the first word."""
 FLAGS = (
     f.Flag("over-living", f.boolean, False, "set a living cluster back, after a backup of it; "
            "nothing is served for some seconds"),

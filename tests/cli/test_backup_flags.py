@@ -85,6 +85,11 @@ def test_what_cannot_be_is_refused_in_one_line(arguments: list[str], says: str) 
         (["restore", "-delete-newer"], "-delete-newer is for some keys: give their -prefix"),
         (["restore", "-prefix=/a/", "-over-living"], "leave out -over-living and -older"),
         (["restore", "-over-living"], "this needs the token"),
+        (["lost-writes", "-put-back"], "-put-back requires -key, -prefix or -all"),
+        (["lost-writes", "-all", "-key=a"], "give only one of"),
+        (["lost-writes", "-overwrite"], "-overwrite requires -put-back"),
+        (["lost-writes", "-snapshot=x"], "-snapshot requires the name"),
+        (["release", "etcd-2"], "this needs the token"),
     ],
 )
 def test_what_ctl_cannot_do_is_refused_in_one_line(arguments: list[str], says: str) -> None:

@@ -24,7 +24,7 @@ from tests.end_to_end.reseeds import (
     stopped,
 )
 from tests.end_to_end.schedulers import healthy
-from tests.end_to_end.stand import BIN, etcd_binary, until
+from tests.end_to_end.stand import BIN, etcd_binary, get, until
 from tests.real_etcd import PATIENT
 from tests.real_mesos import needed
 from tests.waiting import LIMIT
@@ -182,6 +182,7 @@ def test_writes_are_recovered_after_a_partition(tmp_path: Path) -> None:
         healthy(here.scheduler)
         assert all(map(running, executors))
         assert operator.lost() == LOST
+        assert get(here.scheduler.admin, "/v1/leftovers/snapshot?member=etcd-2")[0] == 401
         operator.lost_writes("etcd-2", "-put-back", "-prefix=order-")
         assert operator.keys()["order-1"] == "lost"
 
