@@ -55,7 +55,7 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import expired, origin_of
 from etcdmesos.cluster.connections import missing_link
-from etcdmesos.cluster.health.assessment import assess, down, has_quorum, voters
+from etcdmesos.cluster.health.assessment import assess, down, has_quorum, statuses, voters
 from etcdmesos.cluster.leftovers.known import ignores_hold
 from etcdmesos.cluster.leftovers.room import no_room, taking_room
 from etcdmesos.cluster.membership.own_data import TRIES
@@ -76,6 +76,7 @@ from etcdmesos.cluster.tasks.launch import given_now
 from etcdmesos.etcd.members import ListedMember
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Claim, Resource, claim_of, volume_id, without_volume
+from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import Down
 
@@ -146,10 +147,18 @@ def _stop_failed(model: Model, member: Member, failure: Down, now: float) -> Ver
         return Granted()
     if failure is Down.CRASHING and model.record.reseed_failures:
         return Granted()  # etcd could not run on a copy of the data either
-    restarts = model.restarts.get(member.name)
-    untried = restarts is None or restarts.tries < TRIES
-    other_flags = differences(model, member, given_now(model.record, model.settings))
-    return _if_saved(failure is Down.CRASHING and untried and bool(other_flags))
+    return _if_saved(failure is Down.CRASHING and _other_flags_may_help(model, member))
+
+
+def _other_flags_may_help(model: Model, member: Member) -> bool:
+    """Whether a new task is known to get other flags.  Without a quorum every sandbox is needed, so
+    only one at a time is left without a task."""
+    restarts, wanted = model.restarts.get(member.name), given_now(model.record, model.settings)
+    if not member.given or (restarts is not None and restarts.tries >= TRIES):
+        return False
+    killed = (s.state is TaskState.KILLED for m in model.record.members for s in statuses(model, m))
+    between_tasks = any(killed) or any(map(model.ending, model.record.members))
+    return not between_tasks and bool(differences(model, member, wanted))
 
 
 def _release_sandbox(model: Model, task_id: str, now: float) -> Verdict:
