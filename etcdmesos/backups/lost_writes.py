@@ -1,6 +1,6 @@
 """Which writes does a former member have that the cluster lacks?
 
-Both had the same keys at the revision `base`, from which the cluster was started anew.  What
+Both had the same keys at the revision `base`, from which the new cluster started.  What
 either has written since has a higher revision.  Only the present keys are compared, so it does not
 matter whether one of them has compacted its history.  Pure.
 """

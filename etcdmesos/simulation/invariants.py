@@ -66,12 +66,13 @@ class Invariant(enum.Enum):
     )
     RESEED = (
         "7",
-        """Reseed only after quorum has been gone without a break: no survivor reports a leader, no
-        probe commits, and Mesos or the executors confirm it by a path other than the probes. Only
-        time watched by a connected holder counts. Proven safe, it goes ahead at once. Not proven,
-        with -reseed-policy=timeout it goes ahead after -reseed-timeout once Mesos reports every
-        other such voter UNREACHABLE, LOST or UNKNOWN on an agent that is not registered, and says
-        that a second cluster may serve; otherwise it waits for the operator. Every reseed says that
+        """Reseed only after quorum has been gone without a break: no survivor reports a leader,
+        no probe commits, and Mesos or the executors confirm it by a path other than the probes.
+        Only time watched by a connected holder counts. Proven safe, it goes ahead once the dead
+        voters' data is gone, or after -reseed-timeout. Not proven, with -reseed-policy=timeout
+        it goes ahead after -reseed-timeout once Mesos reports every other such voter
+        UNREACHABLE, LOST or UNKNOWN on an agent that is not registered, and says that a second
+        cluster may serve; otherwise it waits for the operator. Every reseed says that
         acknowledged writes may be missing, and from which revision.""",
     )
     SEED = (
@@ -85,9 +86,9 @@ class Invariant(enum.Enum):
     )
     BOOTSTRAP = (
         "9",
-        """A cluster that has ever served is never bootstrapped empty again. Before any bootstrap
-        the scheduler reads the master's state and waits until the master has no recovered agents
-        outstanding.""",
+        """A cluster that has ever served is never bootstrapped empty again, nor is one that a
+        scheduler was waiting for. Before any bootstrap the scheduler reads the master's state and
+        waits until the master has no recovered agents outstanding.""",
     )
     WRITES = ("10", "A write that etcd acknowledged survives the loss of any minority.")
     NEWEST_COPY = (
@@ -97,7 +98,11 @@ class Invariant(enum.Enum):
         loss. No reseed or automatic restore replaces a majority whose data is intact and reachable.
         No revision is issued twice where the restore tool can raise revisions.""",
     )
-    STRAYS = ("11", "A task the record does not know is adopted or killed, never ignored.")
+    STRAYS = (
+        "11",
+        """A task the record does not know is never ignored. It is killed if it belongs to the past,
+        unless it has the newest copy. One that is newer than the record stops all changes.""",
+    )
     BACKUPS = (
         "12",
         """A backup counts only when its hash was verified at the destination; an older one is

@@ -1,8 +1,7 @@
 """The keys in a snapshot of etcd, read from its file: neither an etcd nor a user is needed for it.
 
-A snapshot is etcd's database: a file of bbolt, which is a B+ tree of pages (`page.go` and
-`bucket.go` there).  In its bucket `key` each change of a key is an entry, by revision.  Only what
-is asked for is read into memory.
+A snapshot is etcd's database.  In its bucket `key` each change of a key is an entry, by revision.
+Only what is asked for is read into memory.
 """
 
 from __future__ import annotations
@@ -18,24 +17,9 @@ from typing import NamedTuple
 from etcdmesos.adapters.etcd.snapshot import varint
 from etcdmesos.backups.keys import Entry
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.etcd import bbolt
 
-# Pages.  All numbers are in the byte order of the machine that wrote them, which no Mesos has
-# other than little endian.
-_PAGE = struct.Struct("<QHHI")
-"""Its number, what it is, how many elements it has, by how many pages it is longer than one."""
-_META = struct.Struct("<IIII QQ QQQQ")
-"""Magic number, version, page size, flags; the root bucket: its page and a sequence; and more."""
-_BRANCH_ELEMENT = struct.Struct("<IIQ")
-"""Where its key is, from here on; the key's length; the page below."""
-_LEAF_ELEMENT = struct.Struct("<IIII")
-"""Whether it is a bucket; where its key is, from here on; the lengths of key and value."""
-_BUCKET = struct.Struct("<QQ")
-"""The page where it begins, 0 if it follows at once; and a sequence."""
-_MAGIC, _VERSION = 0xED0CDAED, 2
-_IS_BRANCH, _IS_LEAF = 1, 2
 _KEYS = b"key"
-_DEEPEST = 64
-"""More levels than a tree of this kind can have: something is wrong."""
 
 # The fields of etcd's KeyValue.
 _KEY, _CREATE_REVISION, _MOD_REVISION, _VALUE, _LEASE = 1, 2, 3, 5, 6
@@ -93,7 +77,7 @@ class Database(AbstractContextManager["Database"]):
         """Each change of a key below `prefix`, oldest first: whether it was deleted, and where the
         change is."""
         try:
-            for name, place in self._elements(self._bucket(_KEYS), _DEEPEST):
+            for name, place in self._elements(self._bucket(_KEYS), bbolt.DEEPEST):
                 key = self._key_at(place)
                 # Restored with raised revisions, etcd has an entry without a key.
                 if key and key.startswith(prefix):
@@ -106,35 +90,37 @@ class Database(AbstractContextManager["Database"]):
     def _meta(self) -> tuple[int, int]:
         """The size of its pages, and the first page of the root bucket."""
         try:
-            magic, version, page_size, _, root, *_ = _META.unpack_from(self._file, _PAGE.size)
+            magic, version, page_size, _, root, *_ = bbolt.META.unpack_from(
+                self._file, bbolt.PAGE.size
+            )
         except struct.error:
             magic = 0
-        if magic != _MAGIC:
+        if magic != bbolt.MAGIC:
             raise NotReadable("the file is no snapshot of etcd")
-        if version != _VERSION:
+        if version != bbolt.VERSION:
             raise NotReadable(f"the file has an unknown format, version {version}")
         return page_size, root
 
     def _bucket(self, name: bytes) -> int:
         """Where the first page of that bucket is."""
-        for key, value in self._elements(self._root * self._page_size, _DEEPEST):
+        for key, value in self._elements(self._root * self._page_size, bbolt.DEEPEST):
             if self._bytes(key) == name:
-                page, _ = _BUCKET.unpack_from(self._file, value.at)
-                return int(page) * self._page_size if page else value.at + _BUCKET.size
+                page, _ = bbolt.BUCKET.unpack_from(self._file, value.at)
+                return int(page) * self._page_size if page else value.at + bbolt.BUCKET.size
         raise NotReadable("the file has no keys of etcd 3")
 
     def _elements(self, page: int, levels: int) -> Iterator[tuple[_Place, _Place]]:
         """The names and values below the page that begins there, in order."""
-        _, kind, count, _ = _PAGE.unpack_from(self._file, page)
-        if not levels or kind not in (_IS_BRANCH, _IS_LEAF):
+        _, kind, count, _ = bbolt.PAGE.unpack_from(self._file, page)
+        if not levels or kind not in (bbolt.IS_BRANCH, bbolt.IS_LEAF):
             raise NotReadable("the file is damaged")
-        first = page + _PAGE.size
-        for at in range(first, first + count * _LEAF_ELEMENT.size, _LEAF_ELEMENT.size):
-            if kind == _IS_BRANCH:
-                _, _, below = _BRANCH_ELEMENT.unpack_from(self._file, at)
+        first = page + bbolt.PAGE.size
+        for at in range(first, first + count * bbolt.LEAF.size, bbolt.LEAF.size):
+            if kind == bbolt.IS_BRANCH:
+                _, _, below = bbolt.BRANCH.unpack_from(self._file, at)
                 yield from self._elements(below * self._page_size, levels - 1)
             else:
-                _, key, key_size, value_size = _LEAF_ELEMENT.unpack_from(self._file, at)
+                _, key, key_size, value_size = bbolt.LEAF.unpack_from(self._file, at)
                 yield _Place(at + key, key_size), _Place(at + key + key_size, value_size)
 
     def _bytes(self, place: _Place) -> bytes:

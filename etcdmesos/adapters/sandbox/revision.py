@@ -1,7 +1,7 @@
 """The revision of a member's database, read from its file while etcd runs or while it is down.
 
-The file is a B+ tree of bbolt (`page.go` and `bucket.go` there).  Only a few pages are read.  They
-are not mapped into memory, because a read error of a mapped file would kill the executor.
+Only a few pages are read.  They are not mapped into memory, because a read error of a mapped file
+would kill the executor.
 """
 
 from __future__ import annotations
@@ -12,21 +12,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.etcd import bbolt
 
-_PAGE = struct.Struct("<QHHI")
-"""Page number, kind, number of elements, number of overflow pages."""
-_META = struct.Struct("<IIII QQ QQQ")
-"""Magic number, version, page size, flags, root page, sequence, free list, size, transaction."""
-_BRANCH = struct.Struct("<IIQ")
-"""Offset of the key, length of the key, child page."""
-_LEAF = struct.Struct("<IIII")
-"""Flags, offset of the key, length of the key, length of the value."""
-_BUCKET = struct.Struct("<QQ")
-"""Root page (0 if the page follows inline), sequence."""
 _REVISION = struct.Struct(">Q")
-_MAGIC = 0xED0CDAED
-_IS_BRANCH, _IS_LEAF = 1, 2
-_DEEPEST = 64
 _NAME_BYTES_MAX = 64
 _COMPACTIONS = (b"scheduledCompactRev", b"finishedCompactRev")
 _ATTEMPTS = 5
@@ -59,10 +47,10 @@ class _Tree:
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
-        first = self._unpack(_META, _PAGE.size)
+        first = self._unpack(bbolt.META, bbolt.PAGE.size)
         self._page_size = first[2]
-        metas = (first, self._unpack(_META, self._page_size + _PAGE.size))
-        if any(meta[0] != _MAGIC for meta in metas):
+        metas = (first, self._unpack(bbolt.META, self._page_size + bbolt.PAGE.size))
+        if any(meta[0] != bbolt.MAGIC for meta in metas):
             raise ValueError("it is not a bbolt file")
         self.transaction, self._root = max((meta[8], meta[4]) for meta in metas)
 
@@ -77,24 +65,24 @@ class _Tree:
         return max(revisions)
 
     def _bucket(self, wanted: bytes) -> Iterator[tuple[bytes, int]]:
-        for name, value_at in self._entries(self._root * self._page_size, _DEEPEST):
+        for name, value_at in self._entries(self._root * self._page_size, bbolt.DEEPEST):
             if name == wanted:
-                page, _ = self._unpack(_BUCKET, value_at)
-                begins = page * self._page_size if page else value_at + _BUCKET.size
-                yield from self._entries(begins, _DEEPEST)
+                page, _ = self._unpack(bbolt.BUCKET, value_at)
+                begins = page * self._page_size if page else value_at + bbolt.BUCKET.size
+                yield from self._entries(begins, bbolt.DEEPEST)
 
     def _entries(self, page_at: int, levels: int) -> Iterator[tuple[bytes, int]]:
         """The name of each entry below a page and the offset of its value, in descending order."""
-        _, kind, count, _ = self._unpack(_PAGE, page_at)
-        if not levels or kind not in (_IS_BRANCH, _IS_LEAF):
+        _, kind, count, _ = self._unpack(bbolt.PAGE, page_at)
+        if not levels or kind not in (bbolt.IS_BRANCH, bbolt.IS_LEAF):
             raise ValueError("a page is damaged")
         for number in reversed(range(count)):
-            at = page_at + _PAGE.size + number * _LEAF.size
-            if kind == _IS_BRANCH:
-                _, _, child = self._unpack(_BRANCH, at)
+            at = page_at + bbolt.PAGE.size + number * bbolt.LEAF.size
+            if kind == bbolt.IS_BRANCH:
+                _, _, child = self._unpack(bbolt.BRANCH, at)
                 yield from self._entries(child * self._page_size, levels - 1)
             else:
-                _, offset, size, _ = self._unpack(_LEAF, at)
+                _, offset, size, _ = self._unpack(bbolt.LEAF, at)
                 name = os.pread(self._descriptor, min(size, _NAME_BYTES_MAX), at + offset)
                 yield name, at + offset + size
 

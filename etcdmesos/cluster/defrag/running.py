@@ -145,7 +145,7 @@ def objection_to_defrag(model: Model, now: float) -> str:
 
 
 def doing(model: Model) -> Reason | None:
-    """What is under way; None when nothing is."""
+    """The step that is in progress; None if there is none."""
     run = model.defrag
     if run is None or not run.under_way:
         return None
@@ -159,6 +159,6 @@ def doing(model: Model) -> Reason | None:
 
 
 def member_asked(model: Model) -> str:
-    """The member with a command under way; "" if there is none."""
+    """The member with a command in progress; "" if there is none."""
     command = model.under_way(Defragment) or model.under_way(DisarmAlarm)
     return "" if command is None else command.member

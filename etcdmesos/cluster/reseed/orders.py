@@ -27,7 +27,7 @@ from etcdmesos.protocol.orders import ExecutorState, Order
 
 
 def send_orders(context: Context) -> Context:
-    """Send every member in reach its order, if that is due."""
+    """Send every reachable member its order, if that is due."""
     view, reach = context.model.reseeding, {m.tasks[-1].id for m in in_reach(context.model)}
     if not reach >= view.sent.keys():
         sent = {task_id: one for task_id, one in view.sent.items() if task_id in reach}

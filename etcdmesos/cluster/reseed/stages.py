@@ -356,4 +356,4 @@ def _no_seed(model: Model, name: str) -> str:
         return f"there is no member {name}"
     if model.ended(member):
         return f"{name} is known dead"
-    return "" if member in in_reach(model) else f"{name} is out of reach"
+    return "" if member in in_reach(model) else f"{name} is unreachable"

@@ -111,7 +111,7 @@ def may_reseed(model: Model, now: float) -> Verdict:
 
 
 def _just_lost(model: Model, now: float) -> list[Member]:
-    """The voters whose data may still exist, and has been out of reach for less than
+    """The voters whose data may still exist, and has been unreachable for less than
     -reseed-timeout."""
     reach, since = in_reach(model), now - model.settings.reseed_timeout
     return [
