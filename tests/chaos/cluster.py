@@ -191,14 +191,13 @@ class Cluster:
 
     @contextmanager
     def replaced(self) -> Iterator[None]:
-        """Returns once a cluster with another id is healthy.  Raises Unhealed."""
+        """Returns once a cluster with another id answers.  Raises Unhealed."""
         before = self.wait_for(lambda: self._ask(newest), "etcd answers").cluster_id
         yield
         self.wait_for(
             lambda: (header := self._ask(newest)) and header.cluster_id != before,
             "a new cluster answers",
         )
-        self.settle()
 
     def voters(self) -> dict[str, str]:
         """The host of each voter, according to etcd.  Raises Unhealed."""

@@ -186,6 +186,7 @@ class Faults:
             with self._majority() as (voters, names):
                 self.cluster.witness.destroy(voters, names)
             yield
+        self.cluster.settle()
 
     def all_data_lost(self) -> Fault:
         """The operator restores the latest backup."""
@@ -198,6 +199,7 @@ class Faults:
             cluster.until("lost")
             cluster.order("restore")
             yield
+        cluster.settle()
 
     @contextmanager
     def _majority(self) -> Iterator[tuple[dict[str, str], list[str]]]:
@@ -344,12 +346,13 @@ class Faults:
         self._in_turn(starts, USUAL)
 
     def majority_stays_off(self) -> Fault:
-        """The hosts return with their data after the reseed."""
+        """The hosts return with their data after the reseed: the new cluster may need them."""
         self.cluster.settle()
         with self.cluster.replaced():
             starts = self._majority_off()
             yield
         self._in_turn(starts, USUAL)
+        self.cluster.settle()
 
     def _everything_off(self) -> list[Callable[[], None]]:
         """Returns the functions that switch each machine on again."""
@@ -436,6 +439,7 @@ class Faults:
             cluster.witness.accept_rollback(backup)
             cluster.order("restore", backup.stem, "-over-living")
             yield
+        cluster.settle()
 
     def scheduler_paused(self) -> Fault:
         """An executor dies during the pause, and the scheduler must launch nothing."""
