@@ -431,6 +431,9 @@ class Code(enum.Enum):
     SECOND_CLUSTER_POSSIBLE = (
         "waiting for etcd-mesos-ctl reseed, as {members} cannot be reached and may still serve"
     )
+    BACKUPS_UNREADABLE = (
+        "waiting for the backup target, which may have a newer copy, or for etcd-mesos-ctl reseed"
+    )
     MESOS_STILL_VOUCHES = "waiting for Mesos to give up {members}"
     RESEED_BACKOFF = "waiting to reseed again after {said} ({left:.0f} s left)"
     RESEED_TIMEOUT = (

@@ -40,6 +40,7 @@ def _report(context: Context, read: CopyRead) -> Context:
         task_id=model.task.id,
         epoch=model.record.epoch,
         generation=max(model.record.generation, model.spec.generation if model.spec else 0),
+        seeded=model.record.seeded,
         cluster_id=read.cluster_id,
         revision=read.revision,
         sandbox=model.settings.sandbox,

@@ -194,6 +194,8 @@ class CopyReport:
     """The highest it has seen."""
     generation: int
     """The highest it has seen, in its task or in an order."""
+    seeded: int = 0
+    """The generation in which its data became a seed; 0 if it did not, or once that is settled."""
     cluster_id: str = ""
     """Of the data in the member's data directory; "" if there is none, or it is unreadable."""
     revision: int = 0

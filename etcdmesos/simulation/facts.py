@@ -262,6 +262,7 @@ class LeaderElected(Fact):
 
     token: str
     keys: frozenset[str]
+    cluster: str = ""
 
 
 @frozen(kw_only=True)

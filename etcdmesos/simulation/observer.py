@@ -331,8 +331,9 @@ class Observer:
 
     def _elected(self, process: EtcdProcess) -> None:
         if self._world.books.acknowledged:
+            token, cluster = self._token_of(process), hexadecimal(process.cluster_id)
             self._world.see(
-                f.LeaderElected(token=self._token_of(process), keys=_keys_in_log(process))
+                f.LeaderElected(token=token, cluster=cluster, keys=_keys_in_log(process))
             )
 
     # At rest

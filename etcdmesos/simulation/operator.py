@@ -28,6 +28,7 @@ from etcdmesos.cluster.state.events import (
     ResumeAsked,
     RolloutAsked,
 )
+from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status import report
@@ -128,6 +129,7 @@ LOOKS_EVERY = 20.0
 """Seconds between two looks at what is waited for."""
 RESEED_WAITED_FOR = {
     Code.AUTO_RESEED_DISABLED,
+    Code.BACKUPS_UNREADABLE,
     Code.LEARNERS_NEED_CONSENT,
     Code.ETCD_CRASHES,
     Code.SECOND_CLUSTER_POSSIBLE,
@@ -262,8 +264,20 @@ class Operator:
         elif Code.MORE_MEMBERS_THAN_WANTED in waits:
             world.restart_schedulers(cluster_size=size + 1)
             self.resize(self._wants_members or world.options.cluster_size)
+        elif Code.FOREIGN_MEMBERS in waits:
+            self._remove_forgotten(model)
         elif mode is RunMode.REBUILD and model.phase == "healthy":
             world.settings = evolve(world.settings, run_mode=RunMode.RUN)
+
+    def _remove_forgotten(self, model: Model) -> None:
+        """Remove a listed member that does not run, and that the record does not know."""
+        processes = [one for one in self._world.etcd.processes if one.ready]
+        through = next((one for one in processes if one.raft.leadership is not None), None)
+        known = {one.options.name for one in processes} | {m.name for m in model.record.members}
+        listed = model.membership.listing.members if model.membership.listing is not None else ()
+        entry = next((one for one in listed if one.name and one.name not in known), None)
+        if through is not None and entry is not None:
+            self.remove(through, int(entry.id, 16))
 
     def back_up(self) -> None:
         """`POST /backup`, whatever comes of it."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import itertools
 import math
 from collections import defaultdict
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from attrs import define
@@ -94,6 +95,7 @@ class ReachWatch:
         self._looked = now
         schedulers = [one.host for one in world.schedulers]
         frozen = {process.host for process in world.etcd.processes if process.paused}
+        frozen |= {host for host in self._held() if self._frozen[host.name].lasts}
         for host in world.hosts.all():
             if host in schedulers:
                 continue
@@ -105,6 +107,13 @@ class ReachWatch:
         impaired = world.network.impaired()
         for pair in impaired | self._cuts.keys():
             self._cuts[pair].note(now, absent=pair in impaired, watched=watched)
+
+    def _held(self) -> Iterator[Host]:
+        """The machines where a reseed has stopped etcd.  One that hung until then has not shown
+        that it can run again."""
+        for one in self._world.executors.running:
+            if one.core.model.record.held is not None:
+                yield one.container.host
 
     def _scheduler_can_act(self) -> bool:
         world = self._world

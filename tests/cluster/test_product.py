@@ -49,7 +49,7 @@ SEEDING = (
 )
 
 LOST = "given healthy backups=yes\nfailed etcd-1 etcd-2 etcd-3"
-RESTORING = f"{LOST}\nrestore\nchecked\noffers d e\nstarting etcd-4 healthy=false\ntick 0.1"
+RESTORING = f"{LOST}\nrestore\nchecked\ntick 2\noffers d e\nstarting etcd-4 healthy=false\ntick 0.1"
 
 # How each model came to be, in the directives of the scripts.
 REPLACED = (

@@ -19,6 +19,19 @@ def test_a_sample_keeps_every_invariant(operation: str) -> None:
         assert sweep.run(case).violation == "", f"etcd-mesos-sim -case={case}"
 
 
+@pytest.mark.parametrize(
+    "case", ["reseed/6/RecordRolledBack/short", "restore-over-living/6/RecordRolledBack/short"]
+)
+def test_a_seed_that_a_rolled_back_record_does_not_know_keeps_its_writes(case: str) -> None:
+    outcome = sweep.run(sweep.parse(case))
+    assert outcome.violation == ""
+    assert outcome.writes > 0
+
+
+def test_a_rolled_back_restore_launches_nothing_beside_the_restored_cluster() -> None:
+    assert sweep.run(sweep.parse("restore/17/RecordRolledBack/short")).violation == ""
+
+
 def test_a_case_injects_its_fault() -> None:
     outcome = sweep.run(sweep.parse("replace/3/MasterAway/short"))
     assert outcome.faults == {"MasterAway": 1}

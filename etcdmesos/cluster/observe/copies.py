@@ -8,12 +8,14 @@ from typing import TypeVar
 from attrs import evolve
 
 from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.reseed.members import seed_of, stands
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, Questioned, without
+from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.tasks import TaskStatus
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import Down
-from etcdmesos.protocol.orders import CopyReport, DescribeCopy
+from etcdmesos.protocol.orders import CopyReport, DescribeCopy, ExecutorState
 
 T = TypeVar("T")
 
@@ -43,8 +45,8 @@ def plan_descriptions(context: Context) -> Context:
 
 
 def _to_ask(model: Model, now: float) -> Iterator[TaskStatus]:
-    """Members that an earlier scheduler launched; and, while there is no quorum, silent members
-    and strays."""
+    """Members that an earlier scheduler launched or made a seed; and, while there is no quorum,
+    silent members and strays."""
     doubtful = model.record.served and not assess(model, now).serving
     for task_id, status in model.tasks.items():
         if status.state not in TAKES_ORDERS or task_id in model.kills:
@@ -59,9 +61,16 @@ def _to_ask(model: Model, now: float) -> Iterator[TaskStatus]:
                 model.record.quorum_lost_at or model.record.reseed or model.record.restore
             )
         else:
-            wanted = not status.uuid and not status.data and model.awaits_description(task_id, now)
+            inherited = not (status.uuid or status.data) or _other_seed(model, member)
+            wanted = inherited and model.awaits_description(task_id, now)
         if wanted:
             yield status
+
+
+def _other_seed(model: Model, member: Member) -> bool:
+    """Whether it answers the reseed in progress as a seed, which the record has not chosen."""
+    seeded = stands(model, member, ExecutorState.SEEDING, ExecutorState.SEEDED)
+    return model.record.reseed is not None and seeded and member != seed_of(model.record)
 
 
 def take_description(context: Context, report: CopyReport, executor_id: str) -> Context:

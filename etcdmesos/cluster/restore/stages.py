@@ -152,8 +152,10 @@ def _choosing(context: Context, _: Restore) -> Decision | NotYet:
 def _launching(context: Context, _: Restore) -> Decision | NotYet:
     """Launch one member without data, as soon as there is room for it."""
     model, now = context.model, context.now
-    if now < model.restoring.again_at:
-        return NotYet(model.restoring.again_at)
+    # Mesos gives no sign when it has reported all tasks, and one may be newer than the record.
+    reported = model.mesos.since + model.settings.reconcile_first if model.record.served else 0.0
+    if now < (at := max(model.restoring.again_at, reported)):
+        return NotYet(at)
     places = () if obstacle(model) else places_for(model, usable(model, now), 1, now)
     return d.PlaceFound(places=places) if places else NotYet()
 

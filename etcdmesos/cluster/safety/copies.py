@@ -13,6 +13,7 @@ from attrs import frozen
 
 from etcdmesos.backups.manifest import Manifest, newest_first, origin_in, origin_of
 from etcdmesos.cluster.health.assessment import last_report
+from etcdmesos.cluster.reseed.members import seed_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import NOWHERE, Member, Record, number_of
 from etcdmesos.protocol.orders import CopyReport
@@ -102,7 +103,18 @@ def newer_than_record(model: Model) -> tuple[str, ...]:
     names = [name for name in model.unexpected if is_newer(record, name)]
     newest = record.next_generation - 1
     names += [name for name, generation in generations(model) if generation > newest]
-    return tuple(sorted(set(names)))
+    return tuple(sorted({*names, *_unrecorded_seeds(model)}))
+
+
+def _unrecorded_seeds(model: Model) -> Iterator[str]:
+    """The tasks that are the seed of the attempt in progress, although the record has not chosen
+    them.  Each seed has a generation of its own."""
+    record = model.record
+    if record.reseed is None:
+        return
+    for task_id, report in model.copies.items():
+        if report.seeded == record.reseed.generation and record.owner(task_id) != seed_of(record):
+            yield task_id
 
 
 def is_newer(record: Record, name: str) -> bool:
@@ -126,7 +138,8 @@ def member_name(name: str) -> str:
 
 def generations(model: Model) -> Iterator[tuple[str, int]]:
     """The generations that executors and this framework's newest backup have shown, by name."""
-    yield from ((task_id, report.generation) for task_id, report in model.copies.items())
+    for reports in (model.copies, model.reports):
+        yield from ((task_id, report.generation) for task_id, report in reports.items())
     catalogue = model.backups.catalogue
     if catalogue is not None and catalogue.backups:
         origin = origin_of(model.record.framework_id)

@@ -91,6 +91,8 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if (intact := _stranded(model, now, "reseed") or _down_with_data(model)) is not None:
         return Wait(intact)
+    if settings.reseed_policy is not ReseedPolicy.TIMEOUT and _backups_unreadable(model):
+        return Wait(Reason(Code.BACKUPS_UNREADABLE))
     setback = model.record.reseed_setback
     if learners := only_learners(model):
         names = tuple(m.name for m in learners)
@@ -108,6 +110,12 @@ def may_reseed(model: Model, now: float) -> Verdict:
         ends.append(watch.majority_since + min(ELECTION_WITHIN, settings.reseed_timeout))
     until = max(ends, default=now)
     return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until) if now < until else verdict
+
+
+def _backups_unreadable(model: Model) -> bool:
+    """Whether the backup target, which may have the newest copy, has failed to list its backups."""
+    view = model.backups
+    return model.settings.backups is not None and view.catalogue is None and view.failures > 0
 
 
 def _just_lost(model: Model, now: float) -> list[Member]:
@@ -232,6 +240,8 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
         doubt = Reason(Code.BACKUP_NEWER, backup=backup.name, revision=backup.revision)
     elif model.settings.backups is not None and model.backups.catalogue is None:
         doubt = Reason(Code.BACKUPS_NOT_READ)
+        if reseed.by_operator and _backups_unreadable(model):
+            return Granted()
     elif ahead := tuple(m.name for m in others if _may_be_ahead(model, m, act)):
         doubt = Reason(Code.COPY_MAY_BE_NEWER, members=ahead, seed=act.member.name)
         if reseed.by_operator:

@@ -35,9 +35,9 @@ SHOWN = 3
 @oracle(Invariant.WRITES, LeaderElected)
 def leaders_hold_every_write(books: Books, fact: LeaderElected) -> Iterator[str]:
     """A new leader's log holds every write that its cluster acknowledged."""
-    lost = [k for k, write in books.acknowledged.items() if write.token == fact.token]
-    lost = [k for k in lost if k not in fact.keys]
-    if lost:
+    writes = books.acknowledged.values()
+    ours = (one.key for one in writes if (one.token, one.cluster) == (fact.token, fact.cluster))
+    if lost := [key for key in ours if key not in fact.keys]:
         yield f"the new leader of {fact.token} lacks {_named(lost)}"
 
 

@@ -271,8 +271,9 @@ def restores_are_told(books: Books, fact: Stored) -> Iterator[str]:
         yield f"told to be at revision {told.revision}, and it is not"
     if told.highest_revision < before.highest_revision:
         yield f"told that {told.highest_revision} was seen, and {before.highest_revision} was"
+    released = {member.name for member in before.lost_members if member.data_gone}
     for member in books.restores.lost:
-        if member.data_gone:
+        if member.data_gone or member.name in released:
             continue
         if member.tasks and not any(place.startswith(member.name + " ") for place in told.past):
             yield f"nothing tells where the data of {member.name} lies"

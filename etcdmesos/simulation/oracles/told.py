@@ -250,6 +250,8 @@ def _rescinded(told: Told, event: e.OfferRescinded) -> None:
 def _updated(told: Told, event: e.TaskUpdated) -> None:
     status = event.status
     told.heard.add(status.task_id)
+    if status.state is TaskState.ERROR and "duplicate ID" in status.message:
+        return  # about a second launch; the task of that ID may well run
     told.alive.discard(status.task_id)
     if status.over:
         told.dead.add(status.task_id)
