@@ -139,7 +139,8 @@ class Code(enum.Enum):
     )
     TASKS_NOT_LISTED = "none of {tasks} is on etcd's member list"
     MORE_MEMBERS_THAN_WANTED = (
-        "etcd lists {count} members of this cluster, more than -cluster-size={size}"
+        "etcd lists {count} members of this cluster, more than -cluster-size={size}: "
+        "start the scheduler with -cluster-size={count}"
     )
     MEMBERS_SHARE_AGENT = (
         "two members run on one agent: start the scheduler with -single-instance-per-slave=false"

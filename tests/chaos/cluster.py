@@ -107,8 +107,10 @@ class Cluster:
         while self.schedulers:
             self.schedulers.pop().kill()
 
-    def rebuild_record(self) -> None:
-        """Stops all schedulers, starts one with -rebuild-record, and then the other without it."""
+    def rebuild_record(self, size: int) -> None:
+        """Stops all schedulers, starts one with -rebuild-record, and then the other without it.
+        The cluster's size was in the record, too."""
+        self._set_flag("-cluster-size", str(size))
         while self.schedulers:
             self.schedulers.pop().daemon.end(signal.SIGTERM)
         self.schedulers.append(self._scheduler("-rebuild-record"))
@@ -117,11 +119,14 @@ class Cluster:
 
     def restart_schedulers(self, flag: str, value: str) -> None:
         """With another value of that flag."""
-        others = [one for one in self.flags if not one.startswith(f"{flag}=")]
-        self.flags = (*others, f"{flag}={value}")
+        self._set_flag(flag, value)
         for one in self.schedulers:
             one.daemon.end(signal.SIGTERM)
         self.settle()
+
+    def _set_flag(self, flag: str, value: str) -> None:
+        others = [one for one in self.flags if not one.startswith(f"{flag}=")]
+        self.flags = (*others, f"{flag}={value}")
 
     def wait(self, seconds: float) -> None:
         """Meanwhile somebody starts again what ended by itself."""

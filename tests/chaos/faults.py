@@ -273,10 +273,11 @@ class Faults:
 
     def record_lost(self) -> Fault:
         self.cluster.settle()
+        size = len(self.cluster.members)
         self.cluster.kill_schedulers()
         record.delete(self.cluster.zookeeper)
         yield
-        self._recover_record()
+        self._recover_record(size)
 
     def record_rolled_back(self) -> Fault:
         """ZooKeeper is restored from a backup that is older than one of the members."""
@@ -285,12 +286,13 @@ class Faults:
         cluster.old_records.append(record.copy(cluster.zookeeper))
         cluster.order("replace", self._member())
         cluster.settle()
+        size = len(cluster.members)
         cluster.kill_schedulers()
         record.put_back(cluster.zookeeper, self.random.choice(cluster.old_records))
         yield
-        self._recover_record()
+        self._recover_record(size)
 
-    def _recover_record(self) -> None:
+    def _recover_record(self, size: int) -> None:
         """Supervisors restart the schedulers, then the operator follows docs/troubleshooting.md."""
         cluster = self.cluster
         cluster.start_schedulers()
@@ -299,7 +301,7 @@ class Faults:
             "the scheduler asks for -rebuild-record",
         )
         cluster.wait(self.random.uniform(0.0, 5.0))
-        cluster.rebuild_record()
+        cluster.rebuild_record(size)
 
     # Hosts
 
