@@ -137,7 +137,7 @@ WHERE_FOUND = {
     "restores_what_nobody_read_back": 27,
     "reuses_a_member_number": 99,
     "reuses_a_task_id": 99,
-    "reuses_the_generation": 25,
+    "reuses_the_generation": 0,
     "reuses_the_name_of_the_removed": 2,
     "says_running_at_once": 0,
     "says_the_end_before_etcd_is_reaped": 28,
