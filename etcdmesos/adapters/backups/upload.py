@@ -283,7 +283,6 @@ class _Source:
 # The port
 
 
-STATUS_SECONDS = 2.0
 NEWS_SECONDS = 5.0
 """How often it is told how far it has come."""
 CLOSE_SECONDS = 3.0
@@ -342,7 +341,7 @@ class BackupUpload(Port):
         limits = Limits(idle=command.idle_seconds, total=command.seconds)
         if command.kept is not None:
             return self._send_kept(command, command.kept, limits, stop)
-        health = Gateway(command.client_url, STATUS_SECONDS, who=self._who).status()
+        health = Gateway(command.client_url, limits.idle, who=self._who).status()
         if not health.serving_voter:
             raise UploadFailed("etcd is not a voter with a leader")
         snapshot = LiveSnapshot(

@@ -32,7 +32,6 @@ if TYPE_CHECKING:
 __all__ = ["NoUploadPort", "UploadPort", "download"]
 
 
-STATUS_WITHIN = 2.0
 SNAPSHOT_WITHIN = 20.0
 _SECONDS = (0.3, 9.0)
 """That a snapshot takes to be sent, between these."""
@@ -91,9 +90,7 @@ class UploadPort:
         self._host = container.host
         self._sandbox = container.sandbox
         self._post = post
-        network = container.host.network
-        self._client = EtcdClient(network, container.host.name, STATUS_WITHIN)
-        self._streams = EtcdClient(network, container.host.name, SNAPSHOT_WITHIN)
+        self._client = EtcdClient(container.host.network, container.host.name, SNAPSHOT_WITHIN)
         self._under_way: _Sending | None = None
         self._closed = False
 
@@ -127,7 +124,8 @@ class UploadPort:
             sending.revision, sending.term = command.kept.revision, command.kept.term
             self._stream(sending, found)
             return
-        self._client.status(command.client_url, self._or_fail(sending, self._answered))
+        patient = evolve(self._client, timeout=command.idle_seconds)
+        patient.status(command.client_url, self._or_fail(sending, self._answered))
 
     def _or_fail(
         self, sending: _Sending, go_on: Callable[[_Sending, Any], None]
@@ -147,7 +145,7 @@ class UploadPort:
         sending.revision, sending.term = health.revision, health.term
         url = sending.command.client_url
         sending.etcd = next((p for p in self._etcds if p.options.client_url == url), None)
-        streams = evolve(self._streams, user=bool(sending.command.user_token))
+        streams = evolve(self._client, user=bool(sending.command.user_token))
         streams.snapshot(url, self._or_fail(sending, self._stream))
 
     def _stream(self, sending: _Sending, snapshot: Snapshot) -> None:

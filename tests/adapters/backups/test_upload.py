@@ -6,7 +6,9 @@ import base64
 import hashlib
 import os
 import queue
+import signal
 import subprocess
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -289,6 +291,21 @@ def test_a_kept_snapshot_that_is_gone(executor: Executor, server: FileServer) ->
     (executor.sandbox / kept.path).unlink()
     send_kept(executor, way, kept)
     assert "snapshot.db cannot be read: No such file or directory" in executor.failure()
+
+
+@pytest.mark.real
+def test_a_busy_member_is_waited_for(
+    etcd: EtcdCluster, executor: Executor, server: FileServer
+) -> None:
+    """Its status may take as long as any other part of the transfer."""
+    member = etcd.members[0]
+    member.signal(signal.SIGSTOP)
+    pause = threading.Timer(3.0, member.signal, [signal.SIGCONT])
+    pause.start()
+    executor.send(etcd, way_of(server)[1])
+    pause.join()
+    sent = executor.end()
+    assert isinstance(sent, BackupSent), sent
 
 
 def test_without_etcd_nothing_is_sent(executor: Executor, server: FileServer) -> None:
