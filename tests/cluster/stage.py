@@ -452,7 +452,7 @@ class Stage(BackupDirectives, DefragDirectives, MovingDirectives, RestoreDirecti
 
     def do_copy(self, task: str, *options: str) -> None:
         """An executor answers the last question about its data: `copy etcd-1 revision=120`,
-        `cluster_id=c2`, `generation=7`, `down="disk full"`."""
+        `cluster_id=c2`, `generation=7`, `seeded=2`, `down="disk full"`."""
         task_id, texts = _task_id(task), _options(options)
         question = f" describe_copy {task_id}@"
         assert any(question in short.command(x) for x in self.asked), f"{task} was not asked"
@@ -461,6 +461,7 @@ class Stage(BackupDirectives, DefragDirectives, MovingDirectives, RestoreDirecti
             epoch=1,
             generation=int(texts.pop("generation", "1")),
             revision=int(texts.pop("revision", "100")),
+            seeded=int(texts.pop("seeded", "0")),
             **{"cluster_id": "c1", "sandbox": f"/sandbox/{task_id}", **texts},
         )
         said = e.ExecutorSaid(agent_id="a", executor_id=task_id, data=encode(report))

@@ -112,8 +112,10 @@ def _unrecorded_seeds(model: Model) -> Iterator[str]:
     record = model.record
     if record.reseed is None:
         return
+    # By member, as the record drops the seed's earlier tasks when it is restarted.
+    chosen = seed.name if (seed := seed_of(record)) else None
     for task_id, report in model.copies.items():
-        if report.seeded == record.reseed.generation and record.owner(task_id) != seed_of(record):
+        if report.seeded == record.reseed.generation and member_name(task_id) != chosen:
             yield task_id
 
 
