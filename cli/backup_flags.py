@@ -14,7 +14,7 @@ from urllib.parse import unquote, urlsplit
 from attrs import evolve
 
 from etcdmesos.adapters.backups.choose import Access, TargetUrl
-from etcdmesos.backups.manifest import Keep
+from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source, shown
 from etcdmesos.cluster.state.settings import BackupSettings, RestoreSettings
 from etcdmesos.errors import BadUsage
@@ -55,7 +55,8 @@ FLAGS = (
         "backup-keep",
         _keep,
         "48",
-        "which backups to keep: the newest 48, those of 7d, or 48,7d for both",
+        "which backups to keep: the newest 48, those of 7d, one per period with hourly=24, "
+        "daily=7 or weekly=4; a list such as 48,daily=7 keeps what any entry keeps",
         needs="backup-url",
     ),
 )

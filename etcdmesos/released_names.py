@@ -115,7 +115,6 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.backoff": "etcdmesos.statemachine.asking",
     "etcdmesos.backups.names": "etcdmesos.backups.manifest",
     "etcdmesos.backups.ordering": "etcdmesos.backups.manifest",
-    "etcdmesos.backups.retention": "etcdmesos.backups.manifest",
     "etcdmesos.chart": "etcdmesos.statemachine.chart",
     "etcdmesos.chart_definition": "etcdmesos.statemachine.definition",
     "etcdmesos.chart_picture": "etcdmesos.statemachine.picture",
@@ -417,6 +416,13 @@ NAMES: Mapping[str, Mapping[str, str]] = {
         "ZooKeeperUrl": "etcdmesos.adapters.zookeeper.client:ZooKeeperUrl",
         "znode_path": "etcdmesos.adapters.zookeeper.client:znode_path",
         "ZooKeeperSession": "etcdmesos.adapters.zookeeper.client:ZooKeeperSession",
+    },
+    "etcdmesos.backups.manifest": {
+        "GENERATIONS_KEPT": "etcdmesos.backups.retention:GENERATIONS_KEPT",
+        "Keep": "etcdmesos.backups.retention:Keep",
+        "LEFTOVERS_KEPT": "etcdmesos.backups.retention:LEFTOVERS_KEPT",
+        "YOUNG": "etcdmesos.backups.retention:YOUNG",
+        "expired": "etcdmesos.backups.retention:expired",
     },
     "etcdmesos.cli.ctl.output": {
         "Command": "etcdmesos.cli.ctl.definition:Command",

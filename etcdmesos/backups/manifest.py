@@ -1,4 +1,4 @@
-"""A cluster's backups: their names and manifests, which is the newest, and which may be deleted.
+"""A cluster's backups: their names and manifests, and which is the newest.
 
 A backup is a snapshot and a manifest beside it, in a folder that is called like the cluster.  Its
 name says when it was taken, of which framework, generation and scheduler; a file with any other
@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import math
 import re
 from collections.abc import Iterable
 from functools import partial
@@ -17,7 +16,6 @@ from functools import partial
 import cattrs
 from attrs import field, frozen, validators
 
-from etcdmesos import units
 from etcdmesos.errors import EtcdMesosError
 
 SNAPSHOT = ".db"
@@ -159,48 +157,6 @@ def decode(data: bytes, cluster: str, name: str) -> Manifest:
     return manifest
 
 
-# Which backups may be deleted.  Whatever is in doubt stays.
-
-GENERATIONS_KEPT = 11
-"""The present one, and those before the last ten reseeds and restores."""
-LEFTOVERS_KEPT = 86400.0
-"""Seconds."""
-YOUNG = 3600.0
-"""Seconds.  Nothing younger is ever deleted (kops: cleanup.go)."""
-
-
-@frozen(kw_only=True)
-class Keep:
-    """How many of the newest are kept, and how long; a backup stays as long as either wants it.
-
-    None: this one wants none.  Not both are None.
-    """
-
-    count: int | None = None
-    seconds: float | None = None
-
-    @classmethod
-    def parse(cls, text: str) -> Keep:
-        """What `48`, `7d` or `48,7d` say.  Raises ValueError."""
-        count, seconds = None, None
-        try:
-            for part in map(str.strip, text.split(",")):
-                if part.isdecimal() and count is None:
-                    count = int(part)
-                elif part[-1:].isalpha() and seconds is None:
-                    seconds = units.seconds(part)
-                else:
-                    raise ValueError
-        except ValueError:
-            raise ValueError(
-                f"'{text}' is neither a number of backups (48) nor an age (90m, 12h, 7d, 4w) nor "
-                "both (48,7d)"
-            ) from None
-        if count == 0 or seconds == 0.0:
-            raise ValueError(f"'{text}': the newest backup is always kept, so 1 is the least")
-        return cls(count=count, seconds=seconds)
-
-
 @frozen(kw_only=True)
 class Catalogue:
     """What lies at the target, of one cluster."""
@@ -217,84 +173,6 @@ class Catalogue:
     @property
     def newest(self) -> Manifest | None:
         return next((one for one in self.backups if not one.leftover), None)
-
-
-def expired(
-    catalogue: Catalogue, keep: Keep, origin: str, apart: float = math.inf
-) -> tuple[str, ...]:
-    """The names that may be deleted, of this framework's only, oldest first.
-
-    `apart` is how many seconds there may be between two backups: what is more was a clock that
-    jumped, or nobody took any, and makes none of them older.
-
-    Never the newest one that counts, nor the newest one that is not a survivor's, of the last
-    generations.  Nothing younger than an hour, and what was left unfinished only while there is a
-    newer one that counts.
-    """
-    every = newest_first(m for m in catalogue.backups if origin_in(m.name) == origin)
-    ours = tuple(manifest for manifest in every if not manifest.leftover)
-    if not ours:
-        return ()
-    kept = _last_of_generations(ours)
-    ages = _ages(ours, catalogue.read_at, apart)
-    gone = [
-        (manifest.taken_at, manifest.name)
-        for number, manifest in enumerate(ours)
-        if manifest.name not in kept and _unwanted(number, ages[manifest.name], keep)
-    ]
-    gone += [
-        (begun_at, name)
-        for name, begun_at in catalogue.unfinished
-        if origin_in(name) == origin
-        and catalogue.read_at - begun_at > YOUNG
-        and begun_at < ours[0].taken_at
-    ]
-    gone += [(one.taken_at, one.name) for one in _old_leftovers(every, catalogue.read_at)]
-    return tuple(name for _, name in sorted(gone))
-
-
-def _old_leftovers(every: tuple[Manifest, ...], read_at: float) -> Iterable[Manifest]:
-    """Each stays for a day.  The one with the most writes stays with its generation."""
-    latest = sorted({one.generation for one in every})[-GENERATIONS_KEPT:]
-    leftovers = [one for one in every if one.leftover]
-    best = {one.generation: one for one in reversed(leftovers) if one.generation in latest}
-    old = (one for one in leftovers if read_at - one.taken_at > LEFTOVERS_KEPT)
-    return (one for one in old if one not in best.values())
-
-
-def _last_of_generations(ours: tuple[Manifest, ...]) -> set[str]:
-    """The newest backups of the present cluster, and those from before each reseed and restore."""
-    latest = sorted({manifest.generation for manifest in ours})[-GENERATIONS_KEPT:]
-    last: dict[tuple[int, bool], str] = {}
-    for manifest in ours:
-        outdone = manifest.survivor and (manifest.generation, False) in last
-        if manifest.generation in latest and not outdone:
-            last.setdefault((manifest.generation, manifest.survivor), manifest.name)
-    return set(last.values())
-
-
-def _ages(ours: tuple[Manifest, ...], read_at: float, apart: float) -> dict[str, float]:
-    """By name, how many seconds old each is at most: no older than any that it is newer than,
-    whatever the clock said when it was taken.  Less than 0 while its date is still to come."""
-    taken, since = {}, -math.inf
-    for manifest in reversed(ours):
-        if manifest.taken_at <= read_at:
-            since = max(since, manifest.taken_at)
-        taken[manifest.name] = max(since, manifest.taken_at)
-    ages, age, later = {}, 0.0, read_at
-    for manifest in ours:
-        at = taken[manifest.name]
-        if at <= read_at:
-            age, later = age + min(later - at, apart), at
-        ages[manifest.name] = age if at <= read_at else read_at - at
-    return ages
-
-
-def _unwanted(number: int, age: float, keep: Keep) -> bool:
-    """Whether nobody wants the backup of that age (seconds) that `number` newer ones precede."""
-    by_count = keep.count is not None and number < keep.count
-    by_age = keep.seconds is not None and age <= keep.seconds
-    return age > YOUNG and not by_count and not by_age
 
 
 # Which of several backups is the newest: the one that has most.  Dates are those of the hosts'

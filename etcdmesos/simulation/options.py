@@ -8,7 +8,7 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from etcdmesos.backups.manifest import Keep
+from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.placement.constraints import parse

@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 
 from etcdmesos.backups.keys import Entry
 from etcdmesos.backups.lost_writes import lost_writes
-from etcdmesos.backups.manifest import Keep, Manifest, expired
+from etcdmesos.backups.manifest import Manifest
+from etcdmesos.backups.retention import Keep, expired
 from etcdmesos.backups.source import NoSuchBackup, Source, choose
 from tests.backups.test_retention import DAY, OURS, catalogue, manifest
 

@@ -2,21 +2,15 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+
 import pytest
 from attrs import evolve
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from etcdmesos.backups.manifest import (
-    YOUNG,
-    Catalogue,
-    Keep,
-    Manifest,
-    expired,
-    name_of,
-    newest_first,
-    origin_of,
-)
+from etcdmesos.backups.manifest import Catalogue, Manifest, name_of, newest_first, origin_of
+from etcdmesos.backups.retention import YOUNG, Keep, expired
 
 NOW = 1_795_000_000.0
 OURS, OTHERS = origin_of("ours"), origin_of("others")
@@ -95,9 +89,15 @@ def test_the_newest_before_a_reseed_stays_beside_what_survived() -> None:
 
 
 AGES = st.floats(min_value=-DAY, max_value=30 * DAY)
+SOME = st.integers(1, 6) | st.none()
 KEEPS = st.builds(
-    Keep, count=st.integers(1, 6) | st.none(), seconds=st.floats(60, 20 * DAY) | st.none()
-).filter(lambda keep: keep.count is not None or keep.seconds is not None)
+    Keep,
+    count=SOME,
+    seconds=st.floats(60, 20 * DAY) | st.none(),
+    hourly=SOME,
+    daily=SOME,
+    weekly=SOME,
+).filter(lambda keep: keep != Keep())
 
 
 @given(st.lists(AGES, max_size=12), st.lists(AGES, max_size=4), KEEPS)
@@ -144,6 +144,71 @@ def test_a_clock_that_is_ahead_makes_nothing_old() -> None:
     assert gone == tuple(one.name for one in reversed(made[23:]))
 
 
+def taken_on(moment: str, number: int, *, survivor: bool = False) -> Manifest:
+    at = datetime.fromisoformat(moment).replace(tzinfo=UTC).timestamp()
+    return manifest(NOW - at, number=number, revision=number, survivor=survivor)
+
+
+def left_by(keep: str, *backups: Manifest) -> list[Manifest]:
+    gone = expired(catalogue(*backups), Keep.parse(keep), OURS)
+    return [one for one in backups if one.name not in gone]
+
+
+def test_a_week_ends_on_sunday_night_in_utc() -> None:
+    moments = ("2026-11-07 12:00", "2026-11-08 23:59", "2026-11-09 00:00", "2026-11-10 12:00")
+    _, sunday, _, tuesday = made = [taken_on(one, n + 2) for n, one in enumerate(moments)]
+    assert left_by("weekly=4", *made) == [sunday, tuesday]
+
+
+def test_days_without_a_backup_do_not_count() -> None:
+    made = [taken_on(f"2026-{month:02}-01 12:00", month) for month in range(2, 7)]
+    assert left_by("daily=3", *made) == made[-3:]
+
+
+def test_a_backup_without_quorum_does_not_displace_the_backup_of_its_day() -> None:
+    whole = taken_on("2026-11-01 12:00", 2)
+    survivor = taken_on("2026-11-01 13:00", 3, survivor=True)
+    newest = taken_on("2026-11-02 12:00", 4)
+    assert left_by("daily=2", whole, survivor, newest) == [whole, newest]
+
+
+def test_backups_dated_in_the_future_do_not_fill_a_tier() -> None:
+    days = ("2026-11-01", "2026-11-02", "2031-01-01", "2031-01-02")
+    made = [taken_on(day, n + 2) for n, day in enumerate(days)]
+    assert left_by("daily=2", *made) == made
+
+
+def newest_of_periods(history: list[Manifest], period: str, most: int | None) -> set[str]:
+    """By the calendar: `period` is a format of strftime."""
+    last = {datetime.fromtimestamp(m.taken_at, UTC).strftime(period): m.name for m in history}
+    return {last[one] for one in sorted(last, reverse=True)[: most or 0]}
+
+
+GAPS = st.sampled_from((600.0, 1800.0, 3600.0, 5 * 3600.0, DAY, 9 * DAY)) | st.floats(60, 2 * DAY)
+
+
+@settings(deadline=None)
+@given(st.lists(GAPS, min_size=40, max_size=120), KEEPS)
+def test_run_after_every_backup_for_weeks_it_leaves_exactly_what_the_rules_keep(
+    gaps: list[float], keep: Keep
+) -> None:
+    """No run deletes a backup that a tier needs later, and nothing else piles up."""
+    now, history, stored = NOW, [], []
+    for number, gap in enumerate(gaps, start=2):
+        now += round(gap)
+        history.append(manifest(NOW - now, number=number, revision=number))
+        stored.append(history[-1])
+        gone = expired(Catalogue(backups=newest_first(stored), read_at=now), keep, OURS)
+        stored = [one for one in stored if one.name not in gone]
+        assert {one.name for one in stored} == {
+            *(one.name for one in history[-(keep.count or 1) :]),
+            *(one.name for one in history if now - one.taken_at <= max(YOUNG, keep.seconds or 0)),
+            *newest_of_periods(history, "%F %H", keep.hourly),
+            *newest_of_periods(history, "%F", keep.daily),
+            *newest_of_periods(history, "%G-%V", keep.weekly),
+        }
+
+
 @pytest.mark.parametrize(
     ("text", "keep"),
     [
@@ -153,13 +218,19 @@ def test_a_clock_that_is_ahead_makes_nothing_old() -> None:
         ("90m,3", Keep(count=3, seconds=5400.0)),
         ("4w", Keep(seconds=28 * DAY)),
         (" 48, 1 week", Keep(count=48, seconds=7 * DAY)),
+        ("daily=7", Keep(daily=7)),
+        ("48,hourly=24,daily=7,weekly=4", Keep(count=48, hourly=24, daily=7, weekly=4)),
+        ("Weekly = 4, 2d, hourly=0", Keep(seconds=2 * DAY, hourly=0, weekly=4)),
     ],
 )
 def test_how_it_is_said(text: str, keep: Keep) -> None:
     assert Keep.parse(text) == keep
 
 
-@pytest.mark.parametrize("text", ["", "0", "x", "-1", "0d", "1,2", "1d,2d", "1y", "1,", "1.5"])
+@pytest.mark.parametrize("text", [
+    "", "0", "x", "-1", "0d", "1,2", "1d,2d", "1y", "1,", "1.5",
+    "daily", "daily=", "daily=0", "daily=-1", "daily=7d", "daily=1,daily=2", "yearly=1", "count=3",
+])  # fmt: skip
 def test_what_says_nothing_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="'"):
         Keep.parse(text)

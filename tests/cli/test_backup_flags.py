@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.backups.manifest import Keep
+from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source
 from etcdmesos.cli import backup_flags, ctl
 from etcdmesos.cli import scheduler_flags as flags

@@ -5,7 +5,8 @@ Written from the invariants of the charts, not from the plans that they check.
 
 from __future__ import annotations
 
-from etcdmesos.backups.manifest import GENERATIONS_KEPT, origin_in, origin_of
+from etcdmesos.backups.manifest import origin_in, origin_of
+from etcdmesos.backups.retention import GENERATIONS_KEPT
 from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
 from etcdmesos.cluster.restore.permission import under_way
 from etcdmesos.cluster.restore.record import Restore, RestoreStage

@@ -53,7 +53,8 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import expired, origin_of
+from etcdmesos.backups.manifest import origin_of
+from etcdmesos.backups.retention import expired
 from etcdmesos.cluster.connections import missing_link
 from etcdmesos.cluster.health.assessment import assess, down, has_quorum, statuses, voters
 from etcdmesos.cluster.leftovers.known import ignores_hold

@@ -10,7 +10,7 @@ import math
 
 from attrs import field, frozen
 
-from etcdmesos.backups.manifest import Keep
+from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.placement.constraints import Constraint
 from etcdmesos.protocol.orders import Tool

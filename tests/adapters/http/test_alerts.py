@@ -12,7 +12,7 @@ import yaml
 from attrs import evolve
 
 from etcdmesos.adapters.http.client import Limits, request
-from etcdmesos.backups.manifest import Keep
+from etcdmesos.backups.retention import Keep
 from etcdmesos.cluster.reseed.record import Reseeded
 from etcdmesos.cluster.restore.record import Restored
 from etcdmesos.cluster.state.settings import BackupSettings

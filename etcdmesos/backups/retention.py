@@ -1,0 +1,165 @@
+"""Which backups may be deleted: what `-backup-keep` says, and what stays whatever it says.
+
+A backup is kept if any one rule keeps it.  Whatever is in doubt stays.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+
+from attrs import frozen
+
+from etcdmesos import units
+from etcdmesos.backups.manifest import Catalogue, Manifest, newest_first, origin_in
+
+GENERATIONS_KEPT = 11
+"""The present one, and those before the last ten reseeds and restores."""
+LEFTOVERS_KEPT = 86400.0
+"""Seconds."""
+YOUNG = 3600.0
+"""Seconds.  Nothing younger is ever deleted (kops: cleanup.go)."""
+TIERS = {"hourly": 3600, "daily": 86400, "weekly": 7 * 86400}
+"""The length of each tier's periods, in seconds."""
+_A_MONDAY = 4 * 86400
+"""Unix time of a Monday's midnight in UTC, from which periods are counted."""
+
+
+@frozen(kw_only=True)
+class Keep:
+    """The rules of `-backup-keep`.  None: there is no such rule.  At least one is set."""
+
+    count: int | None = None
+    """So many of the newest backups."""
+    seconds: float | None = None
+    """All backups up to this age."""
+    hourly: int | None = None
+    """The newest backup of each of the last so many hours that have a backup."""
+    daily: int | None = None
+    """The same for days, in UTC."""
+    weekly: int | None = None
+    """The same for weeks, which start on Monday."""
+
+    @classmethod
+    def parse(cls, text: str) -> Keep:
+        """What `48`, `7d`, `daily=7` or a list such as `48,7d,weekly=4` say.  Raises ValueError."""
+        try:
+            rules = [_rule(part.strip()) for part in text.split(",")]
+        except ValueError:
+            raise ValueError(
+                f"'{text}' is not a number of backups (48), an age (90m, 12h, 7d, 4w), a tier "
+                "(hourly=24, daily=7, weekly=4) or a list of these (48,daily=7)"
+            ) from None
+        given = dict(rules)
+        if len(given) < len(rules):
+            raise ValueError(f"'{text}': give the number, the age and each tier only once")
+        if 0 in (given.get("count"), given.get("seconds")) or not any(given.values()):
+            raise ValueError(f"'{text}': the newest backup is always kept, so 1 is the least")
+        seconds = given.pop("seconds", None)
+        return cls(seconds=seconds, **{name: int(number) for name, number in given.items()})
+
+
+def _rule(text: str) -> tuple[str, float]:
+    """The field of Keep that `text` sets, and its value.  Raises ValueError."""
+    tier, _, number = map(str.strip, text.lower().partition("="))
+    if tier in TIERS and number.isdecimal():
+        return tier, int(number)
+    if text.isdecimal():
+        return "count", int(text)
+    if text[-1:].isalpha():
+        return "seconds", units.seconds(text)
+    raise ValueError(text)
+
+
+def expired(
+    catalogue: Catalogue, keep: Keep, origin: str, apart: float = math.inf
+) -> tuple[str, ...]:
+    """The names that may be deleted, of this framework's only, oldest first.
+
+    `apart` is how many seconds there may be between two backups: what is more was a clock that
+    jumped, or nobody took any, and makes none of them older.
+
+    Never the newest one that counts, nor the newest one that is not a survivor's, of the last
+    generations.  Nothing younger than an hour, and what was left unfinished only while there is a
+    newer one that counts.
+    """
+    every = newest_first(m for m in catalogue.backups if origin_in(m.name) == origin)
+    ours = tuple(manifest for manifest in every if not manifest.leftover)
+    if not ours:
+        return ()
+    kept = _last_of_generations(ours) | _in_tiers(ours, keep, catalogue.read_at)
+    ages = _ages(ours, catalogue.read_at, apart)
+    gone = [
+        (manifest.taken_at, manifest.name)
+        for number, manifest in enumerate(ours)
+        if manifest.name not in kept and _unwanted(number, ages[manifest.name], keep)
+    ]
+    gone += [
+        (begun_at, name)
+        for name, begun_at in catalogue.unfinished
+        if origin_in(name) == origin
+        and catalogue.read_at - begun_at > YOUNG
+        and begun_at < ours[0].taken_at
+    ]
+    gone += [(one.taken_at, one.name) for one in _old_leftovers(every, catalogue.read_at)]
+    return tuple(name for _, name in sorted(gone))
+
+
+def _old_leftovers(every: tuple[Manifest, ...], read_at: float) -> Iterable[Manifest]:
+    """Each stays for a day.  The one with the most writes stays with its generation."""
+    latest = sorted({one.generation for one in every})[-GENERATIONS_KEPT:]
+    leftovers = [one for one in every if one.leftover]
+    best = {one.generation: one for one in reversed(leftovers) if one.generation in latest}
+    old = (one for one in leftovers if read_at - one.taken_at > LEFTOVERS_KEPT)
+    return (one for one in old if one not in best.values())
+
+
+def _last_of_generations(ours: tuple[Manifest, ...]) -> set[str]:
+    """The newest backups of the present cluster, and those from before each reseed and restore."""
+    latest = sorted({manifest.generation for manifest in ours})[-GENERATIONS_KEPT:]
+    last: dict[tuple[int, bool], str] = {}
+    for manifest in ours:
+        outdone = manifest.survivor and (manifest.generation, False) in last
+        if manifest.generation in latest and not outdone:
+            last.setdefault((manifest.generation, manifest.survivor), manifest.name)
+    return set(last.values())
+
+
+def _in_tiers(ours: tuple[Manifest, ...], keep: Keep, read_at: float) -> set[str]:
+    """The names that the tiers keep; `ours` are newest first.
+
+    Periods without a backup are not counted, so an outage or a clock that jumps ahead empties no
+    tier.  A backup that may lack acknowledged writes, or is dated in the future, counts for none.
+    """
+    eligible = [one for one in ours if not one.survivor and one.taken_at <= read_at]
+    kept: set[str] = set()
+    for tier, length in TIERS.items():
+        newest: dict[float, str] = {}
+        for manifest in eligible:
+            newest.setdefault((manifest.taken_at - _A_MONDAY) // length, manifest.name)
+        kept.update(list(newest.values())[: getattr(keep, tier) or 0])
+    return kept
+
+
+def _ages(ours: tuple[Manifest, ...], read_at: float, apart: float) -> dict[str, float]:
+    """By name, how many seconds old each is at most: no older than any that it is newer than,
+    whatever the clock said when it was taken.  Less than 0 while its date is still to come."""
+    taken, since = {}, -math.inf
+    for manifest in reversed(ours):
+        if manifest.taken_at <= read_at:
+            since = max(since, manifest.taken_at)
+        taken[manifest.name] = max(since, manifest.taken_at)
+    ages, age, later = {}, 0.0, read_at
+    for manifest in ours:
+        at = taken[manifest.name]
+        if at <= read_at:
+            age, later = age + min(later - at, apart), at
+        ages[manifest.name] = age if at <= read_at else read_at - at
+    return ages
+
+
+def _unwanted(number: int, age: float, keep: Keep) -> bool:
+    """Whether nobody wants the backup of that age (seconds) that `number` newer ones precede."""
+    by_count = keep.count is not None and number < keep.count
+    by_age = keep.seconds is not None and age <= keep.seconds
+    return age > YOUNG and not by_count and not by_age
