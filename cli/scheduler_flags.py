@@ -124,8 +124,9 @@ FLAGS = (
         f.Flag("auto-compaction-retention", f.auto_compaction, "", "how long etcd keeps "
                "history: 30m, 12h, or 0 for ever", unset="1h for a new cluster; unchanged for an "
                "existing one"),
-        f.Flag("auto-defrag", f.boolean, False, "free space automatically when etcd refuses "
-               "writes (NOSPACE); otherwise run etcd-mesos-ctl defrag"),
+        f.Flag("auto-defrag", f.boolean, False, "defragment members that are near their quota, "
+               "and also compact all history when etcd refuses writes (NOSPACE); otherwise run "
+               "etcd-mesos-ctl defrag"),
         f.Flag("plain-metrics", f.boolean, False, "new members have one more port, for /metrics "
                "and /health alone, which asks for no certificate and speaks no TLS"),
         f.Flag("rolling-update", f.OneOf(tuple(one.value for one in RollingUpdate)), "manual",

@@ -56,6 +56,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: paused for hours; nothing is repaired in the meantime"
           action: "`etcd-mesos-ctl status` says why; `etcd-mesos-ctl resume`"
+      - alert: EtcdNearQuota
+        expr: max by (job) (etcd_mesos_findings{name="near_quota"}) > 0
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: a database has 80 % of its quota or more"
+          action: "`etcd-mesos-ctl status` shows the time left; free space or raise the quota (docs/etcd.md, the quota)"
       - alert: EtcdWritesRefused
         expr: max by (job) (etcd_mesos_findings{name="nospace"}) > 0
         labels: {severity: page}

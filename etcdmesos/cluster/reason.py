@@ -373,6 +373,17 @@ class Code(enum.Enum):
     ETCD_REFUSED = "etcd said: {said}"
 
     # Space is freed in etcd
+    QUOTA_NEARLY_REACHED = (
+        "the database of {member} has {size}, {percent} % of its quota of {quota}, and {outlook} "
+        "(defragmenting would free {free})"
+    )
+    FULL_SOON = "will be full in {left} at the present growth"
+    NO_GROWTH = "is not growing"
+    GROWTH_UNKNOWN = "its growth is not measured yet"
+    DEFRAG_BEGUN_EARLY = (
+        "freeing space before the quota is reached: members with free pages will be defragmented "
+        "one by one, and no history is compacted"
+    )
     DEFRAG_ADVISED = (
         "etcd-mesos-ctl defrag frees space and disarms the alarm[; the last time: {because}]"
     )

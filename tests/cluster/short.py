@@ -175,7 +175,10 @@ _WORDS: dict[type[Command], Callable[[Any], str]] = {
     c.PromoteLearner: lambda a: f"promote {a.member} ({a.id})",
     c.RemoveMember: lambda a: f"remove {a.member or 'one unknown'} ({a.id})",
     c.MoveLeader: lambda a: f"transfer leadership to {a.member}",
-    c.Defragment: lambda a: f"defragment {a.member}, without history before {a.revision}",
+    c.Defragment: lambda a: (
+        f"defragment {a.member}, "
+        + (f"without history before {a.revision}" if a.revision else "keeping its history")
+    ),
     c.DisarmAlarm: lambda a: f"disarm {a.alarm.kind} of {a.alarm.member_id}",
     c.ReadCatalogue: lambda _: "read what is backed up",
     c.PrepareUpload: lambda a: f"open a backup of {a.size} bytes",

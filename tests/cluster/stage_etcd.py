@@ -121,7 +121,7 @@ class Etcd:
             revision=int(self.options.get("revision", 1)),
             alarms=self._alarms(),
             version=self.options.get("runs", "3.5.30"),
-            db_size=int(self.options.get("db", 20480)),
+            **self._sizes(probe.member),
         )
         leader = self.options.get("leader", self.seed)
         if self.seed and leader != "none":
@@ -144,6 +144,11 @@ class Etcd:
         if self.options.get("behind") == probe.member:
             says = evolve(says, applied_index=self.committed * 8 // 10)
         return e.MemberProbed(member=probe.member, health=says)
+
+    def _sizes(self, member: str) -> dict[str, int]:
+        """`db=900 in-use=500` in bytes, for all; `db-etcd-2=500` for that member."""
+        size = int(self.options.get(f"db-{member}", self.options.get("db", 20480)))
+        return {"db_size": size, "db_size_in_use": int(self.options.get("in-use", size))}
 
     def _alarms(self) -> tuple[Alarm, ...]:
         """Of the whole cluster: everybody names them all."""

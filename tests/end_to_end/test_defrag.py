@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import signal
 import subprocess
 from pathlib import Path
@@ -98,6 +99,53 @@ def test_writes_go_on_after_one_command(version: str, tmp_path: Path) -> None:
         etcdctl(version, endpoints, "put", "key", "small", user=ROOT)
         until(lambda: get(admin, "/healthz")[0] == 200, "it is well")
         assert [etcd_process(tmp_path, member["name"]) for member in members] == processes
+
+
+@on_each_etcd
+def test_reclaims_free_pages_before_the_quota(version: str, tmp_path: Path) -> None:
+    """The warning comes first.  Once a compaction leaves free pages, -auto-defrag reclaims them.
+    No write is refused, and the remaining history can still be read."""
+    quota = 16 * 1024 * 1024
+    with local(
+        tmp_path,
+        f"-agents={SIZE}",
+        f"-etcd-bin={etcd_binary(version)}",
+        f"-etcd-option=quota-backend-bytes={quota}",
+        "-auto-defrag",
+        "-probe-interval-seconds=0.2",
+    ) as daemon:
+        admin = daemon.wait_for("dashboard: http://").split("/")[0]
+        endpoints = ",".join(member["clientURL"] for member in stats(admin)["members"])
+
+        def put(key: str, value: str) -> int:
+            answer = etcdctl(version, endpoints, "put", key, value, "-w", "json")
+            return int(json.loads(answer)["header"]["revision"])
+
+        def warned() -> list[str]:
+            return [f["member"] for f in stats(admin)["findings"] if f["name"] == "near_quota"]
+
+        def smallest() -> int:
+            answer = etcdctl(version, endpoints, "endpoint", "status", "-w", "json")
+            return min(int(one["Status"]["dbSize"]) for one in json.loads(answer))
+
+        while smallest() < 0.82 * quota:
+            put("large", "x" * 100_000)
+        until(lambda: len(warned()) == SIZE, "every member is reported")
+        assert "% of its quota of 16.0 MiB" in ctl(tmp_path, admin, "status")
+        metrics = get(admin, "/metrics")[1]
+        assert f'etcd_mesos_findings{{name="near_quota"}} {SIZE}.0' in metrics
+        assert metrics.count("etcd_mesos_member_db_quota_bytes{") == SIZE
+        assert stats(admin)["defrag"] is None
+
+        old = put("key", "old")
+        put("key", "new")
+        etcdctl(version, endpoints, "compact", "--physical", str(old))
+        # etcd counts pages as free only after later writes.
+        until(lambda: put("other", "") and not warned(), "the space is reclaimed")
+        until(lambda: not stats(admin)["defrag"]["under_way"], "the run has finished")
+        run = stats(admin)["defrag"]
+        assert (len(run["done"]), run["failed"]) == (SIZE, False)
+        assert "old" in etcdctl(version, endpoints, "get", "key", f"--rev={old}")
 
 
 @pytest.mark.long

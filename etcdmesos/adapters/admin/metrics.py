@@ -5,7 +5,7 @@ here, and every name in it is a promise to somebody's alert.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import (
@@ -19,6 +19,7 @@ from prometheus_client.registry import Collector
 
 from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.health.space import spaces
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status import backups, report
 from etcdmesos.cluster.status.findings import FindingKind
@@ -65,6 +66,7 @@ class Metrics(Collector):
         yield from _of_the_last_restore(model, now)
         yield from _of_backups(model, now)
         yield from _of_members(model, now)
+        yield from _of_space(model, now)
         yield from _of_findings(model, now)
         yield _one_of("role", "Whether this scheduler acts", ROLES, report.role(model))
         yield _one_of("phase", "The cluster's phase", self._phases, model.phase)
@@ -172,6 +174,29 @@ def _of_members(model: Model, now: float) -> Iterator[Metric]:
             size.add_metric(values, member["dbSize"])
     yield serving
     yield size
+
+
+def _of_space(model: Model, now: float) -> Iterator[Metric]:
+    found = spaces(model, now)
+    for name, text, values in (
+        ("db_quota_bytes", "Size at which it refuses writes", {s.member: s.quota for s in found}),
+        ("db_free_bytes", "What defragmenting would free", {s.member: s.free for s in found}),
+        (
+            "db_full_in_seconds",
+            "Time until the quota is reached at the present growth; +Inf without growth",
+            {s.member: s.seconds_left for s in found},
+        ),
+    ):
+        yield _per_member(model, name, text, values)
+
+
+def _per_member(model: Model, name: str, text: str, values: Mapping[str, float | None]) -> Metric:
+    """A gauge with a series for each member that has a value."""
+    family = GaugeMetricFamily(f"{PREFIX}member_{name}", text, labels=["member", "hostname"])
+    for member in model.record.members:
+        if (value := values.get(member.name)) is not None:
+            family.add_metric([member.name, member.hostname], value)
+    return family
 
 
 def _of_findings(model: Model, now: float) -> Iterator[Metric]:

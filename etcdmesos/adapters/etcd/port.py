@@ -257,7 +257,8 @@ class EtcdMaintenance(_ToMembers):
         patient = self._gateway(command, self._seconds)
         quick = self._gateway(command, self._timeout)
         before = quick.status().db_size
-        patient.compact(command.revision)
+        if command.revision:
+            patient.compact(command.revision)
         patient.defragment()
         return Defragmented(
             member=command.member,

@@ -2,6 +2,9 @@
 
 A member answers no client while it is defragmented.  So the next one has to wait until all members
 have answered again, and the leader comes last.
+
+A full run compacts all history first, and disarms NOSPACE at the end.  An early run begins while
+etcd still accepts writes.  It only reclaims free pages, so that clients keep their history.
 """
 
 from __future__ import annotations
@@ -10,6 +13,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.health.assessment import NOSPACE, Assessment, assess, missed_anew, voters
+from etcdmesos.cluster.health.space import spaces
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DefragmentMember
@@ -21,6 +25,11 @@ from etcdmesos.statemachine.context import event_of
 
 BY_ITSELF_AGAIN = 600.0
 """Seconds between two automatic runs: soon after one there is nothing to gain."""
+EARLY_AGAIN = 3600.0
+"""Seconds between any run and the next early one.  Each compaction leaves new free pages, and
+members must not stop answering every few minutes for those."""
+EARLY_DELAY = 10.0
+"""Seconds before the first step of an early run: members do not finish a compaction together."""
 
 
 def begin(context: Context) -> Context:
@@ -49,6 +58,8 @@ def plan_defrag(context: Context) -> Context:
     if run is None or not run.under_way or model.under_way(Defragment, DisarmAlarm):
         return context
     state = assess(model, context.now)
+    if run.early and _refuses_writes(state):
+        return _done(context, run)  # the alarm needs a full run
     if (why_not := gate.objection(model, DefragmentMember(), context.now)) is not None:
         give_up = run.since + model.settings.defrag_patience
         if context.now >= give_up:
@@ -57,17 +68,43 @@ def plan_defrag(context: Context) -> Context:
         return context.wake_by(give_up)
     if any(model.view(m.name).latest_at <= run.since for m in voters(model.record)):
         return context  # the next probes will show
+    if run.early:
+        return _reclaim(context, run, state)
     return _defragment(context, run, state) or _disarm(context, run, state)
 
 
 def _begin_by_itself(context: Context) -> Context:
     model, run = context.model, context.model.defrag
-    full = any(alarm.kind == NOSPACE for alarm in assess(model, context.now).alarms)
-    if not (model.settings.auto_defrag and full) or (run is not None and run.under_way):
+    if not model.settings.auto_defrag or (run is not None and run.under_way):
         return context
-    if run is not None and context.now < run.began + BY_ITSELF_AGAIN:
+    if not _refuses_writes(assess(model, context.now)):
+        return _begin_early(context)
+    if run is not None and not run.early and context.now < run.began + BY_ITSELF_AGAIN:
         return context.wake_by(run.began + BY_ITSELF_AGAIN)
     return begin(context) if gate.allows(model, DefragmentMember(), context.now) else context
+
+
+def _begin_early(context: Context) -> Context:
+    model, now, last = context.model, context.now, context.model.defrag
+    if last is not None and now < last.began + EARLY_AGAIN:
+        return context
+    due = any(space.nearly_full and space.worth_freeing for space in spaces(model, now))
+    if not due or not gate.allows(model, DefragmentMember(), now):
+        return context
+    members = tuple(member.name for member in voters(model.record))
+    run = DefragRun(began=now, revision=0, early=True, left=members, since=now + EARLY_DELAY)
+    return context.update(defrag=run)
+
+
+def _reclaim(context: Context, run: DefragRun, state: Assessment) -> Context:
+    """The next step of an early run, which skips the members that have too few free pages."""
+    gaining = {space.member for space in spaces(context.model, context.now) if space.worth_freeing}
+    run = evolve(run, left=tuple(name for name in run.left if name in gaining))
+    return _defragment(context.update(defrag=run), run, state) or _done(context, run)
+
+
+def _refuses_writes(state: Assessment) -> bool:
+    return any(alarm.kind == NOSPACE for alarm in state.alarms)
 
 
 def _defragment(context: Context, run: DefragRun, state: Assessment) -> Context | None:
@@ -89,9 +126,7 @@ def _disarm(context: Context, run: DefragRun, state: Assessment) -> Context:
     """Have etcd accept writes again, if every member has room for them."""
     raised = [a for a in state.alarms if a.kind == NOSPACE and a not in run.disarmed]
     if not raised:
-        freed = mebibytes(sum(one.before - one.after for one in run.done))
-        alarm = NOSPACE if run.disarmed else ""
-        return _over(context, run, Reason(Code.DEFRAG_DONE, freed=freed, alarm=alarm))
+        return _done(context, run)
     full = next((one for one in run.done if one.quota and one.after >= one.quota), None)
     if full is not None:
         sizes = {"size": mebibytes(full.after), "quota": mebibytes(full.quota)}
@@ -101,6 +136,12 @@ def _disarm(context: Context, run: DefragRun, state: Assessment) -> Context:
     # Best the leader; a member that somebody else has added may lead, too.
     through = next((m for m in ours if m.id == state.leader), ours[0])
     return context.ask(DisarmAlarm(member=through.name, alarm=raised[0], **through.reached))
+
+
+def _done(context: Context, run: DefragRun) -> Context:
+    freed = mebibytes(sum(one.before - one.after for one in run.done))
+    alarm = NOSPACE if run.disarmed else ""
+    return _over(context, run, Reason(Code.DEFRAG_DONE, freed=freed, alarm=alarm))
 
 
 def _over(context: Context, run: DefragRun, outcome: Reason, *, failed: bool = False) -> Context:
@@ -135,6 +176,8 @@ def take_defrag_outcome(context: Context, command: Command) -> Context:
 
 def objection_to_defrag(model: Model, now: float) -> str:
     """Why the operator can't have space freed now; "" when he can."""
+    if model.defrag is not None and model.defrag.under_way and model.defrag.early:
+        return "not now: -auto-defrag is defragmenting members; try again when it has finished"
     if (under_way := doing(model)) is not None:
         return str(under_way)
     if refused := refused_in(model.phase, DefragAsked):

@@ -18,6 +18,7 @@ from etcdmesos.cluster.membership.replacement import strangers
 from etcdmesos.cluster.moving.members import as_listed, outsiders
 from etcdmesos.cluster.reseed.members import in_reach
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.growth import Growth
 from etcdmesos.cluster.state.model import Context, MemberView, ProgressView, without
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.etcd.members import MemberHealth, MemberList
@@ -38,6 +39,7 @@ def take_health(context: Context) -> Context:
         leaderless_since=_leaderless_since(view, event.health, context.now),
         previous=view.latest,
         probe_at=next_probe_at(context.model, event.member, context.now),
+        growth=_growth(view, event.health, context.now),
     )
     context = context.update(views={**context.model.views, event.member: seen})
     if event.member in context.model.lost_at and member in in_reach(context.model):
@@ -65,6 +67,11 @@ def _moved(view: MemberView, health: MemberHealth) -> bool:
         or view.failing_since is not None
         or health.applied_index != latest.applied_index
     )
+
+
+def _growth(view: MemberView, health: MemberHealth, now: float) -> Growth:
+    """A member that is still joining copies data, which is not growth."""
+    return view.growth.seeing(health.db_size_in_use, now) if health.serving_voter else view.growth
 
 
 def _leaderless_since(view: MemberView, health: MemberHealth, now: float) -> float | None:

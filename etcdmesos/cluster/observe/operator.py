@@ -218,7 +218,8 @@ def take_move_leader(context: Context) -> Context:
 def take_defrag(context: Context) -> Context:
     """Begin to free space in etcd."""
     model = context.model
-    if not not_now(context) and (under_way := defrag.doing(model)) is not None:
+    compacts = model.defrag is not None and not model.defrag.early
+    if compacts and not not_now(context) and (under_way := defrag.doing(model)) is not None:
         return accepted(context, str(under_way))
     if objection := not_now(context) or defrag.objection_to_defrag(model, context.now):
         return refused(context, objection)

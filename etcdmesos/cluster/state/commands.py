@@ -253,7 +253,7 @@ class MoveLeader(ToMember, Paced):
 @frozen(kw_only=True)
 class Defragment(ToMember):
     """Compact the history before `revision`, wait until this member has deleted it, and defragment
-    the member's database.
+    the member's database.  With revision 0, nothing is compacted.
 
     The member answers no client in the meantime.  Ends in MemberDefragmented or a failure.
     """

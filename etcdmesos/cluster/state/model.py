@@ -15,6 +15,7 @@ from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.placement.selection import AgentFailures, Attempts
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.reseed.record import ReseedStage
+from etcdmesos.cluster.state.growth import Growth
 from etcdmesos.cluster.state.record import Member, Pause, Record
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.views import (
@@ -149,6 +150,7 @@ class MemberView:
     refusal: str = ""
     """Its error, if it refuses to report its status: so it is alive, but no more is known."""
     probe_at: float = 0.0
+    growth: Growth = field(factory=Growth)
 
 
 NEVER_PROBED = MemberView()

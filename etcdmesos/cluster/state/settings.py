@@ -301,7 +301,7 @@ class Settings:
     rollout_settle: float = 10.0
     """How long all members must have been healthy before a rollout changes the next one."""
     auto_defrag: bool = False
-    """Whether space is freed as soon as etcd raises NOSPACE."""
+    """Whether space is freed automatically: near the quota, and when etcd raises NOSPACE."""
     defrag_patience: float = 120.0
     """How long all members may take to serve again, after one was defragmented."""
 

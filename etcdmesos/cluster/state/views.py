@@ -155,7 +155,9 @@ class DefragRun:
 
     began: float
     revision: int
-    """The history before this revision is deleted."""
+    """The history before this revision is deleted; 0 in an early run."""
+    early: bool = False
+    """The run began before the quota was reached.  It only reclaims free pages."""
     left: tuple[str, ...]
     """Members that have yet to be defragmented."""
     since: float

@@ -112,6 +112,9 @@ findings:
   stuck_applied_index:
     means: One member has fallen behind, or is stuck
     do: Check its disk, and its CPU share (`-sandbox-cpu-limit`)
+  near_quota:
+    means: A member's database has 80 % of its quota or more.  At 100 % etcd refuses writes
+    do: Delete keys, run `etcd-mesos-ctl defrag`, or raise [the quota](etcd.md#the-quota)
   nospace:
     means: The database has reached etcd's quota, so writes are refused
     do: "`etcd-mesos-ctl defrag`: see [the quota](etcd.md#the-quota)"

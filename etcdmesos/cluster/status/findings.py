@@ -31,6 +31,7 @@ from etcdmesos.cluster.state.views import RISES, WINDOW
 from etcdmesos.cluster.status.leftovers import lost_writes
 from etcdmesos.cluster.status.progress import remedy
 from etcdmesos.cluster.status.recovery import of_the_loss
+from etcdmesos.cluster.status.space import nearly_full
 from etcdmesos.etcd.errors import distrusts
 from etcdmesos.etcd.members import UNKNOWN
 from etcdmesos.mesos.tasks import TaskState
@@ -55,6 +56,7 @@ class FindingKind(enum.Enum):
     CLUSTER_ID_MISMATCH = "cluster_id_mismatch"
     STUCK_COMMIT_INDEX = "stuck_commit_index"
     STUCK_APPLIED_INDEX = "stuck_applied_index"
+    NEAR_QUOTA = "near_quota"
     NOSPACE = "nospace"
     CORRUPT = "corrupt"
     NO_ACCESS = "no_access"
@@ -96,6 +98,7 @@ def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
         *_of_those_out_of_sight(model, state),
         *_of_the_learner(model, now),
         *_of_alarms(model, state),
+        *(_finding(FindingKind.NEAR_QUOTA, r, name) for name, r in nearly_full(model, state, now)),
         *_of_progress(model, state, now),
         *_of_access(model),
         *_of_the_list(model),

@@ -141,7 +141,8 @@ def _defrag(model: Model) -> Progress | None:
     # The one being defragmented now comes first, and the leader last.
     left = sorted(run.left, key=lambda name: name != member_asked(model))
     names = (*(one.member for one in run.done), *left)
-    steps = (*(f"defragment {name}" for name in names), "let clients write again")
+    last = () if run.early else ("let clients write again",)
+    steps = (*(f"defragment {name}" for name in names), *last)
     return Progress("freeing space in etcd", steps, len(run.done))
 
 
@@ -302,7 +303,8 @@ def defrag_news(before: Model, after: Model) -> Iterator[tuple[Reason, bool]]:
     if run is None or run is was:
         return
     if was is None or was.began != run.began:
-        yield Reason(Code.DEFRAG_BEGUN, members=run.left), False
+        code = Code.DEFRAG_BEGUN_EARLY if run.early else Code.DEFRAG_BEGUN
+        yield Reason(code, members=run.left), False
     known = was.done if was is not None and was.began == run.began else ()
     for one in run.done[len(known) :]:
         yield _freed(one), False

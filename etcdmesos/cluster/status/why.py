@@ -39,7 +39,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.backups import remedy
-from etcdmesos.cluster.status.findings import findings
+from etcdmesos.cluster.status.findings import FindingKind, findings
 from etcdmesos.cluster.status.leftovers import of_the_room
 from etcdmesos.cluster.status.moving import of_the_adoption, of_the_move
 from etcdmesos.cluster.status.progress import of_the_rollout
@@ -239,7 +239,10 @@ def _counted(model: Model, state: Assessment, now: float) -> Reason:
 
 
 def _found(model: Model, state: Assessment, now: float) -> Iterator[Reason]:
-    return (finding.reason for finding in findings(model, state, now))
+    """The findings' reasons.  Members fill up together, so one warning of the quota is enough."""
+    found = findings(model, state, now)
+    repeated = [one for one in found if one.kind is FindingKind.NEAR_QUOTA][1:]
+    return (finding.reason for finding in found if finding not in repeated)
 
 
 def _membership(model: Model, now: float) -> Iterator[Reason]:

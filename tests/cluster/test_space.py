@@ -1,0 +1,92 @@
+"""The warning before the quota, and its estimate of the time left."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import pytest
+
+from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.state.commands import Defragment
+from etcdmesos.cluster.status.findings import findings
+from tests.cluster.stage import Stage
+
+MIB = 1024 * 1024
+
+
+def probed(sizes: Iterable[tuple[float, float]], more: str = "") -> Stage:
+    """One member with a quota of 1000 MiB; (file, in use) in MiB for each 10 seconds."""
+    stage = Stage()
+    stage.play(f"given healthy size=1 quota_bytes={1000 * MIB}")
+    for size, in_use in sizes:
+        stage.play(f"etcd etcd-1 db={int(size * MIB)} in-use={int(in_use * MIB)} {more}\ntick 10")
+    return stage
+
+
+def warnings(stage: Stage) -> list[str]:
+    assert stage.model is not None
+    found = findings(stage.model, assess(stage.model, stage.now), stage.now)
+    return [f"{finding.kind.value}: {finding.text}" for finding in found]
+
+
+def test_warns_from_80_percent() -> None:
+    assert warnings(probed([(799, 700)])) == []
+    [warning] = warnings(probed([(800, 700)]))
+    assert warning == (
+        "near_quota: the database of etcd-1 has 800.0 MiB, 80 % of its quota of 1000.0 MiB, and "
+        "its growth is not measured yet (defragmenting would free 100.0 MiB)"
+    )
+
+
+def test_the_warning_clears() -> None:
+    assert warnings(probed([(900, 500), (500, 500)])) == []
+
+
+def test_the_alarm_replaces_the_warning() -> None:
+    [warning] = warnings(probed([(1000, 1000)], "nospace=etcd-1"))
+    assert warning.startswith("nospace")
+
+
+def test_defragments_nothing_without_the_flag() -> None:
+    assert not any(isinstance(one, Defragment) for one in probed([(900, 100)] * 6).asked)
+
+
+# Each growing case has 1 MiB per 10 s and ends at 820 MiB in use, so 30 minutes are left.
+RISE = [750 + n for n in range(71)]
+OUTLOOKS = {
+    "steady growth": ([(n, n) for n in RISE], "full in about 30 minutes"),
+    "the file grows in steps": ([(n + -n % 64, n) for n in RISE], "full in about 30 minutes"),
+    "free pages fill first": ([(950, n) for n in RISE], "full in about 30 minutes"),
+    "after a compaction": (
+        [(950, n) for n in [950] * 70 + RISE[-10:]],
+        "full in about 30 minutes",
+    ),
+    "after a defragmentation": (
+        [(990, 830)] * 70 + [(n, n) for n in RISE[-10:]],
+        "full in about 30 minutes",
+    ),
+    "after a quiet time": (
+        [(n, n) for n in [RISE[-10]] * 70 + RISE[-10:]],
+        "full in about 30 minutes",
+    ),
+    "fast": ([(n, n) for n in range(100, 901, 100)], "full in less than 2 minutes"),
+    "slow": ([(820, 400 + n / 100) for n in range(71)], "full in about 7 days"),
+    "no growth": ([(900, 900)] * 70, "is not growing"),
+    "growth has stopped": ([(n, n) for n in RISE + [820] * 65], "is not growing"),
+    "one page more": ([(900, 800)] * 70 + [(900, 800.0001)] * 2, "is not growing"),
+    "shrinking": ([(900, n) for n in reversed(RISE)], "is not growing"),
+}
+
+
+@pytest.mark.parametrize("case", OUTLOOKS)
+def test_estimates_the_time_left(case: str) -> None:
+    sizes, outlook = OUTLOOKS[case]
+    [warning] = warnings(probed(sizes))
+    assert outlook in warning
+
+
+def test_a_new_scheduler_measures_again() -> None:
+    stage = probed([(n, n) for n in RISE])
+    stage.play("start\nrecord stored\nsubscribed fw-1\nrunning etcd-1 reconciled\ntick 10")
+    [warning] = warnings(stage)
+    assert "its growth is not measured yet" in warning
