@@ -46,6 +46,7 @@ OF_ANY_PROGRAM = (
     "certificate-lifetime",
     "cluster-name",
     "cluster-size",
+    "compare-interval",
     "constraints",
     "data-dir",
     "delete-newer",

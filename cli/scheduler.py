@@ -33,7 +33,7 @@ from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.library import BackupPort
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.certificates.identity import Identity, Who
-from etcdmesos.adapters.etcd.port import EtcdAdapter, EtcdMaintenance
+from etcdmesos.adapters.etcd.port import EtcdAdapter, EtcdHashing, EtcdMaintenance
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.http.artifacts import ArtifactServer, Relay
 from etcdmesos.adapters.http.server import HttpServer, numeric
@@ -338,6 +338,7 @@ def _attach_ports(
         EtcdAdapter(runtime.post, probe_timeout=timeout, progress_timeout=timeout, **whose)
     )
     runtime.attach(EtcdMaintenance(runtime.post, **whose))
+    runtime.attach(EtcdHashing(runtime.post, **whose))
 
 
 def _etcd_user(values: dict[str, Any]) -> EtcdUser | None:

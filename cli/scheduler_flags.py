@@ -127,6 +127,8 @@ FLAGS = (
         f.Flag("auto-defrag", f.boolean, False, "defragment members that are near their quota, "
                "and also compact all history when etcd refuses writes (NOSPACE); otherwise run "
                "etcd-mesos-ctl defrag"),
+        f.Flag("compare-interval", f.duration, 600.0, "time between two comparisons of the "
+               "members' data, which find corruption; 0 for none, not even around backups"),
         f.Flag("plain-metrics", f.boolean, False, "new members have one more port, for /metrics "
                "and /health alone, which asks for no certificate and speaks no TLS"),
         f.Flag("rolling-update", f.OneOf(tuple(one.value for one in RollingUpdate)), "manual",

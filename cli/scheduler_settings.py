@@ -93,6 +93,7 @@ def settings(values: Mapping[str, Any], artifacts: Artifacts) -> Settings:
         refuse=values["mesos_offer_refuse_seconds"],
         probe_interval=values["probe_interval_seconds"],
         member_timeout=values["member_timeout"],
+        compare_interval=values["compare_interval"],
         auto_defrag=values["auto_defrag"],
         rolling_update=RollingUpdate(values["rolling_update"]),
         auto_reseed=values["auto_reseed"],

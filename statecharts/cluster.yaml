@@ -50,6 +50,7 @@ events:
   member_probed: A member answered a health check.
   outsiders_found: A living cluster that is to be taken in was looked at.
   member_defragmented: A member has defragmented its database.
+  members_hashed: Members have reported the hashes of their data.
   members_listed: A quorum of etcd confirmed its member list.
   progress_made: A quorum committed a write.
   command_done: A command was carried out.
@@ -115,6 +116,7 @@ transitions:
   - {trigger: certificate_signed, source: '*', before: take_signed, why: its executor waits for it}
   - {trigger: outsiders_found, source: '*', before: take_found, why: "it is taken in once nothing stands in the way"}
   - {trigger: member_defragmented, source: '*', before: take_defragmented, why: the next member may have its turn}
+  - {trigger: members_hashed, source: '*', before: take_hashes, why: a member that differs from the majority is corrupt}
   - {trigger: members_listed, source: '*', before: take_listing, why: etcd's list is a fact in every phase}
   - {trigger: progress_made, source: '*', before: take_progress, why: health is read in every phase}
   - {trigger: command_done, source: '*', before: take_outcome, why: a command under way has ended}
@@ -189,9 +191,9 @@ reconcile:
   # What may be asked of the outside, phase by phase.
   - {source: recovering, actions: [stop_watching, stop_timers, plan_putting_aside, plan_rebuild, note_existing_cluster, keep_links, plan_restarts, plan_probes, plan_offers], why: "observe, and change nothing; but restart members that ended on their data, as a new master says nothing for minutes about agents that did not return"}
   - {source: bootstrapping, actions: [note_existing_cluster, keep_links, plan_volumes, restore_if_new, adopt_if_new, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
-  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, plan_restarts, keep_leftovers, plan_maintenance, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_backups, plan_backup_retention, plan_defrag], why: "watch the members, replace lost ones, and kill strays"}
+  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_comparison, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_backups, plan_backup_retention, plan_defrag], why: "watch the members, replace lost ones, and kill strays"}
   - {source: reseeding, actions: [keep_links, hold_leftovers, restart_seed, plan_reseed, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_backups], why: "the attempt alone decides about members"}
-  - {source: paused, actions: [keep_links, hold_leftovers, stop_watching, watch_pause, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_backups, plan_backup_retention], why: "watch, and change nothing; but kill strays, as one could serve as a second cluster"}
+  - {source: paused, actions: [keep_links, hold_leftovers, stop_watching, watch_pause, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_backups, plan_backup_retention], why: "watch, and change nothing; but kill strays, as one could serve as a second cluster"}
   - {source: lost, actions: [keep_links, hold_leftovers, watch, plan_restarts, plan_descriptions, plan_kills, plan_volumes, plan_offers, look_at_backups, restore_if_lost], why: "restart members on their data, restore a backup, and kill strays"}
   - {source: restoring, actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, look_at_backups, restart_seed, plan_restore, plan_descriptions, plan_kills, plan_probes, plan_offers], why: one member is made from the backup}
   - {source: uninstalling, actions: [keep_links, plan_uninstall, plan_kills, plan_volumes, plan_offers], why: "end its tasks, its framework and its record"}

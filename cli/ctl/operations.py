@@ -367,9 +367,10 @@ def wait(client: AdminClient, values: Values, output: Output) -> None:
 
 
 def _well(status: Status) -> bool:
-    """Healthy, with no order left to be carried out."""
+    """Healthy, without corruption, and with no request left to be carried out."""
     complete = len(status["members"]) == status["cluster_size"]
-    return status["phase"] == HEALTHY and complete and status["under_way"] is None
+    sound = all(finding["name"] != "corrupt" for finding in status["findings"])
+    return status["phase"] == HEALTHY and complete and sound and status["under_way"] is None
 
 
 def _in_a_query(told: Mapping[str, Any]) -> dict[str, Any]:

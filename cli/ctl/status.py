@@ -110,7 +110,7 @@ def _lines(status: Mapping[str, Any], width: int | None) -> Iterator[Line]:
     for told in (*status["reseeds"][-1:], *status["restores"][-1:]):
         yield Line(told["text"])
     for leftover in status.get("leftovers", ()):
-        if leftover["state"] in ("awaited", "measuring"):  # the others are findings
+        if leftover["state"] in ("awaited", "measuring", "corrupt"):  # the others are findings
             yield Line(leftover["text"])
     if (doing := status["under_way"]) is not None:
         yield Line(under_way(doing), YELLOW)

@@ -17,6 +17,7 @@ import cattrs
 from attrs import field, frozen, validators
 
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.etcd.hashes import DataHash
 
 SNAPSHOT = ".db"
 MANIFEST = ".json"
@@ -135,6 +136,8 @@ class Manifest:
     unchanged_from: int = 0
     """If nothing was written since a reseed: the former cluster's revision that this has.  Else
     0."""
+    data_hash: DataHash | None = None
+    """What a majority of the members reported just before; None if they were not compared."""
 
 
 _converter = cattrs.Converter()

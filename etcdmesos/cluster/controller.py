@@ -14,6 +14,7 @@ from etcdmesos.cluster.backups import observe as backups
 from etcdmesos.cluster.backups import retention as backup_retention
 from etcdmesos.cluster.backups import schedule
 from etcdmesos.cluster.connections import missing_link, unaccounted
+from etcdmesos.cluster.corruption import alarm, comparing
 from etcdmesos.cluster.defrag import running as defrag
 from etcdmesos.cluster.health import assessment
 from etcdmesos.cluster.health.assessment import assess
@@ -168,7 +169,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(maintenance, mesos, newcomers, offers, operator, operator_tasks, outcomes),
     *(reconcile, relaunch, reseeding, restoring, rollout, safety, schedule, setting_back),
     *(leftover_orders, leftover_tasks, leftovers, release),
-    *(store, tasks, volumes),
+    *(alarm, comparing, store, tasks, volumes),
 )
 """What `statecharts/cluster.yaml` has done; each is defined with its subject."""
 CONDITIONS: Mapping[str, Callable[[Context], bool]] = globals()

@@ -18,7 +18,7 @@ from etcdmesos.cluster.reseed.record import Reseeded
 from etcdmesos.cluster.restore.record import Restored
 from etcdmesos.cluster.state.model import Context, MembershipView, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.views import Terms
+from etcdmesos.cluster.state.views import ComparisonView, Terms
 
 
 def left_behind(members: Iterable[Member]) -> tuple[str, ...]:
@@ -43,6 +43,7 @@ def succeed(context: Context, seed: Member, generation: int, **recorded: Any) ->
         generation=generation,
         id=view.latest.member_id,
         etcd_version=view.latest.version,
+        corrupt=False,
     )
     return context.update_record(
         generation=generation,
@@ -67,6 +68,7 @@ def succeed(context: Context, seed: Member, generation: int, **recorded: Any) ->
         quorum_watch=None,
         reports={} if report is None else {report.task_id: report},
         setback=(),
+        comparison=ComparisonView(),
         backups=evolve(model.backups, due_at=context.now),
     )
 

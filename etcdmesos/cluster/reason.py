@@ -258,9 +258,26 @@ class Code(enum.Enum):
     # What is wrong with the cluster
     NO_PROGRESS = "etcd does not commit writes ({said})"
     ALARM_NOSPACE = "{member} raises NOSPACE, so etcd refuses writes: {remedy}"
-    ALARM_CORRUPT = (
-        "{member} raises CORRUPT, so etcd refuses writes: disarm the alarm once that member is "
-        "replaced"
+    ALARM_CORRUPT = "etcd has raised CORRUPT[ for {member}] and refuses writes: {remedy}"
+    COMPARING_MEMBERS = "comparing the members' data[ (the last attempt failed: {said})]"
+    ALARM_DISARMED_SOON = (
+        "the alarm will be disarmed once the corrupt member is removed and all others agree"
+    )
+    ALARM_UNCONFIRMED = "no member's data differs now, so run etcdctl alarm disarm"
+    ALARM_NEEDS_OPERATOR = (
+        "find the corrupt member with etcdctl endpoint hashkv --cluster, and run etcdctl alarm "
+        "disarm once it is replaced"
+    )
+    NO_MAJORITY_AGREES = (
+        "the members' data differs at revision {revision} ({hashes}) and no majority agrees, so no "
+        "member is replaced: find out which data is right, and remove the other members"
+    )
+    CORRUPT_DATA_KEPT = (
+        "{member} was removed as corrupt; its data is kept on {hostname}[ in {path}] until {until}"
+    )
+    ONLY_CORRUPT_LEFT = (
+        "only corrupt members are left ({members}): accept their data with etcd-mesos-ctl reseed "
+        "-member, or stop them and restore a backup"
     )
     ETCD_ACCESS_DENIED = (
         "etcd's authentication is enabled, and it refuses this scheduler ({said}), so no member is "

@@ -71,6 +71,11 @@ class Cluster:
         voters = tuple(_reached(voter, told.get(voter.id, "")) for voter in self.voters)
         return evolve(self, voters=voters, as_listed=voters == self.voters)
 
+    def without(self, ids: Collection[str]) -> Self:
+        """Without the voters that the scheduler has found corrupt, unless no other one is left."""
+        voters = tuple(voter for voter in self.voters if voter.id not in ids) or self.voters
+        return evolve(self, voters=voters, as_listed=self.as_listed and voters == self.voters)
+
     @property
     def client_urls(self) -> tuple[str, ...]:
         """Of all voters, such as `http://10.0.0.1:31001`."""
@@ -206,6 +211,8 @@ class Announced:
     """Of its members."""
     by_id: Mapping[str, str] = {}
     """The same by etcd's ids, as far as those are known."""
+    corrupt: frozenset[str] = frozenset()
+    """The ids of members that clients must not use."""
     reseeding: bool = False
     """Its members are being stopped, or one of them serves as a seed that may yet be given up."""
     why: str = ""
@@ -250,6 +257,7 @@ def announced(stats: Any, cluster_name: str) -> Announced | None:
                 for member in stats["members"]
                 if member.get("id") and member["clientURL"]
             },
+            corrupt=frozenset(str(one["id"]) for one in stats["members"] if one.get("corrupt")),
             reseeding=stats["phase"] in SEEDING,
             why=str(stats["why"]),
         )

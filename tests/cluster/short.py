@@ -78,6 +78,7 @@ def member(recorded: Member) -> str:
     ends = {task.ended.removeprefix("TASK_").lower() for task in recorded.tasks if task.ended}
     ended = f"({', '.join(sorted(ends))})" if ends else ""
     leaving = "(leaving)" if recorded.leaving else "(to restart)" if recorded.renewal else ""
+    leaving += "(corrupt)" * recorded.corrupt
     where = "outside" if recorded.outside is not None else recorded.agent_id
     return f"{recorded.name}={recorded.step.value}@{where}{ended}{leaving}"
 

@@ -8,13 +8,14 @@ from etcdmesos.cluster.health.assessment import has_quorum
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.etcd.members import Alarm, ListedMember, MemberList
+from etcdmesos.etcd.hashes import DataHash
+from etcdmesos.etcd.members import UNKNOWN, Alarm, ListedMember, MemberList
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import make
 
 MEMBERSHIP = (c.AddLearner, c.PromoteLearner, c.RemoveMember)
 REFUSAL = "etcdserver: user name is empty"
-RECURRING = (c.ProbeMember, c.ProbeProgress, c.ListMembers)
+RECURRING = (c.ProbeMember, c.ProbeProgress, c.ListMembers, c.HashMembers)
 
 
 @define
@@ -70,8 +71,27 @@ class Etcd:
             if not self._quorum():
                 return e.CommandFailed(command=asked, reason="no quorum")
             return e.MembersListed(members=self.list())
+        if isinstance(asked, c.HashMembers):
+            return self._hashes(asked)
         assert isinstance(asked, c.ProbeMember)
         return self._health(asked)
+
+    def _hashes(self, asked: c.HashMembers) -> Event:
+        """`differs=etcd-2,etcd-3`: each has data of its own; `compacted=etcd-2`: it has compacted
+        more than the others; `hashes=fail`: none gives its hash."""
+        names = [one.member for one in asked.members]
+        differs, compacted = (self.options.get(x, "").split(",") for x in ("differs", "compacted"))
+        hashes = {
+            name: DataHash(
+                revision=int(self.options.get("revision", 1)),
+                compact_revision=int(name in compacted),
+                value=int(name.removeprefix("etcd-")) if name in (*differs, *compacted) else 100,
+            )
+            for name in names
+            if name in self.up and "hashes" not in self.options
+        }
+        failures = {name: "timed out" for name in names if name not in hashes}
+        return e.MembersHashed(cluster_id=self.cluster, hashes=hashes, failures=failures)
 
     def list(self) -> MemberList:
         """`users=on`: as it is told to those who are no user; `version=3.5.0`: the cluster's."""
@@ -155,7 +175,7 @@ class Etcd:
         kinds = ("corrupt", "nospace")
         return tuple(
             sorted(
-                Alarm(make.member_id(member), kind.upper())
+                Alarm(UNKNOWN if member == "unknown" else make.member_id(member), kind.upper())
                 for kind in kinds
                 for member in self.options.get(kind, "").split(",")
                 if member

@@ -20,6 +20,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.views import Defragmented
 from etcdmesos.cluster.status.why import why
 from etcdmesos.errors import IllegalEvent
+from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm, FoundCluster
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Unavailability
 from etcdmesos.mesos.tasks import TaskState
@@ -263,6 +264,10 @@ BACKUP = backed_up.name_at(0)
 
 POINT = Point(name=BACKUP, revision=9, taken_at=1.0, size=3, sha256="ab")
 
+HASHES = {
+    f"etcd-{n}": DataHash(revision=1, compact_revision=0, value=value)
+    for n, value in enumerate((7, 7, 8), 1)
+}
 ALARMS = {"alarms": (Alarm(make.member_id("etcd-1"), "CORRUPT"), Alarm("id-77", "NOSPACE"))}
 
 
@@ -328,6 +333,7 @@ def events_of(model: Model) -> Iterator[Event]:
         yield e.CertificateSigned(task_id=task, certificate="c", authorities="a", until=9e9)
     for name in ("etcd-1", "etcd-77"):
         sizes = Defragmented(member=name, before=2, after=1, quota=1)
+        yield e.MembersHashed(cluster_id="c1", hashes=HASHES)
         yield e.MemberDefragmented(sizes=sizes)
     for name in (BACKUP, backed_up.name_at(1)):
         yield e.UploadPrepared(name=name, taken_at=1.0, way=backed_up.WAY)

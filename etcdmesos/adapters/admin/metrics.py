@@ -65,6 +65,7 @@ class Metrics(Collector):
         yield from _of_the_last_reseed(model, now)
         yield from _of_the_last_restore(model, now)
         yield from _of_backups(model, now)
+        yield from _of_the_last_comparison(model, now)
         yield from _of_members(model, now)
         yield from _of_space(model, now)
         yield from _of_findings(model, now)
@@ -139,6 +140,13 @@ def _of_the_last_restore(model: Model, _now: float) -> Iterator[Metric]:
             ("revision", "Writes above it are missing", last.revision),
             ("highest_revision", "The highest revision seen before", last.highest_revision),
         )
+
+
+def _of_the_last_comparison(model: Model, _now: float) -> Iterator[Metric]:
+    """Nothing, until the members' data has been compared."""
+    if model.comparison.last.conclusive:
+        at = model.unix_time(model.comparison.last_asked_at)
+        yield from _of_the_last("comparison", ("timestamp_seconds", "When it was (Unix time)", at))
 
 
 def _of_backups(model: Model, now: float) -> Iterator[Metric]:

@@ -479,6 +479,20 @@ components:
                 start: {type: string, description: The command that starts the next one}
                 certificate: {type: string, description: "With TLS: the command that makes its certificate"}
               required: [stage, members, may_be_stopped, start, certificate]
+        comparison:
+          description: The last comparison of the members' data; null if they are not compared
+          anyOf:
+            - type: "null"
+            - type: object
+              properties:
+                at: {$ref: "#/components/schemas/MomentOrNone"}
+                revision: {type: [integer, "null"]}
+                hashes:
+                  type: object
+                  description: "By member: its HashKV at that revision"
+                  additionalProperties: {type: integer}
+                failure: {type: string, description: Why a later attempt had no result}
+              required: [at, revision, hashes, failure]
         defrag:
           description: The last time space was freed in etcd
           anyOf:
@@ -503,14 +517,14 @@ components:
                 failed: {type: boolean}
               required: [under_way, done, outcome, failed]
         leftovers:
-          description: Former members whose data may have writes that the cluster lacks
+          description: Former members whose data may have writes that the cluster lacks, or is corrupt
           type: array
           items:
             type: object
             properties:
               member: {type: string}
               hostname: {type: string, description: The agent's}
-              state: {enum: [awaited, measuring, measured, unreadable]}
+              state: {enum: [awaited, measuring, measured, unreadable, corrupt]}
               base_revision:
                 type: integer
                 description: "The revision that the new cluster started from; 0 if it started from other data"
@@ -549,7 +563,8 @@ components:
           enum: [adding, launching, joining, voter, removing]
         leaving: {type: string, description: "Why it is being replaced, such as operator; empty if it is not"}
         renewal: {type: string, description: "Why it is being restarted, such as operator; empty if it is not"}
-        serving: {type: boolean}
+        serving: {type: boolean, description: Whether clients should use it}
+        corrupt: {type: boolean, description: Its data differs from that of a majority}
         leader: {type: boolean}
         hostname: {type: string, description: The agent's}
         host: {type: string, description: Where it listens}

@@ -9,6 +9,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import ExitStack
+from functools import partial
+from typing import Any
 
 from attrs import evolve
 
@@ -22,6 +25,7 @@ from etcdmesos.cluster.state.commands import (
     Defragment,
     DisarmAlarm,
     FindOutsiders,
+    HashMembers,
     ListMembers,
     MoveLeader,
     ProbeMember,
@@ -33,6 +37,7 @@ from etcdmesos.cluster.state.commands import (
 from etcdmesos.cluster.state.events import (
     MemberDefragmented,
     MemberProbed,
+    MembersHashed,
     MembersListed,
     OutsidersFound,
     ProgressMade,
@@ -266,3 +271,43 @@ class EtcdMaintenance(_ToMembers):
             after=quick.status().db_size,
             quota=quick.quota(),
         )
+
+
+class EtcdHashing(_ToMembers):
+    """A CommandPort for HashMembers, on a thread of its own."""
+
+    carries_out = (HashMembers,)
+    harmless = carries_out
+    close_seconds = 0.0
+
+    def __init__(
+        self,
+        post: Post[Event],
+        *,
+        user: EtcdUser | None = None,
+        who: Who | None = None,
+        who_outside: Who | None = None,
+    ) -> None:
+        super().__init__(post, OrderedWorker("etcd-hashing"), user, who, who_outside)
+
+    def _carry_out(self, command: Command) -> Event:
+        # Not at the top, as gRPC takes long to import.
+        from etcdmesos.adapters.etcd.client import client_of_one
+        from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
+
+        assert isinstance(command, HashMembers)
+        with ExitStack() as clients:
+            members = {}
+            for one in command.members:
+                client = client_of_one(one.client_url, command.seconds, self._who_for(one))
+                channel = clients.enter_context(client).channel
+                login = partial(self._with_token, one, command.seconds)
+                members[one.member] = Hasher(channel, command.seconds, login, command.cluster_id)
+            hashes, failures = hash_members(members)
+        return MembersHashed(cluster_id=command.cluster_id, hashes=hashes, failures=failures)
+
+    def _with_token(self, member: ToMember, seconds: float, call: Callable[[str], Any]) -> Any:
+        if self._user is None:
+            return call("")
+        anonymous = Gateway(member.client_url, seconds, None, self._who_for(member))
+        return self._user.speaking(call, anonymous.authenticate, seconds)

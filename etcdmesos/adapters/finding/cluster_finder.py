@@ -93,6 +93,7 @@ class ClusterFinder:
         """The id of the cluster that counts, once it is known."""
         self._told: Mapping[str, str] = {}
         """Where the scheduler said last that members are, by id."""
+        self._corrupt: frozenset[str] = frozenset()
         self._hints = Hints()
         self._why_no_hints = ""
         self._pause = 0.0
@@ -119,7 +120,7 @@ class ClusterFinder:
         answers = self._ask_members(urls, self._counts)
         chosen = choose(answers, counts=self._counts, found=found_id)
         name = members_name(self._wanted.framework_name) if self._who else ""
-        self._found = evolve(chosen.reached_at(self._told), server_name=name)
+        self._found = evolve(chosen.reached_at(self._told).without(self._corrupt), server_name=name)
         self._counts = self._found.cluster_id
         return self._found
 
@@ -127,7 +128,7 @@ class ClusterFinder:
         """Whom to ask about what the scheduler announces.  Raises NotFound."""
         if not word.cluster_id:
             raise NotFound(f"the scheduler has no cluster to announce yet: {word.why}")
-        self._counts, self._told = word.cluster_id, word.by_id
+        self._counts, self._told, self._corrupt = word.cluster_id, word.by_id, word.corrupt
         if word.reseeding:
             raise NotFound(
                 f"the scheduler is replacing the cluster by a new one: {word.why}", outdated=True

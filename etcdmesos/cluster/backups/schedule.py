@@ -11,6 +11,7 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
+from etcdmesos.cluster.corruption.comparing import agreed_since, suspected, wait_for_comparison
 from etcdmesos.cluster.cutover import published, revision_of
 from etcdmesos.cluster.health.assessment import CORRUPT, Assessment, assess, defragmenting, loading
 from etcdmesos.cluster.leftovers.upload import note_failed_upload
@@ -57,6 +58,7 @@ def chosen(model: Model, state: Assessment, now: float) -> Member | None:
         if member.name in state.agreeing
         and member.outside is None  # nobody there takes orders
         and member.id not in corrupt
+        and not suspected(model, member)
         and not defragmenting(model, member)
         and not loading(model, member)  # its executor has yet to see it serve
         and revision_of(model, member) >= published(model)
@@ -134,7 +136,7 @@ def _plan_beginning(context: Context, settings: BackupSettings) -> Context:
     if view.catalogue is None or model.under_way(DeleteBackup):
         return context
     if view.survivor is None and not view.asked and context.now < view.due_at:
-        return context.wake_by(view.due_at)
+        return _wanted_since(context, None).wake_by(view.due_at)
     if view.opened_at is not None and context.now < view.opened_at + NAMES_APART:
         return context.wake_by(view.opened_at + NAMES_APART)
     if view.survivor is not None:
@@ -143,7 +145,11 @@ def _plan_beginning(context: Context, settings: BackupSettings) -> Context:
         return context  # the next successful write brings a valid token
     member = chosen(model, assess(model, context.now), context.now)
     if member is None:
-        return context  # a probe will show when there is one
+        return _wanted_since(context, None)  # a probe will show when there is one
+    since = context.now if view.wanted_since is None else view.wanted_since
+    context, waits = wait_for_comparison(context, since)
+    if waits:
+        return _wanted_since(context, since)
     size = size_of(model, member)
     run = BackupRun(
         member=member.name,
@@ -151,8 +157,16 @@ def _plan_beginning(context: Context, settings: BackupSettings) -> Context:
         floor=published(model),
         ends_at=context.now + settings.limit_of(size),
         second=view.refused_at is not None,
+        data_hash=agreed_since(model, member, since),
     )
-    return _open(context.update(backups=evolve(view, asked=False, refused_at=None)), run, size)
+    begun = evolve(view, asked=False, refused_at=None, wanted_since=None)
+    return _open(context.update(backups=begun), run, size)
+
+
+def _wanted_since(context: Context, since: float | None) -> Context:
+    view = context.model.backups
+    same = view.wanted_since == since
+    return context if same else context.update(backups=evolve(view, wanted_since=since))
 
 
 def _begin_with(context: Context, survivor: Survivor, settings: BackupSettings) -> Context:
@@ -189,6 +203,8 @@ def _plan_run(context: Context, settings: BackupSettings) -> Context:
     if context.now >= run.ends_at:
         return fail(context, "it took too long")
     context = context.wake_by(run.ends_at)
+    if run.stage is BackupStage.COMPARING:
+        return _verify(context, run, settings)
     if run.stage is not BackupStage.SENDING:
         return context  # the target's answer is awaited, with its own time limit
     member = context.model.record.holder(run.task_id)
@@ -200,7 +216,7 @@ def _plan_run(context: Context, settings: BackupSettings) -> Context:
             return _again(context, run)
         return fail(context, f"{run.member}: {report.reason}")
     if report is not None and report.sending is Sending.SENT:
-        return _count(context, member, run, settings)
+        return _sent(context, member, run, settings)
     if context.now >= run.heard_at + settings.silence:
         return fail(context, f"{run.member}'s executor does not answer")
     context = context.wake_by(run.heard_at + settings.silence)
@@ -228,11 +244,10 @@ def _tell(context: Context, member: Member, run: BackupRun, settings: BackupSett
     return context.emit(message(member, order))
 
 
-def _count(context: Context, member: Member, run: BackupRun, settings: BackupSettings) -> Context:
-    """Have the target's copy read back, after all of it was sent."""
+def _sent(context: Context, member: Member, run: BackupRun, settings: BackupSettings) -> Context:
+    """Describe the snapshot, after all of it was sent."""
     model, report = context.model, run.report
     assert report is not None
-    assert run.way is not None
     if report.revision < run.floor:
         return fail(
             context,
@@ -255,18 +270,31 @@ def _count(context: Context, member: Member, run: BackupRun, settings: BackupSet
         leftover=run.of_leftover,
         restored_from=_ancestor(model.record),
         unchanged_from=0 if run.survivor else _unchanged_from(model.record, report.revision),
+        data_hash=run.data_hash,
     )
     ends_at = context.now + settings.limit_of(report.size)
-    counting = evolve(run, stage=BackupStage.COUNTING, ends_at=ends_at)
-    return (
-        with_run(context, counting)
-        .wake_by(ends_at)
-        .emit(
-            VerifyBackup(
-                manifest=manifest, way=run.way, tags=report.tags, seconds=ends_at - context.now
-            )
-        )
+    run = evolve(
+        run, stage=BackupStage.COMPARING, manifest=manifest, heard_at=context.now, ends_at=ends_at
     )
+    return _verify(with_run(context, run), run, settings)
+
+
+def _verify(context: Context, run: BackupRun, settings: BackupSettings) -> Context:
+    """Verify the upload, unless the member's data has changed on its disk while it was sent."""
+    assert run.manifest is not None
+    assert run.report is not None
+    assert run.way is not None
+    if run.survivor is None:
+        context, waits = wait_for_comparison(context, run.heard_at)
+        if waits:
+            return context
+        member = context.model.record.holder(run.task_id)
+        if member is not None and suspected(context.model, member):
+            return fail(context, str(Reason(Code.MEMBER_CORRUPT, member=run.member)))
+    seconds = settings.limit_of(run.manifest.size)
+    verify = VerifyBackup(manifest=run.manifest, way=run.way, tags=run.report.tags, seconds=seconds)
+    counting = evolve(run, stage=BackupStage.COUNTING, ends_at=context.now + seconds)
+    return with_run(context, counting).wake_by(counting.ends_at).emit(verify)
 
 
 def _unchanged_from(record: Record, revision: int) -> int:

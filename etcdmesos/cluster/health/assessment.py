@@ -77,7 +77,8 @@ class Assessment:
     serving: bool
     """A quorum agrees on a leader and commits writes."""
     healthy: bool
-    """All wanted members serve, and two probes in a row showed the same leader and term."""
+    """All wanted members serve, none is corrupt, and two probes in a row showed the same leader and
+    term."""
     alarms: tuple[Alarm, ...]
     """The alarms that serving voters reported lately, sorted."""
 
@@ -124,7 +125,8 @@ def assess(model: Model, now: float) -> Assessment:
     serving = bool(config) and has_quorum(len(agreeing), len(config)) and progressing(model, now)
     if record.reseed is not None and record.reseed.sets_back:
         serving = False  # its members are being stopped, whatever they said before
-    complete = len(agreeing) == len(config) >= record.target_size
+    sound = not any(member.corrupt for member in config)
+    complete = sound and len(agreeing) == len(config) >= record.target_size
     return Assessment(
         voters=len(config),
         leader=common[1] if serving and common is not None else "",
@@ -338,9 +340,11 @@ def kinds_of(model: Model, member: Member, now: float) -> list[str]:
 
 
 def corrupt(model: Model, now: float) -> frozenset[str]:
-    """The ids of members whose data, according to etcd, differs from the others'."""
-    alarms = assess(model, now).alarms
-    return frozenset(alarm.member_id for alarm in alarms if alarm.kind == CORRUPT)
+    """The ids of members whose data differs from the others'.  Where the scheduler does not compare
+    the members, etcd's alarm is believed."""
+    alarms = () if model.settings.compare_interval else assess(model, now).alarms
+    named = (alarm.member_id for alarm in alarms if alarm.kind == CORRUPT)
+    return frozenset((*named, *(member.id for member in model.record.members if member.corrupt)))
 
 
 # The plan for probes: when each member is asked for its status, and when it is tried whether etcd

@@ -160,7 +160,7 @@ def _seen_serving(model: Model) -> set[str]:
     views = [view for m in alive if (view := model.view(m.name)).latest is not None]
     newest = max((view.latest_at for view in views), default=0.0)
     said: dict[tuple[str, int], set[str]] = {}
-    corrupt = set()
+    corrupt = {member.id for member in model.record.members if member.corrupt}
     for view in views:
         word = view.latest
         assert word is not None

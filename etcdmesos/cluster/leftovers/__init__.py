@@ -4,4 +4,7 @@ A reseed or restore leaves them behind (`choice.py`).  When one returns, its etc
 data is measured (`orders.py`), by a new task if its own has ended (`tasks.py`).  Its snapshot goes
 to the backup target (`upload.py`), or else into its sandbox (`export.py`).  `release.py` lets it
 go, and `plan.py` puts the steps in order.
+
+A member that was removed as corrupt is kept, too.  Its etcd exits by itself, and its data is
+neither measured nor uploaded.
 """

@@ -1,4 +1,4 @@
-"""Which former members stay in the record when a new cluster takes over?"""
+"""Which former members stay in the record?"""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from attrs import evolve
 
 from etcdmesos.backups.manifest import origin_of, parts_of
+from etcdmesos.cluster.leftovers.known import returned
 from etcdmesos.cluster.reseed.members import candidate_of
 from etcdmesos.cluster.reseed.record import Reseed
 from etcdmesos.cluster.restore.record import Point
@@ -47,6 +48,12 @@ def after_restore(model: Model, point: Point, now: float) -> tuple[Leftover, ...
     record, name = model.record, parts_of(point.name)
     related = (name.origin, name.generation) == (origin_of(record.framework_id), record.generation)
     return _with(model, record.lost_members, point.revision if related else 0, now)
+
+
+def after_corruption(model: Model, member: Member, now: float) -> tuple[Leftover, ...]:
+    """The record's leftovers once the corrupt `member` is removed."""
+    every = _with(model, [member], 0, now)
+    return tuple(returned(model, one, now) if one.name == member.name else one for one in every)
 
 
 def _with(model: Model, members: Iterable[Member], base: int, now: float) -> tuple[Leftover, ...]:

@@ -43,6 +43,6 @@ def _each(context: Context, step: Step) -> Context:
 def _if_reachable(step: Step) -> Step:
     def guarded(context: Context, leftover: Leftover) -> Context:
         reachable = not leftover.released and takes_orders(context.model, leftover)
-        return step(context, leftover) if reachable else context
+        return step(context, leftover) if reachable and not leftover.removed_as_corrupt else context
 
     return guarded

@@ -116,7 +116,7 @@ def _turn(context: Context, state: Assessment) -> Context:
     if change is not None:
         return finish(context, change, listing, state)
     due = next_change(model, state, context.now)
-    if isinstance(due, Repair) and due.planned and due.member is not None:
+    if isinstance(due, Repair) and due.member is not None and (due.planned or due.member.corrupt):
         handing = hand_over_first(context, due.member, state)
         if handing is not None:
             return handing
@@ -143,13 +143,13 @@ def _turn(context: Context, state: Assessment) -> Context:
 
 
 def _removes_the_living(model: Model, repair: Repair) -> bool:
-    """Whether `repair` removes a voter with data that is not proven to be dead."""
+    """Whether `repair` removes a voter that may be alive, and whose data is not kept."""
     member = repair.member
     return (
         repair.kind is ChangeKind.REMOVE
         and member is not None
         and member.step is Step.VOTER
-        and not repair.planned
+        and not (repair.planned or member.corrupt)
         and not model.ended(member)
     )
 

@@ -98,7 +98,9 @@ def with_down(context: Context, task_id: str, said: str) -> Context:
     progress = evolve(model.progress, probe_at=context.now)
     context = context.update(down={**others, task_id: (down, context.now)}, progress=progress)
     member = model.record.owner(task_id)
-    if member is None or down not in (Down.REMOVED, Down.DATA_GONE):
+    if member is None or not (
+        down is Down.DATA_GONE or (down is Down.REMOVED and not member.corrupt)
+    ):
         return context
     return context.update_member(evolve(member, data_gone=True))
 

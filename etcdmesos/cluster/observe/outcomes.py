@@ -7,8 +7,9 @@ from collections.abc import Callable
 from attrs import evolve
 
 from etcdmesos.cluster.backups.observe import take_backup_outcome
+from etcdmesos.cluster.corruption.comparing import take_comparison_outcome
 from etcdmesos.cluster.defrag.running import take_defrag_outcome as defrag_settled
-from etcdmesos.cluster.health.assessment import next_probe_at
+from etcdmesos.cluster.health.assessment import NOSPACE, next_probe_at
 from etcdmesos.cluster.membership.departure import take_handover_outcome as handover_settled
 from etcdmesos.cluster.moving.adoption import not_found
 from etcdmesos.cluster.observe.mesos import framework_removed, not_subscribed
@@ -253,6 +254,12 @@ def _note_failure(context: Context) -> Context:
     return context.update(operator_task=view)
 
 
+def _disarming_settled(context: Context, command: c.Command) -> Context:
+    """The request to disarm CORRUPT is repeated for as long as the members report that alarm."""
+    assert isinstance(command, c.DisarmAlarm)
+    return defrag_settled(context, command) if command.alarm.kind == NOSPACE else context
+
+
 def _answer_lost(context: Context, command: c.Command) -> Context:
     """The record was not confirmed, so "accepted" was not sent: the operator is told why."""
     assert isinstance(command, c.AnswerOperator)
@@ -290,7 +297,8 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
     c.RemoveMember: _change_settled,
     c.MoveLeader: handover_settled,
     c.Defragment: defrag_settled,
-    c.DisarmAlarm: defrag_settled,
+    c.DisarmAlarm: _disarming_settled,
+    c.HashMembers: take_comparison_outcome,
     c.AnswerOperator: _answer_lost,
     c.FindOutsiders: not_found,
 }

@@ -211,7 +211,8 @@ class Candidate:
 
 
 def candidates(model: Model) -> list[Candidate]:
-    """The members that can still be tried, best first."""
+    """The members that can still be tried, best first.  The data of a corrupt one is used only if
+    the operator names it."""
     reseed = model.record.reseed
     assert reseed is not None
     found = [
@@ -219,6 +220,7 @@ def candidates(model: Model) -> list[Candidate]:
         for member in model.record.members
         if member.name not in reseed.failures
         and reseed.member in ("", member.name)
+        and (not member.corrupt or reseed.member or reseed.point is not None)
         and (candidate := candidate_of(model, member)) is not None
     ]
     return sorted(found, key=lambda one: one.order)

@@ -228,7 +228,11 @@ def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
     proven = not stopped.unproven
     best = next(iter(candidates(model)), None)
     if best is None:
-        return d.GivenUp(why=_nobody(reseed))
+        corrupt = tuple(member.name for member in in_reach(model) if member.corrupt)
+        only_corrupt = Reason(Code.ONLY_CORRUPT_LEFT, members=corrupt)
+        return d.GivenUp(
+            why=str(only_corrupt) if corrupt and not reseed.failures else _nobody(reseed)
+        )
     if best.learns and not reseed.by_operator:
         return d.GivenUp(why=str(only_left([best.member])))
     if best.snapshot is not None:

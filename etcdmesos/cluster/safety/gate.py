@@ -10,7 +10,8 @@ What may stop a member?
 - A restart that the operator or a rollout asked for, a defragmentation, or the removal of a voter
   that serves: only while all voters serve (`budget.py`) and no more urgent operation is in progress
   (`operations.py`).  Such a voter is removed only if more serve than are wanted.
-- The removal of a failed voter, if the voters that serve are a quorum of those that remain.
+- The removal of a failed or corrupt voter, if the voters that serve are a quorum of those that
+  remain.
 - An etcd that keeps failing, in order to restart or replace it: while a quorum serves, if a new
   task would have other flags, or if its data is gone or a reseed could not use it.  Never because
   its disk is full.
@@ -26,8 +27,8 @@ When is a copy discarded?
 - A reseed begins only after quorum is lost (`recovery.py`), and not by itself while the missing
   voters have readable data on reachable agents.
 - The seed is the newest reachable copy, or the newest backup if that is newer.  Only the operator
-  can choose an older one.  For a copy that may be newer and can't be read, -reseed-policy decides
-  how long to wait.
+  can choose an older one, or a corrupt member.  For a copy that may be newer and can't be read,
+  -reseed-policy decides how long to wait.
 - A seed that has taken writes is never discarded.  If its task ended, it is restarted on its data.
   If it is unreachable, -reseed-policy decides how long to wait.
 - A backup is restored by itself only if no reachable agent has the data of a member.  It is
@@ -38,6 +39,7 @@ When is a copy discarded?
   it returns, its etcd is stopped, and its task and volume are kept for a day.  They are released
   earlier if it has nothing that the cluster lacks, or if a new member needs the room and the
   backup target has its snapshot.  Its task is killed if it does not confirm that etcd is stopped.
+- The data of a member that was removed as corrupt is kept for a day.
 - `etcd-mesos-ctl release` accepts the loss of a leftover or of a former member's volume.
 - What reseeds set aside in a sandbox is deleted after the cluster has been healthy for a day.
 - A backup is deleted only if -backup-keep does not keep it, and no reseed or restore is in
@@ -144,6 +146,8 @@ def _stop_failed(model: Model, member: Member, failure: Down, now: float) -> Ver
     attempt = model.record.reseed or under_way(model)
     if failure is Down.DISK_FULL or attempt or model.pause(now) is not None:
         return _if_saved(False)
+    if member.corrupt and failure is not Down.DATA_GONE:
+        return _if_saved(False)  # its executor keeps the data
     if failure is Down.DATA_GONE or serves_without(model, member, now):
         return Granted()
     if failure is Down.CRASHING and model.record.reseed_failures:
@@ -182,7 +186,11 @@ def _remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdict:
         return Granted()  # it never voted
     serving = serving_ids(model, now)
     rest = [e for e in listing.members if not e.learner and e != entry] if listing else []
-    if not has_quorum(sum(e.id in serving for e in rest), len(rest)):
+    # A corrupt member still votes.  It is removed next, if a sound one is left.
+    agreeing = assess(model, now).agreeing
+    voting = serving | {m.id for m in model.record.members if m.corrupt and m.name in agreeing}
+    sound = any(e.id in serving for e in rest)
+    if not (sound and has_quorum(sum(e.id in voting for e in rest), len(rest))):
         return Wait(Reason(Code.REMOVAL_UNSAFE, members=(entry.name,)))
     if entry.id not in serving:
         return Granted()

@@ -97,6 +97,8 @@ def may_reseed(model: Model, now: float) -> Verdict:
     if learners := only_learners(model):
         names = tuple(m.name for m in learners)
         return Wait(Reason(Code.LEARNERS_NEED_CONSENT, members=names, said=setback))
+    if all(member.corrupt for member in in_reach(model)):
+        return Wait(Reason(Code.ONLY_CORRUPT_LEFT, members=tuple(m.name for m in in_reach(model))))
     failures = model.record.reseed_failures
     again = watch.since + doubling(settings.reseed_again, settings.reseed_again_most, failures)
     if now < again:

@@ -264,11 +264,30 @@ class Defragment(ToMember):
 
 @frozen(kw_only=True)
 class DisarmAlarm(ToMember):
-    """Disarm an alarm.  Allowed only for NOSPACE, once there is room: CORRUPT is the only trace of
-    that fault."""
+    """Disarm an alarm, once its cause is gone."""
 
     member: str
     alarm: Alarm
+
+
+@frozen(kw_only=True)
+class HashData(ToMember):
+    """One member's part of HashMembers."""
+
+    member: str
+
+
+@frozen(kw_only=True)
+class HashMembers(Paced):
+    """Ask these members for the hashes of their data, at the revision of the first one.
+
+    Ends in MembersHashed or a failure.
+    """
+
+    cluster_id: str
+    members: tuple[HashData, ...]
+    seconds: float
+    """How long each may take."""
 
 
 # Certificates

@@ -6,6 +6,8 @@ An event never carries a decision.  The snake_case name of a class is its name i
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from attrs import field, frozen
 
 from etcdmesos.backups.manifest import Catalogue, Manifest
@@ -13,6 +15,7 @@ from etcdmesos.backups.source import LATEST, Source
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.views import Defragmented
+from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import FoundCluster, MemberHealth, MemberList
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
@@ -236,6 +239,17 @@ class MemberDefragmented(Event):
 
     ends = c.Defragment
     sizes: Defragmented
+
+
+@frozen(kw_only=True)
+class MembersHashed(Event):
+    """The answer to HashMembers, by member name."""
+
+    ends = c.HashMembers
+    cluster_id: str
+    hashes: Mapping[str, DataHash]
+    failures: Mapping[str, str] = {}
+    """Why the others have no hash."""
 
 
 # Certificates

@@ -21,6 +21,7 @@ from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.views import (
     AdoptionView,
     BackupView,
+    ComparisonView,
     DefragRun,
     LeftoverView,
     RestoreView,
@@ -412,6 +413,7 @@ class Model(Stateful):
     operator_task: OperatorTask = OperatorTask()
     adoption: AdoptionView = field(factory=AdoptionView)
     backups: BackupView = field(factory=BackupView)
+    comparison: ComparisonView = field(factory=ComparisonView)
     defrag: DefragRun | None = None
     """The last or present run that frees space in etcd."""
     quorum_watch: QuorumWatch | None = None

@@ -176,6 +176,8 @@ class Member:
     reported it; "" while nothing is there."""
     data_gone: bool = False
     """It can't be restarted on its data: that is gone, or etcd has removed the member."""
+    corrupt: bool = False
+    """Its data differs from that of a majority."""
     leaving: str = ""
     """Why it is being replaced although it may be healthy, one of BY_…; "" if it is not."""
     renewal: str = ""
@@ -273,7 +275,8 @@ class LeftVolume:
 
 @frozen(kw_only=True)
 class Leftover:
-    """A member of a former cluster, whose data may have writes that the present one lacks."""
+    """A former member whose data is kept: it may have writes that the present cluster lacks, or it
+    was removed as corrupt."""
 
     member: Member
     """With one task: its last one, or the one that was launched to keep its data."""
@@ -306,6 +309,11 @@ class Leftover:
     @property
     def task(self) -> RecordedTask:
         return self.member.tasks[-1]
+
+    @property
+    def removed_as_corrupt(self) -> bool:
+        """Whether a serving cluster removed it, so that it has no writes that the cluster lacks."""
+        return self.member.corrupt and self.member.step is Step.REMOVING
 
 
 class ChangeKind(enum.Enum):
@@ -420,6 +428,8 @@ class Record:
     """In the order in which their members left."""
     leftovers: tuple[Leftover, ...] = ()
     """Oldest first."""
+    corrupt_removed: str = ""
+    """The corrupt member that was removed last, until the cluster is healthy and without alarm."""
     pause: Pause | None = None
     rollout: Rollout | None = None
     move: Move | None = None
@@ -522,7 +532,9 @@ _converter = cattrs.Converter(forbid_extra_keys=True)
 # know them can read the record then.
 _later = override(omit_if_default=True)
 
-_member_as_text = make_dict_unstructure_fn(Member, _converter, metrics_port=_later, outside=_later)
+_member_as_text = make_dict_unstructure_fn(
+    Member, _converter, metrics_port=_later, outside=_later, corrupt=_later
+)
 _member_of_text = make_dict_structure_fn(Member, _converter)
 _METRICS_PORT = "etcd-mesos/metrics-port"
 """Among the attributes of a member's agent: its own port for metrics."""
@@ -586,7 +598,13 @@ _converter.register_structure_hook(Restored, _read_restored)
 _converter.register_unstructure_hook(
     Record,
     make_dict_unstructure_fn(
-        Record, _converter, move=_later, left_outside=_later, starts_from=_later, leftovers=_later
+        Record,
+        _converter,
+        move=_later,
+        left_outside=_later,
+        starts_from=_later,
+        leftovers=_later,
+        corrupt_removed=_later,
     ),
 )
 

@@ -275,6 +275,8 @@ class Settings:
     """How long the probes of a member or a quorum may fail before it counts as silent."""
     stuck_after: float = 15.0
     """How long a member may apply nothing, while a quorum commits, before it counts as stuck."""
+    compare_interval: float = 0.0
+    """Between two comparisons of the members' data; 0: they are never compared."""
 
     agent_backoff: float = 300.0
     agent_backoff_max: float = 4800.0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import math
 from collections.abc import Mapping
 from typing import Self
 
@@ -12,6 +13,7 @@ from etcdmesos.backups.manifest import Catalogue, Manifest
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.restore.record import Point, RestoreStage
+from etcdmesos.etcd.hashes import Comparison, DataHash
 from etcdmesos.etcd.members import Alarm, FoundCluster
 from etcdmesos.protocol.orders import BackupReport, Kept, Report, Sending, UploadTarget
 
@@ -25,6 +27,8 @@ class BackupStage(enum.Enum):
     """The target is being prepared."""
     SENDING = "sending"
     """The executor is sending the snapshot."""
+    COMPARING = "comparing"
+    """The members' data is compared again."""
     COUNTING = "counting"
     """The target's copy is read back."""
 
@@ -69,6 +73,10 @@ class BackupRun:
     report: BackupReport | None = None
     second: bool = False
     """Whether this is the second try, after etcd refused the token."""
+    data_hash: DataHash | None = None
+    """What the member and a majority reported just before."""
+    manifest: Manifest | None = None
+    """What is known of the snapshot, once all of it was sent."""
 
     @property
     def of_leftover(self) -> bool:
@@ -93,6 +101,8 @@ class BackupView:
     """The survivor whose snapshot is sent before anything else; tried once."""
     preceding: tuple[str, float] | None = None
     """(the member whose removal waits for a backup, since when)"""
+    wanted_since: float | None = None
+    """Since when the next backup has waited for a comparison of the members' data."""
     opened_at: float | None = None
     """When the target was last prepared; None if it never was."""
     due_at: float = 0.0
@@ -133,6 +143,31 @@ class LeftoverView:
     upload_failure: str = ""
     export: Sending = Sending.UNDER_WAY
     """The state of the copy of its snapshot from its volume into its sandbox."""
+
+
+@frozen(kw_only=True)
+class ComparisonView:
+    """What is known about the comparisons of the members' data."""
+
+    due_at: float = 0.0
+    asked_at: float = -math.inf
+    """When the last comparison began."""
+    tried_at: float = -math.inf
+    """When the last one began that has ended, with or without a result."""
+    failure: str = ""
+    """Why that one has no result; "" if it has one."""
+    repeats: int = 0
+    """How many in a row have decided nothing."""
+    last: Comparison = field(factory=Comparison)
+    """The last result."""
+    last_asked_at: float = -math.inf
+    """When the comparison with that result began."""
+    split: bool = False
+    """Twice in a row, members differed and no majority agreed."""
+    watched: tuple[tuple[Alarm, ...], tuple[str, ...]] | None = None
+    """While corruption is being repaired: the CORRUPT alarms, and the voters that serve."""
+    changed_at: float = 0.0
+    """When that last changed."""
 
 
 # What is known about freeing space: part of the model, but never on record.

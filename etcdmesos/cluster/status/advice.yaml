@@ -119,8 +119,8 @@ findings:
     means: The database has reached etcd's quota, so writes are refused
     do: "`etcd-mesos-ctl defrag`: see [the quota](etcd.md#the-quota)"
   corrupt:
-    means: Members hold different data
-    do: The scheduler replaces the member at once.  Wait until it has, then run `etcdctl alarm disarm`
+    means: A member's data differs from that of the others, or etcd has raised CORRUPT
+    do: If a majority agrees, the scheduler replaces the member and disarms the alarm.  Check that machine's disk and memory.  Otherwise see [corruption](corruption.md#if-no-majority-agrees)
   no_access:
     means: etcd refuses this scheduler.  The cluster serves, but nothing is repaired
     do: Give the scheduler [a user](etcd.md#users-and-roles), or [the authority](tls.md#the-authority) that members trust

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from attrs import Factory, field, frozen
 
 from etcdmesos.cluster.backups.schedule import trouble
+from etcdmesos.cluster.corruption.alarm import next_step
 from etcdmesos.cluster.health import assessment
 from etcdmesos.cluster.health.assessment import (
     FRESH_INTERVALS,
@@ -28,6 +29,7 @@ from etcdmesos.cluster.reason import Code, Reason, of_a_task, of_an_end
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.cluster.state.views import RISES, WINDOW
+from etcdmesos.cluster.status.corruption import corruption
 from etcdmesos.cluster.status.leftovers import lost_writes
 from etcdmesos.cluster.status.progress import remedy
 from etcdmesos.cluster.status.recovery import of_the_loss
@@ -97,6 +99,7 @@ def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
         *_of_those_that_do_not_serve(model, state, now),
         *_of_those_out_of_sight(model, state),
         *_of_the_learner(model, now),
+        *_of_corruption(model),
         *_of_alarms(model, state),
         *(_finding(FindingKind.NEAR_QUOTA, r, name) for name, r in nearly_full(model, state, now)),
         *_of_progress(model, state, now),
@@ -216,9 +219,16 @@ def _of_alarms(model: Model, state: Assessment) -> Iterator[Finding]:
         if alarm.kind in _ALARMS and not (unknown and alarm.kind in named):
             kind, code = _ALARMS[alarm.kind]
             name = by_id.get(alarm.member_id, "")
-            who = name or ("a member" if unknown else f"former member {alarm.member_id}")
-            about = {"remedy": (remedy(model),)} if code is Code.ALARM_NOSPACE else {}
-            yield _finding(kind, Reason(code, member=who, **about), name)
+            full = code is Code.ALARM_NOSPACE
+            unnamed = "a member" if full else ""
+            who = name or (unnamed if unknown else f"former member {alarm.member_id}")
+            step = remedy(model) if full else next_step(model)
+            yield _finding(kind, Reason(code, member=who, remedy=(step,)), name)
+
+
+def _of_corruption(model: Model) -> Iterator[Finding]:
+    for name, reason in corruption(model):
+        yield _finding(FindingKind.CORRUPT, reason, name)
 
 
 def _of_progress(model: Model, state: Assessment, now: float) -> Iterator[Finding]:

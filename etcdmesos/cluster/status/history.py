@@ -34,6 +34,7 @@ from etcdmesos.cluster.state.events import (
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Change, Member, Record, Step
 from etcdmesos.cluster.status.backups import backup_news
+from etcdmesos.cluster.status.corruption import corruption_news
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.cluster.status.leftovers import leftover_news
 from etcdmesos.cluster.status.progress import defrag_news
@@ -64,6 +65,7 @@ def history_of(
         *_heard(event, before),
         *_refused(event, before),
         *_recorded(before.record, step.model.record),
+        *corruption_news(before, step.model),
         *leftover_news(before.record, step.model),
         *_asked(step),
         *_backed_up(before, step.model),

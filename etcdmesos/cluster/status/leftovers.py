@@ -36,6 +36,8 @@ def described(model: Model) -> list[dict[str, Any]]:
 
 
 def _state(model: Model, leftover: Leftover) -> str:
+    if leftover.removed_as_corrupt:
+        return "corrupt"
     if leftover.revision:
         return "measured"
     if leftover.failure:
@@ -56,6 +58,8 @@ def _upload_failure(model: Model, leftover: Leftover) -> str:
 def _reason(model: Model, leftover: Leftover) -> Reason:
     member = leftover.member
     about = {"member": member.name, "hostname": member.hostname, "until": iso(leftover.until)}
+    if leftover.removed_as_corrupt:
+        return Reason(Code.CORRUPT_DATA_KEPT, path=member.sandbox, **about)
     if leftover.revision:
         about["said"] = _upload_failure(model, leftover)
         if (writes := _writes(leftover)) is None:
@@ -71,7 +75,7 @@ def _reason(model: Model, leftover: Leftover) -> Reason:
 def lost_writes(model: Model) -> Iterator[tuple[str, Reason]]:
     """The former members that the operator should look at, each with the reason."""
     for one in model.record.leftovers:
-        if one.revision > one.base or one.failure:
+        if (one.revision > one.base or one.failure) and not one.removed_as_corrupt:
             yield one.name, _reason(model, one)
 
 
@@ -117,7 +121,7 @@ def of_the_room(model: Model, now: float) -> Iterator[Reason]:
 def _leaves_soon(model: Model, name: str) -> bool:
     """Whether its snapshot is on its way to the backup target, after which it makes room."""
     one = model.record.leftover(name)
-    if one is None or model.settings.backups is None or model.backups.catalogue is None:
+    if one is None or one.removed_as_corrupt or model.backups.catalogue is None:
         return False
     has_task = runs(model, one) or (one.launches > 0 and not one.task.ended)
     uploads = bool(one.backup) or (has_task and model.phase != "restoring")
@@ -151,7 +155,9 @@ def _deletion(model: Model, name: str, now: float) -> Iterator[str]:
     leftover = model.record.leftover(name)
     if leftover is None or not leftover.released:
         yield f"{_kept(model, name, now)}, and would be deleted now"
-    if leftover is not None and leftover.backup:
+    if leftover is not None and leftover.removed_as_corrupt:
+        yield f"{name} was removed as corrupt, and has no writes that the cluster lacks"
+    elif leftover is not None and leftover.backup:
         yield f"backup {leftover.backup} would stay, but lost-writes would no longer list {name}"
     elif leftover is not None and (writes := _writes(leftover)):
         yield f"writes that only {name} has would be lost: {writes}"

@@ -21,6 +21,7 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.status import backups, leftovers, progress
 from etcdmesos.cluster.status import recovery as restoring
 from etcdmesos.cluster.status import recovery as telling
+from etcdmesos.cluster.status.corruption import comparison_stats
 from etcdmesos.cluster.status.findings import Finding, findings
 from etcdmesos.cluster.status.moving import outside
 from etcdmesos.cluster.status.progress import progress_of
@@ -64,6 +65,7 @@ def stats(model: Model, now: float) -> dict[str, Any]:
         **telling.reseed_stats(model, now),
         **restoring.restore_stats(model),
         "backups": backups.backup_stats(model, now),
+        "comparison": comparison_stats(model),
         "defrag": progress.defrag_stats(model),
         "volumes": volumes(model, now),
         "leftovers": leftovers.described(model),
@@ -164,7 +166,8 @@ def _member(model: Model, member: Member, state: Assessment, now: float) -> dict
         "step": member.step.value,
         "leaving": member.leaving,
         "renewal": member.renewal,
-        "serving": member.name in state.agreeing and state.serving,
+        "serving": member.name in state.agreeing and state.serving and not member.corrupt,
+        "corrupt": member.corrupt,
         "leader": bool(member.id) and member.id == state.leader,
         "peerURL": member.peer_url,
         "clientURL": member.advertised_url,

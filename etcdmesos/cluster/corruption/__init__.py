@@ -1,0 +1,5 @@
+"""Finds members whose data differs from that of the others.
+
+`comparing.py` has the members' hashes compared, and marks a member that differs as corrupt.  The
+plan for the membership then replaces it.  `alarm.py` handles etcd's own CORRUPT alarm.
+"""
