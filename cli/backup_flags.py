@@ -20,6 +20,7 @@ from etcdmesos.cluster.state.settings import BackupSettings, RestoreSettings
 from etcdmesos.errors import BadUsage
 from etcdmesos.version import VERSION
 
+from . import encryption_flags
 from . import flags as f
 from .secret_file import read_secret
 
@@ -59,6 +60,8 @@ FLAGS = (
         "daily=7 or weekly=4; a list such as 48,daily=7 keeps what any entry keeps",
         needs="backup-url",
     ),
+    encryption_flags.PUBLIC,
+    encryption_flags.PRIVATE,
 )
 RESTORE_FLAGS = (
     f.Flag("restore-from", f.address, "", "start a new cluster from a backup: latest, the address "
@@ -138,6 +141,7 @@ def settings(values: Mapping[str, Any]) -> BackupSettings | None:
     found = access(values)
     if values["backup_interval"] < LEAST_INTERVAL:
         raise BadUsage(f"-backup-interval must be at least {LEAST_INTERVAL:g}")
+    encryption_flags.check(values)
     if found is None:
         return None
     return BackupSettings(

@@ -34,6 +34,8 @@ OF_ANY_PROGRAM = (
     "backup-credentials-file",
     "backup-interval",
     "backup-keep",
+    "backup-private-key-file",
+    "backup-public-key",
     "backup-s3-endpoint",
     "backup-s3-region",
     "backup-url",

@@ -30,12 +30,14 @@ from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.admin.v1 import MemberLogs
 from etcdmesos.adapters.backups.choose import opener
+from etcdmesos.adapters.backups.encrypting import EncryptingBackupPort
 from etcdmesos.adapters.backups.library import BackupPort
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.certificates.identity import Identity, Who
 from etcdmesos.adapters.etcd.port import EtcdAdapter, EtcdHashing, EtcdMaintenance
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.http.artifacts import ArtifactServer, Relay
+from etcdmesos.adapters.http.intake import Intake
 from etcdmesos.adapters.http.server import HttpServer, numeric
 from etcdmesos.adapters.mesos.framework import (
     FrameworkDescription,
@@ -68,7 +70,7 @@ from etcdmesos.statemachine.step import Event as StepEvent
 from etcdmesos.statemachine.step import Step
 from etcdmesos.version import VERSION
 
-from . import adoption, backup_flags, etcd_trial, programs, scheduler_settings
+from . import adoption, backup_flags, encryption_flags, etcd_trial, programs, scheduler_settings
 from . import scheduler_flags as flags
 from .flags import without_effect
 from .logs import complain, log_to
@@ -104,7 +106,11 @@ def run(arguments: list[str]) -> int:
     log_to(flags.PROGRAM, values["log_dir"], values["log_format"])
     _say_where_threads_are(signal.SIGUSR1)
     idle = without_effect(flags.FLAGS, values, os.environ)
-    for warning in (*idle, *scheduler_settings.warnings(values)):
+    for warning in (
+        *idle,
+        *scheduler_settings.warnings(values),
+        *encryption_flags.warnings(values),
+    ):
         log.warning(warning)
     sessions = ZooKeeperSessions(values["zk_session_timeout_seconds"], values["zk_tls"])
     try:
@@ -137,29 +143,48 @@ def _run_beside(
 ) -> tuple[int, str]:
     """(exit status, why it ended)"""
     address, reached = _addresses(values, detector)
-    files, relay = _programs(values), Relay()
+    files, relay, intake = _programs(values), Relay(), Intake()
     if values["adopt_dry_run"]:
         return _dry_run_of_adoption(values, files, reached), ""
     kept = kept_programs(values, files)
     every = {**files, **{name: path for one in kept for name, path in one.items()}}
+    identity = _for_snapshots(values)
     artifacts = ArtifactServer(
         every,
         address,
         values["artifact_port"],
-        (relay.route,),
+        (relay.route, intake.route),
         values["advertise_artifact_port"],
+        identity.serving() if identity else None,
     )
     artifacts.start()
     tools = Tools(etcd=files["etcd"], restorer=files.get(RESTORER))
-    restore = partial(RestorePort, relay=relay, address=artifacts.address(reached), tools=tools)
+    backups = partial(
+        _attach_backups,
+        values=values,
+        tools=tools,
+        relay=relay,
+        intake=intake,
+        address=artifacts.address(reached),
+        certificate=identity.certificate if identity else b"",
+    )
     try:
         offered = evolve(
             described(files, artifacts, reached),
             kept=tuple(described(one, artifacts, reached) for one in kept),
         )
-        return _run_controller(values, sessions, detector, (address, reached), offered, restore)
+        return _run_controller(values, sessions, detector, (address, reached), offered, backups)
     finally:
         artifacts.close()
+
+
+def _for_snapshots(values: dict[str, Any]) -> Identity | None:
+    """The artifact port's identity in TLS, if snapshots of encrypted backups may pass there."""
+    if not (values["backup_public_key"] or values["backup_private_key_file"]):
+        return None
+    from etcdmesos.adapters.certificates.authority import self_signed
+
+    return self_signed()
 
 
 def _dry_run_of_adoption(values: dict[str, Any], files: dict[str, Path], address: str) -> int:
@@ -179,7 +204,7 @@ def _run_controller(
     detector: MasterDetector,
     addresses: tuple[str, str],
     artifacts: Artifacts,
-    restore: Callable[..., RestorePort],
+    attach_backups: Callable[[Runtime[Model, Record]], None],
 ) -> tuple[int, str]:
     """`addresses` are the one to listen on, and the one at which others reach us."""
     address, reached = addresses
@@ -229,7 +254,7 @@ def _run_controller(
         scheme = "https" if identity else "http"
         place = f"{bracketed(reached)}:{values['advertise_admin_port'] or admin.port}"
         _attach_ports(runtime, values, detector, f"{scheme}://{place}", who)
-        _attach_backups(runtime, values, restore)
+        attach_backups(runtime)
         post, guard = runtime.post, _guard(values, sessions, runtime.post)
         if guard is not None:
             closing.callback(guard.close)
@@ -394,18 +419,50 @@ def _serving(authority: Authority, addresses: tuple[str, str]) -> Identity:
 
 
 def _attach_backups(
-    runtime: Runtime[Model, Record], values: dict[str, Any], restore: Callable[..., RestorePort]
+    runtime: Runtime[Model, Record],
+    *,
+    values: dict[str, Any],
+    tools: Tools,
+    relay: Relay,
+    intake: Intake,
+    address: str,
+    certificate: bytes,
 ) -> None:
-    """`restore` lacks the target, if there is one."""
+    """Executors reach `relay` and `intake` at `address`, with TLS if there is a `certificate`."""
     cluster, access = values["cluster_name"], backup_flags.access(values)
     target = opener(access, cluster) if access is not None else None
-    if target is not None:
+    recipients = encryption_flags.public_keys(values)
+    if target is not None and recipients:
+        runtime.attach(
+            EncryptingBackupPort(
+                runtime.post,
+                target,
+                cluster,
+                recipients=recipients,
+                intake=intake,
+                address=address,
+                certificate=certificate,
+            )
+        )
+    elif target is not None:
         runtime.attach(BackupPort(runtime.post, target, cluster))
 
     def elsewhere(folder: str) -> Target:
         return opener(*backup_flags.elsewhere(values, folder))()
 
-    runtime.attach(restore(runtime.post, opener=target, cluster=cluster, elsewhere=elsewhere))
+    runtime.attach(
+        RestorePort(
+            runtime.post,
+            relay=relay,
+            address=address,
+            tools=tools,
+            opener=target,
+            cluster=cluster,
+            elsewhere=elsewhere,
+            keys=encryption_flags.private_keys_of_scheduler(values),
+            certificate=certificate,
+        )
+    )
 
 
 def _programs(values: dict[str, Any]) -> dict[str, Path]:

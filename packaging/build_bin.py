@@ -65,7 +65,7 @@ EXECUTABLES = {
         "etcdmesos.cli.executor",
         forbidden=frozenset(
             {"botocore", "cryptography", "etcd3", "grpcio", "hypothesis", "kazoo", "protobuf"}
-            | {"starlette", "uvicorn"}
+            | {"pyrage", "starlette", "uvicorn"}
         ),
         for_agents=True,
     ),

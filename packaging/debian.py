@@ -147,6 +147,8 @@ PROGRAMS = {
     # For hosts that are cut off.
     "ip": "iproute2",
     "nft": "nftables",
+    # Reads encrypted backups without this product.
+    "age": "age",
 }
 """By program, Debian's package that has it."""
 

@@ -19,7 +19,7 @@ from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.library import Library, Rehearsal, rehearse
 from etcdmesos.backups.manifest import Manifest, is_name
 from etcdmesos.backups.source import LATEST
-from etcdmesos.cli import backup_flags, programs
+from etcdmesos.cli import backup_flags, encryption_flags, programs
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, complain
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -33,6 +33,7 @@ Values = Mapping[str, Any]
 
 PLACE_FLAGS = (
     *backup_flags.TARGET_FLAGS,
+    encryption_flags.PRIVATE,
     f.Flag("cluster-name", f.text, "default", "the cluster's name, with -backup-url"),
     f.Flag("seconds", f.duration, 3600.0, "how long it may take to read a backup"),
     f.Flag("work-dir", f.text, "", "folder to restore in, by default a temporary one"),
@@ -109,15 +110,23 @@ def _read(values: Values) -> dict[str, Any]:
             f"there is nothing of cluster {values['cluster_name']} at {target}: give the "
             "scheduler's -backup-url and -cluster-name"
         )
-    backups = [{**asdict(one), "taken_at": iso(one.taken_at)} for one in catalogue.backups]
-    return {"target": target, "trouble": "", "backups": backups}
+    return {"target": target, "trouble": "", "backups": list(map(_listed, catalogue.backups))}
+
+
+def _listed(manifest: Manifest) -> dict[str, Any]:
+    recipients = list(manifest.encryption.recipients) if manifest.encryption else []
+    return {**asdict(manifest), "taken_at": iso(manifest.taken_at), "recipients": recipients}
 
 
 def _lines(told: Mapping[str, Any], width: int | None) -> list[Line]:
     if not told["backups"]:
         return [Line(f"no backups at {told['target']} yet")]
     rows = [{**one, "whose": _whose(one)} for one in told["backups"]]
-    head, *others = table(rows, COLUMNS, width).split("\n")
+    columns = COLUMNS
+    if any(one.get("recipients") for one in rows):
+        rows = [{**one, "encrypted": "yes" if one["recipients"] else "no"} for one in rows]
+        columns = {**COLUMNS, "ENCRYPTED": "encrypted"}
+    head, *others = table(rows, columns, width).split("\n")
     return [Line(head, BOLD), *map(Line, others)]
 
 
@@ -235,8 +244,8 @@ def opened(values: Values) -> Library:
     """The backups at the place that `values` name.  Raises BadUsage."""
     access = backup_flags.access(values)
     assert access is not None
-    cluster = values["cluster_name"]
-    return Library(opener(access, cluster)(), cluster, time.time)  # noqa: TID251
+    cluster, keys = values["cluster_name"], encryption_flags.private_keys(values)
+    return Library(opener(access, cluster)(), cluster, time.time, keys)  # noqa: TID251
 
 
 ACTIONS: Mapping[str, Callable[[AdminClient, Values, Output], None]] = {

@@ -7,11 +7,13 @@ import re
 import tempfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+from etcdmesos.adapters.backups.age import NotDecrypted
+from etcdmesos.adapters.backups.decrypted_file import in_plaintext
 from etcdmesos.adapters.backups.library import named
 from etcdmesos.adapters.certificates.identity import Who, of_files
 from etcdmesos.adapters.etcd.gateway import Gateway
@@ -20,6 +22,7 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.backups.keys import Names, Progress
 from etcdmesos.backups.manifest import is_name
 from etcdmesos.backups.source import LATEST
+from etcdmesos.cli import encryption_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import YELLOW
 from etcdmesos.cli.secret_file import read_user
@@ -77,8 +80,8 @@ def snapshot_file(client: AdminClient, values: Values, output: Output) -> Iterat
     text = values["source"] or LATEST
     path, last = named(text.removeprefix("file://")), text.rpartition("/")[2]
     if text.startswith("file://") and (path.exists() or not (last == LATEST or is_name(last))):
-        check_snapshot(path)
-        yield path
+        with local_snapshot(path, values) as plain:
+            yield plain
         return
     if "://" in text:
         folder, _, text = text.rpartition("/")
@@ -96,6 +99,21 @@ def snapshot_file(client: AdminClient, values: Values, output: Output) -> Iterat
             yield path
     except OSError as error:
         raise NotPutBack(f"fetching the backup: {error.strerror or error}") from None
+
+
+@contextmanager
+def local_snapshot(path: Path, values: Values) -> Iterator[Path]:
+    """The snapshot at `path`, checked and in plaintext.  Raises BadUsage and NoKey."""
+    keys = encryption_flags.private_keys(values)
+    with ExitStack() as stack:
+        try:
+            plain = stack.enter_context(in_plaintext(path, keys, work_dir=values["work_dir"]))
+        except NotDecrypted as error:
+            raise BadUsage(f"file://{path}: {error}") from None
+        except OSError as error:
+            raise BadUsage(f"file://{error.filename or path}: {error.strerror}") from None
+        check_snapshot(plain)
+        yield plain
 
 
 def check_snapshot(path: Path) -> None:

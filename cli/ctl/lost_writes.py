@@ -32,6 +32,7 @@ from .keys import (
     Teller,
     check_snapshot,
     gateways,
+    local_snapshot,
     named_keys,
     names_of,
     shown,
@@ -119,9 +120,9 @@ def _snapshot(
 ) -> Iterator[Path]:
     """Its snapshot as a file: from the backup target, or else from its sandbox."""
     with ExitStack() as stack:
-        path = Path(values["snapshot"]) if values["snapshot"] else None
-        if path is not None:
-            check_snapshot(path)
+        path = None
+        if values["snapshot"]:
+            path = stack.enter_context(local_snapshot(Path(values["snapshot"]), values))
         elif leftover["backup"]:
             try:
                 source = {**values, "source": leftover["backup"]}

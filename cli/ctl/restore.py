@@ -15,6 +15,7 @@ from etcdmesos.adapters.etcd.keys import Keys, put_back
 from etcdmesos.backups.keys import Kind, Progress, Wanted
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cli import flags as f
+from etcdmesos.cli.logs import complain
 from etcdmesos.errors import BadUsage
 
 from .client import AdminClient
@@ -47,6 +48,11 @@ def restore(client: AdminClient, values: Values, output: Output) -> None:
     for name in ("delete_newer", "skip_leased"):
         if values[name]:
             raise BadUsage(f"-{name.replace('_', '-')} is for some keys: give their -prefix")
+    if values["backup_private_key_file"]:
+        complain(
+            "-backup-private-key-file has no effect without -prefix: the scheduler restores a "
+            "whole cluster with its own keys"
+        )
     restore_cluster(client, values, output)
 
 

@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from functools import partial
 
 import cattrs
-from attrs import field, frozen, validators
+from attrs import evolve, field, frozen, validators
 
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.hashes import DataHash
@@ -90,6 +90,11 @@ def stem(file: str, suffix: str) -> str:
 
 
 FORMAT = 1
+ENCRYPTED_FORMAT = 2
+"""Versions without encryption cannot read such a manifest, so they neither restore nor delete its
+backup."""
+NEEDS_KEY = "is encrypted and needs a private key"
+"""In every error about a missing or wrong key."""
 
 
 YEAR_10000 = 253402300800.0
@@ -101,10 +106,22 @@ class BadManifest(EtcdMesosError):
 
 
 @frozen(kw_only=True)
+class Encryption:
+    """How an encrypted snapshot is stored: as one file in the age format."""
+
+    recipients: tuple[str, ...]
+    """The public keys that it was encrypted for."""
+    size: int
+    """Of the stored file, in bytes."""
+    sha256: str
+    """Of the stored file, in hex."""
+
+
+@frozen(kw_only=True)
 class Manifest:
     """One verified backup."""
 
-    format: int = field(default=FORMAT, validator=validators.in_((FORMAT,)))
+    format: int = field(default=FORMAT, validator=validators.in_((FORMAT, ENCRYPTED_FORMAT)))
     name: str
     cluster: str
     """The cluster's name."""
@@ -123,6 +140,8 @@ class Manifest:
     """Of the snapshot, in bytes."""
     sha256: str
     """Of the whole snapshot, in hex."""
+    encryption: Encryption | None = None
+    """None if the snapshot is stored as it is.  `size` and `sha256` describe the plaintext."""
     tool: str
     """What took it, and its version."""
     survivor: bool = False
@@ -140,6 +159,11 @@ class Manifest:
     """What a majority of the members reported just before; None if they were not compared."""
 
 
+def encrypted(manifest: Manifest, encryption: Encryption) -> Manifest:
+    """`manifest` for a snapshot that is stored encrypted."""
+    return evolve(manifest, format=ENCRYPTED_FORMAT, encryption=encryption)
+
+
 _converter = cattrs.Converter()
 
 
@@ -155,6 +179,8 @@ def decode(data: bytes, cluster: str, name: str) -> Manifest:
     except Exception as error:
         # cattrs raises an ExceptionGroup of anything; whatever it is, nobody can go by it.
         raise BadManifest(f"the manifest of {name} cannot be read") from error
+    if (manifest.format == ENCRYPTED_FORMAT) != (manifest.encryption is not None):
+        raise BadManifest(f"the manifest of {name} has a format that does not match its encryption")
     if (manifest.cluster, manifest.name) != (cluster, name):
         raise BadManifest(f"the manifest of {name} says it is {manifest.cluster}/{manifest.name}")
     return manifest

@@ -132,7 +132,7 @@ def test_the_executor_is_small_and_has_nothing_compiled() -> None:
     assert [name for name in names if name.endswith(".so")] == []
     top = {name.split("/")[0] for name in names}
     assert top.isdisjoint(
-        {"grpc", "etcd3", "google", "kazoo", "starlette", "uvicorn", "hypothesis"}
+        {"grpc", "etcd3", "google", "kazoo", "pyrage", "starlette", "uvicorn", "hypothesis"}
     )
     assert {"etcdmesos", "pymesos", "http_parser", "h11", "attr", "transitions", "yaml"} <= top
 

@@ -13,12 +13,13 @@ import logging
 import os
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from urllib.parse import unquote
 
 from attrs import frozen
 
+from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed, Withheld
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
@@ -71,8 +72,16 @@ class Damaged(TargetFailed):
 class Library:
     """May be used from one thread at a time."""
 
-    def __init__(self, target: Target, cluster: str, wall_clock: Callable[[], float]) -> None:
-        """`target` is the folder of that cluster; `wall_clock` gives Unix time."""
+    def __init__(
+        self,
+        target: Target,
+        cluster: str,
+        wall_clock: Callable[[], float],
+        keys: age.PrivateKeys = age.NO_KEYS,
+    ) -> None:
+        """`target` is the folder of that cluster; `wall_clock` gives Unix time.  Only `check` and
+        `fetch` need `keys`, for encrypted backups."""
+        self._keys = keys
         self._target = target
         self._cluster = cluster
         self._wall_clock = wall_clock
@@ -133,11 +142,27 @@ class Library:
                     raise BadManifest(f"the manifest of {name} is too long")
         return decode(content, self._cluster, name)
 
-    def read_back(self, name: str, *, seconds: float) -> Content:
+    @contextlib.contextmanager
+    def _snapshot(
+        self, name: str, encryption: names.Encryption | None, seconds: float
+    ) -> Iterator[Iterator[bytes]]:
+        """The snapshot's blocks, in plaintext.  Raises TargetFailed and NoKey."""
+        with self._target.read(name + names.SNAPSHOT, seconds=seconds) as blocks:
+            if encryption is None:
+                yield blocks
+                return
+            try:
+                yield age.decrypt(blocks, self._keys, name, encryption.recipients)
+            except age.NotDecrypted as error:
+                raise Damaged(f"{name} {error}") from None
+
+    def read_back(
+        self, name: str, *, seconds: float, encryption: names.Encryption | None = None
+    ) -> Content:
         """Read the snapshot to its end.  Raises TargetFailed; Damaged when it does not end in the
         hash of what precedes it, as etcd's snapshots do."""
         found = SnapshotHash()
-        with self._target.read(name + names.SNAPSHOT, seconds=seconds) as blocks:
+        with self._snapshot(name, encryption, seconds) as blocks:
             for block in blocks:
                 found.take(block)
         if not found.sound:
@@ -147,32 +172,41 @@ class Library:
     def count(self, manifest: Manifest, *, seconds: float) -> None:
         """Read the snapshot back and, if it is what `manifest` says, let it count from now on.
 
-        Raises TargetFailed.
+        Needs no private key.  Raises TargetFailed.
         """
-        self.check(manifest, seconds=seconds)
+        if manifest.encryption is None:
+            self.check(manifest, seconds=seconds)
+        else:
+            _compare(manifest.name, self._stored(manifest.name, seconds), manifest.encryption)
         self._target.write(manifest.name + names.MANIFEST, encode(manifest))
         self._manifests[manifest.name] = manifest
 
     def check(self, manifest: Manifest, *, seconds: float) -> None:
-        """Raises Damaged unless the snapshot is what `manifest` says, and TargetFailed."""
-        found = self.read_back(manifest.name, seconds=seconds)
-        if (found.size, found.sha256) != (manifest.size, manifest.sha256):
-            raise Damaged(
-                f"{manifest.name} is damaged: {found.size} bytes of SHA-256 {found.sha256[:12]}… "
-                f"came back instead of {manifest.size} of {manifest.sha256[:12]}…"
-            )
+        """Raises Damaged unless the snapshot is what `manifest` says; TargetFailed and NoKey."""
+        found = self.read_back(manifest.name, seconds=seconds, encryption=manifest.encryption)
+        _compare(manifest.name, found, manifest)
+
+    def _stored(self, name: str, seconds: float) -> Content:
+        """The file as it is at the target."""
+        size, whole = 0, hashlib.sha256()
+        with self._target.read(name + names.SNAPSHOT, seconds=seconds) as blocks:
+            for block in blocks:
+                size += len(block)
+                whole.update(block)
+        return Content(size=size, sha256=whole.hexdigest())
 
     def fetch(self, manifest: Manifest, path: Path, *, seconds: float) -> None:
         """Write the snapshot to `path`, which has its name only once it is what `manifest` says.
         It is for its user alone: all that is in etcd is in it.
 
-        Raises TargetFailed, and OSError when it cannot be written.
+        It is written in plaintext.  Raises TargetFailed, NoKey, and OSError when it cannot be
+        written.
         """
         whole = hashlib.sha256()
         partial = path.with_name(f".{path.name}.partial")
         partial.unlink(missing_ok=True)  # of one that was killed
         try:
-            with self._target.read(manifest.name + names.SNAPSHOT, seconds=seconds) as blocks:
+            with self._snapshot(manifest.name, manifest.encryption, seconds) as blocks:
                 with open(partial, "xb", opener=_private) as stream:
                     for block in blocks:
                         whole.update(block)
@@ -188,6 +222,15 @@ class Library:
         for suffix in (names.MANIFEST, names.SNAPSHOT):
             self._target.delete(name + suffix)
         self._manifests.pop(name, None)
+
+
+def _compare(name: str, found: Content, expected: Manifest | names.Encryption) -> None:
+    """Raises Damaged unless size and hash are as expected."""
+    if (found.size, found.sha256) != (expected.size, expected.sha256):
+        raise Damaged(
+            f"{name} is damaged: {found.size} bytes of SHA-256 {found.sha256[:12]}… "
+            f"came back instead of {expected.size} of {expected.sha256[:12]}…"
+        )
 
 
 def _private(path: str, flags: int) -> int:

@@ -27,6 +27,7 @@ from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotFailed
 from etcdmesos.adapters.http.client import BLOCK_BYTES, Limits, RequestFailed, request
+from etcdmesos.adapters.http.pinned import unpinned
 from etcdmesos.adapters.sandbox.files import NotInSandbox, whole_file
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import SendBackup, StopBackup
@@ -197,8 +198,16 @@ class _Put:
         # Some servers copy all of a file before they answer.
         idle = self.limits.idle + length // COPIED
         limits = Limits(idle=idle, total=self.deadline - time.monotonic())
+        url, who = unpinned(url)
         with request(
-            "PUT", url, headers=headers, body=blocks, length=length, limits=limits, proxied=True
+            "PUT",
+            url,
+            headers=headers,
+            body=blocks,
+            length=length,
+            limits=limits,
+            proxied=who is None,  # the scheduler is reached directly
+            who=who,
         ) as answer:
             if answer.status in (200, 201, 204):
                 answer.body(_ANSWER_BYTES)

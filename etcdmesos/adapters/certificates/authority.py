@@ -34,6 +34,8 @@ PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 
+_NO_EXPIRY = 253402300799.0
+"""The end of the year 9999, by which X.509 means that a certificate does not expire."""
 _NOT_YET_VALID = 9
 """OpenSSL's X509_V_ERR_CERT_NOT_YET_VALID."""
 
@@ -69,6 +71,14 @@ def new_authority(since: float, until: float) -> Issued:
         .sign(key, hashes.SHA256())
     )
     return Issued(certificate=_pem(certificate), key=private_pem(key))
+
+
+def self_signed() -> Identity:
+    """A server's identity for clients that are given its very certificate.  It is valid whatever
+    their clocks say, and its key lasts only as long as this process."""
+    key, name = new_key(), _name(user="etcd-mesos-scheduler")
+    signed = _builder(key.public_key(), name, name, 0.0, _NO_EXPIRY).sign(key, hashes.SHA256())
+    return Identity(authorities=_pem(signed), certificate=_pem(signed), key=private_pem(key))
 
 
 def new_key() -> ec.EllipticCurvePrivateKey:

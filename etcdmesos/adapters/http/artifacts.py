@@ -21,6 +21,7 @@ import logging
 import os
 import secrets
 import shutil
+import ssl
 import stat
 import tempfile
 import threading
@@ -75,9 +76,10 @@ class ArtifactServer:
         port: int,
         routes: Sequence[Route] = (),
         advertised_port: int = 0,
+        tls: ssl.SSLContext | None = None,
     ) -> None:
         """`routes` are what else agents may fetch here; they come first.  Agents reach us at
-        `advertised_port`; 0 for the one listened on."""
+        `advertised_port`; 0 for the one listened on.  With `tls` the port also speaks HTTPS."""
         self._advertised_port = advertised_port
         self._artifacts: dict[str, _Artifact] = {}
         try:
@@ -88,7 +90,7 @@ class ArtifactServer:
             raise
         route = Route("/{path:path}", self._answer, methods=["GET", "HEAD"])
         app = Starlette(routes=[*routes, route])
-        self._server = HttpServer(app, host, port, patience=_FETCHERS)
+        self._server = HttpServer(app, host, port, patience=_FETCHERS, optional_tls=tls)
 
     @property
     def port(self) -> int:

@@ -31,6 +31,8 @@ EXHAUSTED = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 SSLProtocol.max_size = 32 * 1024
 """Of the buffer that every connection with TLS has from its beginning.  asyncio's 256 KiB make
 hundreds of megabytes of clients that do nothing; requests are short, and a record has 16 KiB."""
+LONG_REQUEST = "etcdmesos.long_request"
+"""An application sets this key in a request's scope to read a long body under its own limits."""
 SAID_SECONDS = 60.0
 """At most so often the log says that connections are cut."""
 
@@ -198,7 +200,12 @@ class PatientConnection(H11Protocol):
     @property
     def asks_nothing(self) -> bool:
         """Whether there is no whole request that is being answered."""
-        return self.conn.their_state in (h11.IDLE, h11.SEND_BODY) or self.transport.is_closing()
+        if self.transport.is_closing():
+            return True
+        cycle = self.cycle
+        if cycle is not None and LONG_REQUEST in cycle.scope and not cycle.response_complete:
+            return False
+        return self.conn.their_state in (h11.IDLE, h11.SEND_BODY)
 
     def cut(self) -> None:
         """End it at once."""

@@ -28,6 +28,7 @@ from etcdmesos.adapters.http.connection import (
     Patience,
     connections,
 )
+from etcdmesos.adapters.http.optional_tls import with_optional_tls
 from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.foreign_text import printable
 from etcdmesos.mesos.json_text import legible
@@ -58,8 +59,10 @@ class HttpServer:
         *,
         patience: Patience = ANSWERS,
         tls: ssl.SSLContext | None = None,
+        optional_tls: ssl.SSLContext | None = None,
     ) -> None:
-        """With `tls` it answers over HTTPS alone."""
+        """With `tls` it answers over HTTPS alone, with `optional_tls` over both."""
+        self._optional_tls = optional_tls
         self._app = app
         self._host = host
         self._port = port
@@ -82,9 +85,12 @@ class HttpServer:
         """
         self._door = Door(listen(self._host, self._port), self._patience)
         self._port = self._door.getsockname()[1]
+        http = connections(self._patience, self._door)
+        if self._optional_tls is not None:
+            http = with_optional_tls(http, self._optional_tls)
         config = uvicorn.Config(
             self._app,
-            http=connections(self._patience, self._door),
+            http=http,
             loop="asyncio",
             ws="none",
             backlog=MOST_CONNECTIONS,

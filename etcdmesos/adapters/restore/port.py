@@ -19,11 +19,14 @@ from urllib.parse import unquote
 
 from attrs import evolve, frozen
 
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.decrypted_file import in_plaintext
 from etcdmesos.adapters.backups.library import Damaged, Library, named
 from etcdmesos.adapters.backups.target import DirectoryTarget, NotThere, Target
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
-from etcdmesos.adapters.http.artifacts import Relay
+from etcdmesos.adapters.http.artifacts import Reading, Relay
 from etcdmesos.adapters.http.client import BLOCK_BYTES
+from etcdmesos.adapters.http.pinned import pinned
 from etcdmesos.adapters.processes.child_process import environment, through_loader
 from etcdmesos.adapters.processes.reseed_programs import Programs
 from etcdmesos.adapters.sandbox.data_copy import snapshot_of_copy
@@ -42,8 +45,8 @@ from etcdmesos.statemachine.threads import OrderedWorker, Port
 
 
 def checked(command: CheckBackup, library: Library) -> Event:
-    """What there is to say of the backup that `command` means.  Raises TargetFailed when another
-    time may be better."""
+    """What there is to say of the backup that `command` means.  Raises TargetFailed and NoKey
+    when another time may be better."""
     source = command.source
     where = f"{source.folder}/" if source.folder else ""
     try:
@@ -135,19 +138,31 @@ def backup_at(
         return None
 
 
-def open_saved(path: Path, *, etcd: Path, tool: Path, cancelled: threading.Event) -> Snapshot:
+def open_saved(
+    path: Path,
+    *,
+    etcd: Path,
+    tool: Path,
+    cancelled: threading.Event,
+    keys: age.PrivateKeys = age.NO_KEYS,
+    recipients: Sequence[str] = (),
+) -> Snapshot:
     """The snapshot that lies at `path`, or is made of the data directory there.
 
-    `tool` is etcdutl, before 3.5 etcdctl.  Raises NotSaved; other EtcdMesosErrors and OSError when
-    another time may be better.
+    `tool` is etcdutl, before 3.5 etcdctl.  `recipients` are those in the manifest of an encrypted
+    backup.  Raises NotSaved; other EtcdMesosErrors and OSError when another time may be better.
     """
     if path.is_dir():
         return _of_directory(path, etcd, cancelled)
     if not path.is_file():
         raise NotSaved("is neither a snapshot nor a data directory on this scheduler's host")
-    content = path.open("rb")
     try:
-        return _of_file(path, content, _revision(tool, path))
+        with in_plaintext(path, keys, recipients=recipients) as plain:
+            revision, content = _revision(tool, plain), plain.open("rb")
+    except age.NotDecrypted as error:
+        raise NotSaved(str(error)) from None
+    try:
+        return _of_file(path, content, revision)
     except BaseException:
         content.close()
         raise
@@ -162,7 +177,7 @@ def _of_file(path: Path, content: IO[bytes], revision: int) -> Snapshot:
     point = Point(
         name=str(path),
         revision=revision,
-        taken_at=os.fstat(content.fileno()).st_mtime,
+        taken_at=path.stat().st_mtime,
         size=found.size,
         sha256=found.sha256,
         path=str(path),
@@ -252,10 +267,13 @@ class RestorePort(Port):
         opener: Callable[[], Target] | None,
         cluster: str,
         elsewhere: Callable[[str], Target] | None = None,
+        keys: age.PrivateKeys = age.NO_KEYS,
+        certificate: bytes = b"",
     ) -> None:
         """`relay` is served at `address` (http://host:port); `opener` opens the folder of that
         cluster at the target, and may raise TargetFailed; None: there is no target.  `elsewhere`
-        opens the folder at an address, and may raise BadUsage, too."""
+        opens the folder at an address, and may raise BadUsage, too.  `keys` decrypt backups.  With
+        a `certificate`, the relay is also served with TLS under that one."""
         super().__init__(post, OrderedWorker("restore"))
         self._relay = relay
         self._address = address
@@ -263,6 +281,8 @@ class RestorePort(Port):
         self._opener = opener
         self._cluster = cluster
         self._elsewhere = elsewhere
+        self._keys = keys
+        self._certificate = certificate
         self._saved: Snapshot | None = None
         self._cancelled = threading.Event()
 
@@ -283,17 +303,22 @@ class RestorePort(Port):
                 return self._lend_saved(command)
             case PublishSnapshot(point=point):
                 source, seconds = Source(name=point.name), command.seconds
-                file = source.there.name + SNAPSHOT
-                # Opened for each reading: a target is used from one thread at a time.
-                path = self._relay.lend(
-                    lambda: self._target(source.folder).read(file, seconds=seconds),
-                    seconds=seconds,
-                )
-                return SnapshotPublished(point=point, url=self._address + path)
+                return self._publish(point, lambda: self._read(source, seconds), seconds)
             case _:
                 assert isinstance(command, UnpublishSnapshot)
                 self._relay.end()
                 return CommandDone(command=command)
+
+    def _publish(self, point: Point, read: Reading, seconds: float) -> Event:
+        url = self._address + self._relay.lend(read, seconds=seconds)
+        return SnapshotPublished(point=point, url=pinned(url, self._certificate))
+
+    @contextlib.contextmanager
+    def _read(self, source: Source, seconds: float) -> Iterator[Iterator[bytes]]:
+        # Opened for each reading: a target is used from one thread at a time.
+        target, name = self._target(source.folder), source.there.name
+        with target.read(name + SNAPSHOT, seconds=seconds) as blocks:
+            yield age.plaintext(blocks, self._keys, name)
 
     # Found and read back
 
@@ -304,7 +329,7 @@ class RestorePort(Port):
         try:
             folder = source.folder
             cluster = unquote(folder).rpartition("/")[2] or self._cluster
-            return checked(command, Library(self._target(folder), cluster, _wall_clock))
+            return checked(command, Library(self._target(folder), cluster, _wall_clock, self._keys))
         except (NoSuchBackup, BadUsage) as error:
             return BackupDamaged(source=source, name="", reason=str(error))
 
@@ -342,6 +367,8 @@ class RestorePort(Port):
             etcd=self._tools.etcd,
             tool=self._tools.restorer,
             cancelled=self._cancelled,
+            keys=self._keys,
+            recipients=backup.encryption.recipients if backup and backup.encryption else (),
         )
         if backup is not None:
             point = evolve(opened.point, etcd_version=backup.etcd_version)
@@ -354,8 +381,7 @@ class RestorePort(Port):
         if saved is None or saved.point.path != command.point.path:
             file = Path(command.point.path)
             saved = self._open(file, backup_at(file, _wall_clock))
-        path = self._relay.lend(saved.read, seconds=command.seconds)
-        return SnapshotPublished(point=saved.point, url=self._address + path)
+        return self._publish(saved.point, saved.read, command.seconds)
 
     def _keep(self, saved: Snapshot | None) -> None:
         before, self._saved = self._saved, saved

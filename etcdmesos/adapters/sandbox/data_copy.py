@@ -21,6 +21,7 @@ from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotHash
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
+from etcdmesos.adapters.http.pinned import unpinned
 from etcdmesos.adapters.processes.child_process import CannotStart
 from etcdmesos.adapters.processes.reseed_programs import Cancelled, Programs
 from etcdmesos.adapters.sandbox.files import (
@@ -274,8 +275,9 @@ def _snapshot(
 
 def _answer(command: FetchSnapshot) -> Iterator[bytes]:
     limits = Limits(idle=command.idle_seconds, total=command.seconds)
+    url, who = unpinned(command.url)
     try:
-        with request("GET", command.url, limits=limits) as answer:
+        with request("GET", url, limits=limits, who=who) as answer:
             if answer.status != 200:
                 raise NotInSandbox(f"the scheduler answered {answer.told()}")
             yield from answer.blocks()

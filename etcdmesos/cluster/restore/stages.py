@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
+from etcdmesos.backups.manifest import NEEDS_KEY
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.membership.bootstrap import nobody_vouched_for
@@ -407,6 +408,9 @@ def take_restore_outcome(context: Context, command: c.Command) -> Context:
     if isinstance(command, c.CheckBackup) and _prepared(context, command.source):
         return setting_back.give_up(context, f"the backup could not be checked: {reason}")
     if isinstance(command, c.CheckBackup) and choosing and choosing.source == command.source:
+        if choosing.by_operator and NEEDS_KEY in reason:
+            # The operator waits for an answer.  No backup is refused, so no older one is tried.
+            return unsound(context, choosing, "", reason)
         return again(context, choosing, reason)
     if isinstance(command, c.PublishSnapshot) and _to_fetch(context) is not None:
         wait = context.model.settings.restore.again_first

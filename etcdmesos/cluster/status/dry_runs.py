@@ -160,6 +160,7 @@ def _of_the_backup(model: Model, backup: Manifest) -> list[str]:
         f"backup {backup.name} of {iso(backup.taken_at)}, revision {backup.revision}, "
         f"{backup.size} bytes, of {backup.member} with etcd {backup.etcd_version}"
         + (", taken without quorum" if backup.survivor else "")
+        + (", encrypted: the scheduler needs its private key" if backup.encryption else "")
     )
     highest = highest_revision(model)
     if not highest:

@@ -1,0 +1,188 @@
+"""The age format (age-encryption.org/v1) with X25519 keys, for streams of blocks.
+
+The only module that imports pyrage, which is compiled and must stay out of executors.  Memory use
+is constant.  No error contains a private key.
+"""
+
+from __future__ import annotations
+
+import io
+import itertools
+import math
+import queue
+import re
+import threading
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+
+import pyrage
+from attrs import field, frozen
+
+from etcdmesos.backups.manifest import NEEDS_KEY
+from etcdmesos.errors import BadUsage, EtcdMesosError
+
+SECRET_PREFIX = "AGE-SECRET-KEY-"  # noqa: S105
+MAGIC = b"age-encryption.org/v1\n"
+"""The first bytes of every encrypted file."""
+_HEADER = re.compile(rb".*?\n--- [^\n]+\n", re.DOTALL)
+_NONCE_BYTES = 16
+_CHUNK_BYTES = 64 * 1024
+_TAG_BYTES = 16
+
+
+class NoKey(EtcdMesosError):
+    """The private key is missing or wrong.  This says nothing about the state of the data."""
+
+
+class NotDecrypted(EtcdMesosError):
+    """The encrypted data was changed or cut short."""
+
+
+def public_key(text: str) -> str:
+    """`text` in its usual spelling, if it is a public key.  Raises BadUsage."""
+    try:
+        return str(pyrage.x25519.Recipient.from_str(text))
+    except pyrage.RecipientError:
+        raise BadUsage("is not an age public key (age1…, 62 characters)") from None
+
+
+def public_key_of(private: str) -> str:
+    """The public key that belongs to a private one.  Raises BadUsage."""
+    try:
+        return str(pyrage.x25519.Identity.from_str(private).to_public())
+    except pyrage.IdentityError:
+        raise BadUsage(f"is not an age private key ({SECRET_PREFIX}1…)") from None
+
+
+@frozen(kw_only=True)
+class PrivateKeys:
+    """Where private keys come from.  By default there are none."""
+
+    read: Callable[[], Sequence[str]] = field(default=tuple, repr=False)
+    """Called for each decryption, so a changed file takes effect at once.  May raise BadUsage."""
+    advice: str = "give -backup-private-key-file"
+    """What the operator must do if there are none."""
+
+
+NO_KEYS = PrivateKeys()
+
+
+def encrypt(
+    blocks: Iterable[bytes], size: int, recipients: Sequence[str]
+) -> tuple[int, Iterator[bytes]]:
+    """Encrypt `size` bytes for these public keys: the size of the result, and its blocks.
+
+    The first blocks are read at once, because the length of age's header varies.  Whatever `blocks`
+    raises is passed on, and the result is then no complete age file.
+    """
+    keys = [pyrage.x25519.Recipient.from_str(one) for one in recipients]
+    stream = _through(lambda pipe: pyrage.encrypt_io(pipe, pipe, keys), blocks)
+    start = b""
+    while (header := _HEADER.match(start)) is None:
+        start += next(stream)
+    chunks = max(1, math.ceil(size / _CHUNK_BYTES))
+    total = header.end() + _NONCE_BYTES + size + chunks * _TAG_BYTES
+    return total, itertools.chain([start], stream)
+
+
+def decrypt(
+    blocks: Iterable[bytes], keys: PrivateKeys, name: str, recipients: Sequence[str] = ()
+) -> Iterator[bytes]:
+    """The plaintext of the file `name`.  Raises NoKey, NotDecrypted and whatever `blocks` raises.
+
+    `recipients` are the public keys that it was encrypted for, if they are known.  Without them a
+    damaged header cannot be told from a wrong key.
+    """
+    wanted = f"{name} {NEEDS_KEY}" + (f" for {' or '.join(recipients)}" if recipients else "")
+    wrong = NoKey(f"{wanted}: add it to -backup-private-key-file, which has only other keys")
+    try:
+        private = keys.read()
+    except BadUsage as error:
+        raise NoKey(f"{wanted}: {error}") from None
+    if not private:
+        raise NoKey(f"{wanted}: {keys.advice}")
+    if recipients and not set(recipients) & set(map(public_key_of, private)):
+        raise wrong
+    identities = [pyrage.x25519.Identity.from_str(one) for one in private]
+    try:
+        yield from _through(lambda pipe: pyrage.decrypt_io(pipe, pipe, identities), blocks)
+    except _AgeFailed as error:
+        if not recipients and "no matching keys" in str(error).lower():
+            raise wrong from None
+        raise NotDecrypted("is damaged: it cannot be decrypted") from None
+
+
+def plaintext(blocks: Iterator[bytes], keys: PrivateKeys, name: str) -> Iterator[bytes]:
+    """`blocks`, decrypted if they are encrypted.  Raises what `decrypt` raises."""
+    start = b""
+    while len(start) < len(MAGIC) and (block := next(blocks, b"")):
+        start += block
+    whole = itertools.chain([start], blocks)
+    yield from decrypt(whole, keys, name) if start.startswith(MAGIC) else whole
+
+
+# pyrage reads from one file and writes to another in a single call.  To get an iterator, that call
+# runs on a thread.  The thread never touches the source, so it can be abandoned at any time.
+
+
+class _AgeFailed(EtcdMesosError):
+    """pyrage raised an error."""
+
+
+def _through(run: Callable[[_Pipe], None], blocks: Iterable[bytes]) -> Generator[bytes, None, None]:
+    """What `run` writes while it reads `blocks`."""
+    pipe, source = _Pipe(), filter(None, blocks)
+    threading.Thread(target=pipe.serve, args=(run,), name="age", daemon=True).start()
+    try:
+        while True:
+            written, finished = pipe.output.get()
+            if pipe.failure is not None:
+                raise _AgeFailed(pipe.failure)
+            if written:
+                yield written
+            if finished:
+                return
+            pipe.input.put(next(source, b""))
+    finally:
+        pipe.input.put(None)
+
+
+class _Pipe:
+    """Both of pyrage's files.  Whenever it needs more input, it hands over what it has written."""
+
+    def __init__(self) -> None:
+        self.input = queue.SimpleQueue[bytes | None]()
+        """b"" is the end of the input; None abandons the work."""
+        self.output = queue.SimpleQueue[tuple[bytes, bool]]()
+        """What was written, and whether that is all."""
+        self.failure: str | None = None
+        self._unread = io.BytesIO()
+        self._written: list[bytes] = []
+        self._abandoned = False
+
+    def serve(self, run: Callable[[_Pipe], None]) -> None:
+        try:
+            run(self)
+        except BaseException as error:  # a panic in Rust is no Exception
+            self.failure = str(error)
+        self._hand_over(finished=True)
+
+    def read(self, size: int) -> bytes:
+        if data := self._unread.read(size):
+            return data
+        self._hand_over(finished=False)
+        if self._abandoned or (block := self.input.get()) is None:
+            self._abandoned = True
+            raise EOFError
+        self._unread = io.BytesIO(block)
+        return self._unread.read(size)
+
+    def write(self, data: bytes) -> int:
+        self._written.append(data)
+        return len(data)
+
+    def flush(self) -> None:
+        """Nothing is buffered beyond the next read."""
+
+    def _hand_over(self, *, finished: bool) -> None:
+        self.output.put((b"".join(self._written), finished))
+        self._written.clear()

@@ -1,0 +1,155 @@
+"""Encrypts backups in the scheduler, between the executor and the target.
+
+The executor is given a URL on the scheduler instead of one at the target.  The controller cannot
+tell the difference, except that the verified manifest says how the backup is stored.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future
+
+from attrs import evolve, frozen
+
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.library import BackupPort
+from etcdmesos.adapters.backups.target import ANY_SIZE, IDLE_SECONDS, Target, TargetFailed
+from etcdmesos.adapters.backups.upload import UploadFailed, send
+from etcdmesos.adapters.etcd.snapshot import SnapshotHash
+from etcdmesos.adapters.http.client import Limits
+from etcdmesos.adapters.http.intake import Intake
+from etcdmesos.adapters.http.pinned import pinned
+from etcdmesos.backups.manifest import Encryption, encrypted
+from etcdmesos.cluster.state.commands import AbandonBackup, PrepareUpload, VerifyBackup
+from etcdmesos.cluster.state.events import UploadPrepared
+from etcdmesos.errors import EtcdMesosError
+from etcdmesos.protocol.orders import Means, UploadTarget
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Command, CommandDone, Event
+
+
+class EncryptingBackupPort(BackupPort):
+    """A BackupPort whose new backups are encrypted for `recipients`, which are public keys."""
+
+    def __init__(
+        self,
+        post: Post[Event],
+        opener: Callable[[], Target],
+        cluster: str,
+        *,
+        recipients: Sequence[str],
+        intake: Intake,
+        address: str,
+        certificate: bytes,
+    ) -> None:
+        """`intake` is served at `address` (http://host:port), and with TLS under `certificate`."""
+        super().__init__(post, opener, cluster)
+        self._recipients = tuple(recipients)
+        self._intake = intake
+        self._address = address
+        self._certificate = certificate
+        self._uploads: dict[str, _Upload] = {}
+        """By the backup's name, until it is verified or abandoned."""
+
+    def _carry_out(self, command: Command) -> Event:
+        match command:
+            case PrepareUpload():
+                return self._prepare(command)
+            case VerifyBackup():
+                return self._verify(command)
+            case AbandonBackup(name=name) if name in self._uploads:
+                upload = self._uploads.pop(name)
+                upload.stop()
+                super()._carry_out(evolve(command, way=upload.way))
+                return CommandDone(command=command)
+            case _:
+                return super()._carry_out(command)
+
+    def _break_off(self) -> None:
+        for upload in tuple(self._uploads.values()):
+            upload.stop()
+
+    def _prepare(self, command: PrepareUpload) -> Event:
+        prepared = super()._carry_out(command)
+        assert isinstance(prepared, UploadPrepared)
+        upload = _Upload(prepared.way, self._recipients, command.seconds)
+        self._uploads[prepared.name] = upload
+        path = self._intake.expect(upload.run, seconds=command.seconds)
+        url = pinned(self._address + path, self._certificate)
+        return evolve(
+            prepared, way=UploadTarget(means=Means.PUT, parts=(url,), part_bytes=ANY_SIZE)
+        )
+
+    def _verify(self, command: VerifyBackup) -> Event:
+        manifest = command.manifest
+        upload = self._uploads[manifest.name]
+        stored = upload.result()
+        received = stored.snapshot
+        if not received.sound or received.sha256 != manifest.sha256:
+            raise TargetFailed(f"{manifest.name} was damaged on its way to the scheduler")
+        manifest = encrypted(manifest, stored.encryption)
+        verified = super()._carry_out(
+            evolve(command, manifest=manifest, way=upload.way, tags=stored.tags)
+        )
+        del self._uploads[manifest.name]
+        return verified
+
+
+@frozen(kw_only=True)
+class _Stored:
+    snapshot: SnapshotHash
+    """Of the plaintext that was received."""
+    encryption: Encryption
+    tags: tuple[str, ...]
+
+
+class _Upload:
+    """One snapshot on its way through age to the target."""
+
+    def __init__(self, way: UploadTarget, recipients: tuple[str, ...], seconds: float) -> None:
+        self.way = way
+        self._recipients = recipients
+        self._until = time.monotonic() + seconds
+        self._stopped = threading.Event()
+        self._outcome = Future[_Stored]()
+
+    def run(self, blocks: Iterator[bytes], size: int) -> None:
+        """A Receiver for the intake."""
+        try:
+            self._outcome.set_result(self._store(blocks, size))
+        except EtcdMesosError as error:
+            self._outcome.set_exception(TargetFailed(f"storing the encrypted backup: {error}"))
+        except Exception as error:
+            self._outcome.set_exception(error)
+
+    def stop(self) -> None:
+        self._stopped.set()
+
+    def result(self) -> _Stored:
+        """Wait until the target has all of it.  Raises TargetFailed."""
+        try:
+            return self._outcome.result(max(0.0, self._until - time.monotonic()))
+        except TimeoutError:
+            raise TargetFailed("storing the encrypted backup took too long") from None
+
+    def _store(self, blocks: Iterator[bytes], size: int) -> _Stored:
+        snapshot, stored = SnapshotHash(), hashlib.sha256()
+        length, sealed = age.encrypt(self._watched(blocks, snapshot.take), size, self._recipients)
+        limits = Limits(idle=IDLE_SECONDS, total=self._until - time.monotonic())
+        sent = self._watched(sealed, stored.update)
+        tags = send(sent, length, self.way, limits, go_on=self._go_on)
+        encryption = Encryption(recipients=self._recipients, size=length, sha256=stored.hexdigest())
+        return _Stored(snapshot=snapshot, encryption=encryption, tags=tags)
+
+    def _watched(self, blocks: Iterator[bytes], take: Callable[[bytes], None]) -> Iterator[bytes]:
+        for block in blocks:
+            self._go_on()
+            take(block)
+            yield block
+
+    def _go_on(self) -> None:
+        if self._stopped.is_set():
+            raise UploadFailed("it was stopped")

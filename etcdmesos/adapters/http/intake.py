@@ -1,0 +1,137 @@
+"""Receives a snapshot from an executor, and passes it on as it arrives.
+
+    PUT http://HOST:PORT/backup/<key>
+
+The key is random, is sent only in a framework message, and is good for one request.  Nothing is
+stored here, and the executor is read only as fast as the receiver takes the blocks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hmac
+import logging
+import secrets
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import CancelledError, Future
+
+from attrs import field, frozen
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import PlainTextResponse, Response
+from starlette.routing import Route
+
+from etcdmesos.adapters.http.artifacts import KEY_BYTES
+from etcdmesos.adapters.http.connection import LONG_REQUEST
+from etcdmesos.errors import EtcdMesosError
+
+log = logging.getLogger(__name__)
+
+IDLE_SECONDS = 60.0
+"""How long an executor may send nothing.  It gives up by itself before that."""
+
+Receiver = Callable[[Iterator[bytes], int], None]
+"""Is given the blocks and their total size, on a thread of its own.  The blocks raise BrokeOff.  It
+raises nothing, and reports its own outcome: the executor is only told that all was read."""
+
+
+class BrokeOff(EtcdMesosError):
+    """The executor did not send the whole snapshot."""
+
+
+@frozen(kw_only=True)
+class _Expected:
+    key: str = field(repr=False)
+    until: float
+    receive: Receiver
+
+
+class Intake:
+    """Expects one snapshot at a time.  May be used from any thread."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._expected: _Expected | None = None
+
+    @property
+    def route(self) -> Route:
+        return Route("/backup/{key}", self._answer, methods=["PUT"])
+
+    def expect(self, receive: Receiver, *, seconds: float) -> str:
+        """The path to send it to within `seconds`.  Earlier paths become invalid."""
+        key = secrets.token_urlsafe(KEY_BYTES)
+        with self._lock:
+            self._expected = _Expected(key=key, until=time.monotonic() + seconds, receive=receive)
+        return f"/backup/{key}"
+
+    def _claim(self, key: str) -> Receiver | None:
+        with self._lock:
+            expected = self._expected
+            if expected is None or not hmac.compare_digest(key.encode(), expected.key.encode()):
+                return None
+            self._expected = None
+        return expected.receive if time.monotonic() <= expected.until else None
+
+    async def _answer(self, request: Request) -> Response:
+        size = request.headers.get("content-length", "")
+        if not size.isdecimal():
+            return PlainTextResponse("Content-Length is required\n", status_code=411)
+        receive = self._claim(str(request.path_params["key"]))
+        if receive is None:
+            return PlainTextResponse("no such backup is expected\n", status_code=404)
+        if request.url.scheme != "https":
+            log.warning(
+                "an executor of an earlier version sends its snapshot without TLS: run "
+                "etcd-mesos-ctl rollout start"
+            )
+        request.scope[LONG_REQUEST] = True
+        body = _Body(request)
+        threading.Thread(
+            target=body.give_to, args=(receive, int(size)), name="backup-intake", daemon=True
+        ).start()
+        return Response(status_code=204 if await asyncio.wrap_future(body.read) else 400)
+
+
+class _Body:
+    """The body of a request, for a thread outside the server's loop."""
+
+    def __init__(self, request: Request) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._stream = request.stream()
+        self.read = Future[bool]()
+        """Whether all of it arrived."""
+        self.read.set_running_or_notify_cancel()
+
+    def give_to(self, receive: Receiver, size: int) -> None:
+        blocks = self._blocks()
+        receive(blocks, size)
+        # If the receiver has failed, its reason is more useful than a cut connection.
+        with contextlib.suppress(BrokeOff):
+            for _ in blocks:
+                pass
+
+    def _blocks(self) -> Iterator[bytes]:
+        complete = False
+        try:
+            while block := self._take():
+                yield block
+            complete = True
+        finally:
+            self.read.set_result(complete)
+
+    def _take(self) -> bytes:
+        reading = self._next()
+        try:
+            return asyncio.run_coroutine_threadsafe(reading, self._loop).result(IDLE_SECONDS)
+        except TimeoutError:
+            raise BrokeOff(f"the executor sent nothing for {IDLE_SECONDS:g} s") from None
+        except (ClientDisconnect, CancelledError):
+            raise BrokeOff("the connection to the executor was cut") from None
+        except RuntimeError:
+            reading.close()
+            raise BrokeOff("the scheduler is stopping") from None
+
+    async def _next(self) -> bytes:
+        return await anext(self._stream, b"")

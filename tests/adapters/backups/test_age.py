@@ -1,0 +1,98 @@
+"""The age format, for streams."""
+
+from __future__ import annotations
+
+import threading
+import tracemalloc
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from etcdmesos.adapters.backups import age
+from tests import age_keys
+from tests.age_keys import Key, needs_age
+from tests.waiting import until
+
+KEY, OTHER = Key.new(), Key.new()
+OURS = age.PrivateKeys(read=lambda: (KEY.private,))
+CHUNK = 64 * 1024
+SIZES = st.integers(0, 4 * CHUNK) | st.sampled_from((0, CHUNK - 1, CHUNK, CHUNK + 1, 2 * CHUNK))
+
+
+def cut(data: bytes, length: int) -> Iterator[bytes]:
+    return (data[at : at + length] for at in range(0, len(data), length))
+
+
+def sealed(data: bytes, *keys: Key) -> bytes:
+    return b"".join(age.encrypt([data], len(data), [one.public for one in keys])[1])
+
+
+@settings(deadline=None, max_examples=50)
+@given(SIZES, st.integers(1000, 3 * CHUNK), st.integers(1, 3))
+def test_the_size_is_known_in_advance_and_the_data_comes_back(size, block, recipients) -> None:
+    data = (bytes(range(251)) * (size // 251 + 1))[:size]
+    keys = [*(Key.new().public for _ in range(recipients - 1)), KEY.public]
+    length, blocks = age.encrypt(cut(data, block), size, keys)
+    stored = b"".join(blocks)
+    assert len(stored) == length
+    assert b"".join(age.plaintext(cut(stored, block), OURS, "x")) == data
+
+
+@pytest.mark.parametrize("data", [b"", b"age", b"not encrypted, and longer than the first line"])
+def test_unencrypted_data_passes_without_a_key(data: bytes) -> None:
+    assert b"".join(age.plaintext(cut(data, 2), age.NO_KEYS, "x")) == data
+
+
+@needs_age
+def test_the_age_program_and_this_module_read_each_others_files(tmp_path: Path) -> None:
+    data = b"secret" * CHUNK
+    for key in (KEY, OTHER):
+        file = key.saved(tmp_path / "key")
+        assert age_keys.age("-d", "-i", file, given=sealed(data, KEY, OTHER)) == data
+    theirs = age_keys.age("-r", KEY.public, given=data)
+    assert b"".join(age.plaintext(cut(theirs, 7777), OURS, "x")) == data
+
+
+@settings(deadline=None)
+@given(st.integers(-200, 400) | st.integers(0, CHUNK), st.booleans())
+def test_damage_is_always_noticed_and_never_taken_for_a_wrong_key(at: int, flip: bool) -> None:
+    stored = bytearray(sealed(b"x" * (CHUNK + 100), KEY))
+    if flip:
+        stored[at] ^= 1
+    else:
+        del stored[at:]
+    with pytest.raises(age.NotDecrypted):
+        list(age.decrypt([bytes(stored)], OURS, "x", [KEY.public]))
+
+
+@pytest.mark.parametrize("recipients", [(), (OTHER.public,)])
+def test_a_missing_or_wrong_key_is_named_as_such(recipients: tuple[str, ...]) -> None:
+    for keys, advice in ((age.NO_KEYS, "give -backup-private-key-file"), (OURS, "only other keys")):
+        with pytest.raises(age.NoKey, match=f"^x is encrypted .*{advice}") as raised:
+            list(age.decrypt([sealed(b"data", OTHER)], keys, "x", recipients))
+        assert KEY.private not in str(raised.value)
+
+
+def test_an_error_of_the_source_is_passed_on_and_no_thread_is_left() -> None:
+    def broken() -> Iterator[bytes]:
+        yield b"x" * 3 * CHUNK
+        raise KeyError("the source")
+
+    with pytest.raises(KeyError, match="the source"):
+        list(age.encrypt(broken(), 4 * CHUNK, [KEY.public])[1])
+    next(age.decrypt(cut(sealed(b"x" * 4 * CHUNK, KEY), CHUNK), OURS, "x"))  # and is abandoned
+    until(lambda: all(one.name != "age" for one in threading.enumerate()))
+
+
+def test_memory_does_not_grow_with_the_size() -> None:
+    block, count = b"x" * 4 * CHUNK, 256
+    tracemalloc.start()
+    try:
+        _, blocks = age.encrypt((block for _ in range(count)), count * len(block), [KEY.public])
+        assert sum(map(len, age.decrypt(blocks, OURS, "x"))) == count * len(block)
+        assert tracemalloc.get_traced_memory()[1] < 20 * len(block)
+    finally:
+        tracemalloc.stop()

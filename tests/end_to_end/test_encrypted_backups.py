@@ -1,0 +1,120 @@
+"""Encrypted backups of a real cluster, by the built executables."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.age_keys import Key, age, needs_age
+from tests.end_to_end.acknowledged import call, coded, keys
+from tests.end_to_end.schedulers import VERSION, healthy, stand
+from tests.end_to_end.stand import destroy, etcd_binary, until
+from tests.end_to_end.test_released import RELEASED
+from tests.end_to_end.test_restore import Restores, another, restores
+
+KEY, SPARE, WRONG = Key.new(), Key.new(), Key.new()
+PUBLIC = (f"-backup-public-key={KEY.public}", f"-backup-public-key={SPARE.public}")
+PLAINTEXT = b"value-7"
+NEEDS_KEY = f"is encrypted and needs a private key for {KEY.public} or {SPARE.public}"
+
+
+@needs_age
+def test_a_life_with_encrypted_backups(tmp_path: Path) -> None:
+    """The scheduler starts with public keys alone, and gets a private one only for the restore."""
+    with restores(tmp_path, f"file://{tmp_path}/backups", 1, VERSION, *PUBLIC) as here:
+        name = here.backed_up()
+        stored = tmp_path / "backups" / "mycluster" / f"{name}.db"
+        assert not [one for one in stored.parent.iterdir() if PLAINTEXT in one.read_bytes()]
+        snapshot = age("-d", "-i", SPARE.saved(tmp_path / "spare"), stored)
+        assert PLAINTEXT in snapshot
+        assert hashlib.sha256(snapshot).hexdigest() in stored.with_suffix(".json").read_text()
+        _read_by_ctl(here, stored, snapshot)
+
+        before = here.scheduler.stats()
+        refused = here.ctl("restore", "-over-living", "-older", "-wait", status=1)
+        assert f"{name} {NEEDS_KEY}: start the scheduler with -backup-private-key-file" in refused
+        assert healthy(here.scheduler)["cluster_id"] == before["cluster_id"]
+
+        here.scheduler.kill()
+        given = f"-backup-private-key-file={WRONG.saved(tmp_path / 'key')}"
+        here.scheduler = here.stand.scheduler(*here.flags, given)
+        healthy(here.scheduler)
+        here.lose()
+        refused = here.ctl("restore", "-older", "-wait", status=1)
+        assert f"{name} {NEEDS_KEY}: add it to -backup-private-key-file" in refused
+        KEY.saved(tmp_path / "key")
+        here.ctl("restore", "-wait")
+        assert here.restored(before)["source"] == name
+        shown = "\n".join((*here.scheduler.daemon.drain(), here.ctl("events")))
+        assert not [one for one in (KEY.private, WRONG.private, "/backup/") if one in shown]
+        assert "without TLS: run" not in shown
+
+        # A copy of the file, without its manifest, starts another cluster.
+        copy = tmp_path / "saved.age"
+        copy.write_bytes(stored.read_bytes())
+        flags = (*here.flags, *another(tmp_path, 2), given, f"-restore-from=file://{copy}")
+        said = healthy(here.stand.scheduler(*flags, artifact_port=0))
+        here.holds_everything(said["members"][0]["clientURL"], said["restores"][-1])
+
+
+def _read_by_ctl(here: Restores, stored: Path, snapshot: bytes) -> None:
+    folder = here.stand.folder
+    right = f"-backup-private-key-file={KEY.saved(folder / 'right')}"
+    wrong = f"-backup-private-key-file={WRONG.saved(folder / 'wrong')}"
+    listed = here.ctl("backup", "list")
+    assert [line.split()[-1] for line in listed.splitlines()][:2] == ["ENCRYPTED", "yes"]
+    place = (f"-backup-url=file://{folder}/backups", "-cluster-name=mycluster")
+    assert here.ctl("backup", "list", *place) == listed
+    url = here.scheduler.stats()["members"][0]["clientURL"]
+    for words, said in (
+        (("backup", "verify"), "is complete and undamaged"),
+        (("backup", "verify", "-restore", f"-etcd-bin={etcd_binary(VERSION)}"), "is good: 20 keys"),
+        (("backup", "fetch", f"-to={folder}/fetched.db"), "fetched.db"),
+        (("restore", "-prefix=key-7"), "put back: 1 keys"),
+        (("restore", f"file://{stored}", "-prefix=key-7"), "put back: 1 keys"),
+    ):
+        if words[0] == "restore":
+            call(url, "/v3/kv/deleterange", {"key": coded("key-7")})
+        for given in ((), (wrong,)):
+            error = here.ctl(*words, *given, status=1).splitlines()[-1]
+            assert "is encrypted and needs a private key" in error
+        assert said in here.ctl(*words, right)
+    assert (folder / "fetched.db").read_bytes() == snapshot
+    assert keys(url, "key-") == here.written
+
+
+@pytest.mark.long
+def test_the_snapshot_of_a_survivor_is_encrypted(tmp_path: Path) -> None:
+    with restores(tmp_path, f"file://{tmp_path}/backups", 3, VERSION, *PUBLIC) as here:
+        here.backed_up()
+        destroy(tmp_path, "etcd-2", "etcd-3")
+
+        def of_survivors() -> list[Path]:
+            found = (tmp_path / "backups").rglob("*.json")
+            return [one for one in found if json.loads(one.read_text())["survivor"]]
+
+        [manifest] = until(of_survivors, "the survivor's backup")
+        assert PLAINTEXT not in manifest.with_suffix(".db").read_bytes()
+        given = f"-backup-private-key-file={KEY.saved(tmp_path / 'key')}"
+        assert "undamaged" in here.ctl("backup", "verify", manifest.stem, given)
+
+
+@pytest.mark.skipif(not RELEASED.exists(), reason="`make released` builds the released version")
+def test_released_executors_give_encrypted_backups_that_a_released_ctl_ignores(tmp_path) -> None:
+    folder = tmp_path / "backups" / "mycluster"
+    flags = ("-cluster-size=1", f"-backup-url=file://{folder.parent}")
+    with stand(tmp_path) as here:
+        released = here.scheduler(*flags[:1], executables=RELEASED)
+        healthy(released)
+        released.kill()
+        scheduler = here.scheduler(*flags, *PUBLIC)
+        [manifest] = until(lambda: list(folder.glob("*.json")), "a backup that counts")
+        scheduler.daemon.wait_for_part("sends its snapshot without TLS")
+    assert manifest.with_suffix(".db").read_bytes().startswith(b"age-encryption.org/v1\n")
+    fetch = ("backup", "fetch", f"-to={tmp_path}/x.db", flags[1], "-cluster-name=mycluster")
+    done = subprocess.run([RELEASED / "etcd-mesos-ctl", *fetch], capture_output=True, text=True)
+    assert (done.returncode, "there is no backup" in done.stderr) == (1, True), done.stderr
