@@ -56,6 +56,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: paused for hours; nothing is repaired in the meantime"
           action: "`etcd-mesos-ctl status` says why; `etcd-mesos-ctl resume`"
+      - alert: EtcdSlowDisk
+        expr: max by (job) (etcd_mesos_findings{name="slow_disk"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: a member's disk is slow"
+          action: "`etcd-mesos-ctl status` names the member; repair the disk or replace the member (docs/etcd.md, slow disks)"
       - alert: EtcdNearQuota
         expr: max by (job) (etcd_mesos_findings{name="near_quota"}) > 0
         for: 2m

@@ -149,6 +149,8 @@ PROGRAMS = {
     "nft": "nftables",
     # Reads encrypted backups without this product.
     "age": "age",
+    # For disks that are slow.
+    "strace": "strace",
 }
 """By program, Debian's package that has it."""
 

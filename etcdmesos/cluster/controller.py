@@ -23,7 +23,14 @@ from etcdmesos.cluster.leftovers import orders as leftover_orders
 from etcdmesos.cluster.leftovers import plan as leftovers
 from etcdmesos.cluster.leftovers import release
 from etcdmesos.cluster.leftovers import tasks as leftover_tasks
-from etcdmesos.cluster.membership import bootstrap, maintenance, newcomers, reconcile, relaunch
+from etcdmesos.cluster.membership import (
+    bootstrap,
+    maintenance,
+    newcomers,
+    reconcile,
+    relaunch,
+    slow_leader,
+)
 from etcdmesos.cluster.membership.own_data import members_awaited, next_restart
 from etcdmesos.cluster.moving import adoption
 from etcdmesos.cluster.moving import stages as moving
@@ -169,7 +176,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(maintenance, mesos, newcomers, offers, operator, operator_tasks, outcomes),
     *(reconcile, relaunch, reseeding, restoring, rollout, safety, schedule, setting_back),
     *(leftover_orders, leftover_tasks, leftovers, release),
-    *(alarm, comparing, store, tasks, volumes),
+    *(alarm, comparing, slow_leader, store, tasks, volumes),
 )
 """What `statecharts/cluster.yaml` has done; each is defined with its subject."""
 CONDITIONS: Mapping[str, Callable[[Context], bool]] = globals()

@@ -254,6 +254,8 @@ class Code(enum.Enum):
     MEMBER_STUCK = (
         "{member} has applied nothing for {seconds:g} s: {applied} of {committed} entries"
     )
+    DISK_SLOW = "the disk of {member} on {hostname} is slow: an fsync takes {milliseconds} ms"
+    LEADER_DISK_SLOW = "moving leadership to {member}, because the leader's disk is slow"
 
     # What is wrong with the cluster
     NO_PROGRESS = "etcd does not commit writes ({said})"

@@ -63,6 +63,19 @@ class MemberHealth:
 
 
 @frozen(kw_only=True)
+class Fsyncs:
+    """A number of fsyncs of a member's write-ahead log, and the time that they took together."""
+
+    count: int
+    seconds: float
+
+    @property
+    def mean(self) -> float:
+        """Seconds per fsync.  There must be at least one."""
+        return self.seconds / self.count
+
+
+@frozen(kw_only=True)
 class ListedMember:
     """One entry of etcd's member list.  The id is 16 hex digits; an unstarted one has no name."""
 

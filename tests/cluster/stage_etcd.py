@@ -9,7 +9,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.etcd.hashes import DataHash
-from etcdmesos.etcd.members import UNKNOWN, Alarm, ListedMember, MemberList
+from etcdmesos.etcd.members import UNKNOWN, Alarm, Fsyncs, ListedMember, MemberList
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import make
 
@@ -34,6 +34,8 @@ class Etcd:
     """The member that a new cluster was grown from, with another id in it."""
     led: str = ""
     """The last leader that anybody named, by its id."""
+    fsyncs: dict[str, Fsyncs] = field(factory=dict)
+    """By member: its totals."""
 
     @classmethod
     def of_gang(cls, record: Record) -> Etcd:
@@ -163,7 +165,14 @@ class Etcd:
             says = evolve(says, defragmenting=True)
         if self.options.get("behind") == probe.member:
             says = evolve(says, applied_index=self.committed * 8 // 10)
-        return e.MemberProbed(member=probe.member, health=says)
+        return e.MemberProbed(member=probe.member, health=says, fsyncs=self._fsyncs(probe))
+
+    def _fsyncs(self, probe: c.ProbeMember) -> Fsyncs | None:
+        """One fsync for each probe.  `fsync-etcd-2=300`: it takes that many milliseconds."""
+        took = float(self.options.get(f"fsync-{probe.member}", 2)) / 1000
+        before = self.fsyncs.get(probe.member, Fsyncs(count=0, seconds=0.0))
+        self.fsyncs[probe.member] = Fsyncs(count=before.count + 1, seconds=before.seconds + took)
+        return self.fsyncs[probe.member] if probe.with_fsyncs else None
 
     def _sizes(self, member: str) -> dict[str, int]:
         """`db=900 in-use=500` in bytes, for all; `db-etcd-2=500` for that member."""

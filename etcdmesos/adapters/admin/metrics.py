@@ -21,7 +21,7 @@ from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.health.space import spaces
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status import backups, report
+from etcdmesos.cluster.status import backups, disks, report
 from etcdmesos.cluster.status.findings import FindingKind
 from etcdmesos.version import VERSION
 
@@ -68,6 +68,8 @@ class Metrics(Collector):
         yield from _of_the_last_comparison(model, now)
         yield from _of_members(model, now)
         yield from _of_space(model, now)
+        latencies = disks.latencies(model, now)
+        yield _per_member(model, "fsync_seconds", "Mean WAL fsync of the last minute", latencies)
         yield from _of_findings(model, now)
         yield _one_of("role", "Whether this scheduler acts", ROLES, report.role(model))
         yield _one_of("phase", "The cluster's phase", self._phases, model.phase)

@@ -19,7 +19,7 @@ from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.http.client import BadAnswer, Limits, NotConnected, RequestFailed, request
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.errors import lacks_access
-from etcdmesos.etcd.members import UNKNOWN, Alarm, ListedMember, MemberHealth, MemberList
+from etcdmesos.etcd.members import UNKNOWN, Alarm, Fsyncs, ListedMember, MemberHealth, MemberList
 from etcdmesos.foreign_text import cut
 
 ANSWER_BYTES_MAX = 8 * 1024 * 1024
@@ -151,6 +151,10 @@ _METRIC = re.compile(
     r"|etcd_mvcc_db_total_size_in_bytes|etcd_mvcc_db_total_size_in_use_in_bytes) (\S+)$",
     re.MULTILINE,
 )
+_FSYNCS = re.compile(
+    rb"^etcd_disk_wal_fsync_duration_seconds_(sum|count) (\d+(?:\.\d+)?(?:e[-+]\d\d)?)$",
+    re.MULTILINE,
+)
 _ALARM = re.compile(r"ALARM (\w+)")
 _PEER_URLS = "--initial-advertise-peer-urls"
 _CLIENT_URLS = "--advertise-client-urls"
@@ -245,6 +249,14 @@ def quota_told_to_all(client_url: str, within: Within, who: Who | None = None) -
     """
     metrics, _ = _metrics(ask(client_url, "/metrics", within, who=who).body)
     return metrics.get("etcd_server_quota_backend_bytes", 0)
+
+
+def fsyncs_told_to_all(client_url: str, within: Within, who: Who | None = None) -> Fsyncs:
+    """The fsyncs of this member's log since its start.  Raises GatewayError."""
+    found = dict(_FSYNCS.findall(ask(client_url, "/metrics", within, who=who).body))
+    if found.keys() != {b"sum", b"count"}:
+        raise GatewayError(Outcome.NOT_ETCD, "/metrics lacks etcd_disk_wal_fsync_duration_seconds")
+    return Fsyncs(count=int(float(found[b"count"])), seconds=float(found[b"sum"]))
 
 
 def options_told_to_all(

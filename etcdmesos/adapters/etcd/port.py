@@ -18,7 +18,7 @@ from attrs import evolve
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.http import GatewayError
+from etcdmesos.adapters.etcd.http import GatewayError, Within, fsyncs_told_to_all
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.cluster.state.commands import (
     AddLearner,
@@ -43,6 +43,7 @@ from etcdmesos.cluster.state.events import (
     ProgressMade,
 )
 from etcdmesos.cluster.state.views import Defragmented
+from etcdmesos.etcd.members import Fsyncs
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import Job, OrderedWorker, Port, Worker, WorkerClosed
@@ -126,8 +127,10 @@ class EtcdAdapter(_ToMembers):
     def _carry_out(self, command: Command, /) -> Event:
         match command:
             case ProbeMember(member=member):
+                within = Within.of(self._probe_timeout / 2)
                 health = self._gateway(command, self._probe_timeout).status()
-                return MemberProbed(member=member, health=health)
+                fsyncs = self._fsyncs(command, within) if command.with_fsyncs else None
+                return MemberProbed(member=member, health=health, fsyncs=fsyncs)
             case ProbeProgress(member=member):
                 self._show_progress(command)
                 token = self._user.token if self._user else ""
@@ -142,6 +145,13 @@ class EtcdAdapter(_ToMembers):
             case _:
                 self._change(command)
                 return CommandDone(command=command)
+
+    def _fsyncs(self, command: ToMember, within: Within) -> Fsyncs | None:
+        """None if they cannot be read in time: they must not fail the probe, or hold it up long."""
+        try:
+            return fsyncs_told_to_all(command.client_url, within, self._who_for(command))
+        except GatewayError:
+            return None
 
     def _show_progress(self, command: ToMember) -> None:
         """Return once a quorum has shown that it serves.  Raises GatewayError and BadUsage."""

@@ -388,7 +388,8 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
         due = min(due, view.latest_at + hurry)
     if context.now < due:
         return context.wake_by(due)
-    return context.ask(ProbeMember(member=member.name, **member.reached))
+    with_fsyncs = context.now >= view.disk.read_at
+    return context.ask(ProbeMember(member=member.name, with_fsyncs=with_fsyncs, **member.reached))
 
 
 def _between_leaders(model: Model, view: MemberView, now: float) -> float | None:

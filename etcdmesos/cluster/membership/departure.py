@@ -256,8 +256,13 @@ TRIES = 3
 
 
 def successor(model: Model, state: Assessment, now: float) -> Member | None:
-    """The best next leader: of the followers that are to stay, the one that has applied the
-    most."""
+    """The best next leader; None if no follower can lead."""
+    return next(iter(successors(model, state, now)), None)
+
+
+def successors(model: Model, state: Assessment, now: float) -> list[Member]:
+    """The followers that can lead, the best first: one that is to stay, has no slow disk, and has
+    applied the most."""
     followers = [
         member
         for member in model.record.members
@@ -267,7 +272,10 @@ def successor(model: Model, state: Assessment, now: float) -> Member | None:
         and member.id not in corrupt(model, now)
         and not defragmenting(model, member)
     ]
-    return max(followers, key=lambda m: (not m.leaving, _applied(model, m)), default=None)
+    return sorted(
+        followers,
+        key=lambda m: (bool(m.leaving), model.view(m.name).disk.slow, -_applied(model, m)),
+    )
 
 
 def _applied(model: Model, member: Member) -> int:

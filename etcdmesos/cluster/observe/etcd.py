@@ -40,6 +40,7 @@ def take_health(context: Context) -> Context:
         previous=view.latest,
         probe_at=next_probe_at(context.model, event.member, context.now),
         growth=_growth(view, event.health, context.now),
+        disk=view.disk.seeing(event.fsyncs, context.now) if event.fsyncs else view.disk,
     )
     context = context.update(views={**context.model.views, event.member: seen})
     if event.member in context.model.lost_at and member in in_reach(context.model):

@@ -183,6 +183,8 @@ class ProbeMember(ToMember, Paced):
     failure."""
 
     member: str
+    with_fsyncs: bool = field(default=False, eq=False, repr=False)
+    """Also read its fsync totals.  It is the same probe either way: only one runs at a time."""
 
 
 @frozen(kw_only=True)

@@ -16,7 +16,7 @@ from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.views import Defragmented
 from etcdmesos.etcd.hashes import DataHash
-from etcdmesos.etcd.members import FoundCluster, MemberHealth, MemberList
+from etcdmesos.etcd.members import FoundCluster, Fsyncs, MemberHealth, MemberList
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
 from etcdmesos.mesos.tasks import TaskStatus
@@ -204,6 +204,8 @@ class MemberProbed(Event):
     ends = c.ProbeMember
     member: str
     health: MemberHealth
+    fsyncs: Fsyncs | None = field(default=None, repr=False)
+    """The totals since its etcd started; None if they were not read."""
 
 
 @frozen(kw_only=True)

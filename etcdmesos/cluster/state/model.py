@@ -15,6 +15,7 @@ from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.placement.selection import AgentFailures, Attempts
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.reseed.record import ReseedStage
+from etcdmesos.cluster.state.disk import Disk
 from etcdmesos.cluster.state.growth import Growth
 from etcdmesos.cluster.state.record import Member, Pause, Record
 from etcdmesos.cluster.state.settings import Settings
@@ -152,6 +153,7 @@ class MemberView:
     """Its error, if it refuses to report its status: so it is alive, but no more is known."""
     probe_at: float = 0.0
     growth: Growth = field(factory=Growth)
+    disk: Disk = field(factory=Disk)
 
 
 NEVER_PROBED = MemberView()
@@ -354,6 +356,8 @@ class Model(Stateful):
     terms: Terms = field(factory=Terms)
     membership: MembershipView = MembershipView()
     handover: HandoverView = HandoverView()
+    slow_leader_relieved_at: float | None = None
+    """When a leader was last asked to hand over because of its slow disk."""
     maintenance: MaintenanceView = MaintenanceView()
     places: Mapping[str, Place] = {}
     """By member name: the places of members being added, while we hold their offers."""

@@ -104,7 +104,7 @@ findings:
   term_flapping:
     means: There are elections again and again, though no member started or ended
     do: >-
-      Look for slow disks (`etcd_disk_wal_fsync_duration_seconds`) and a congested network, or raise
+      Look for [slow disks](etcd.md#slow-disks) and a congested network, or raise
       [`heartbeat-interval`](etcd.md#options)
   stuck_commit_index:
     means: etcd has a leader, but commits no writes
@@ -112,6 +112,9 @@ findings:
   stuck_applied_index:
     means: One member has fallen behind, or is stuck
     do: Check its disk, and its CPU share (`-sandbox-cpu-limit`)
+  slow_disk:
+    means: A member's fsyncs have taken 100 ms or more for a minute.  If it leads, the scheduler tries to move leadership
+    do: Find what else uses that disk, or run `etcd-mesos-ctl replace NAME`; see [slow disks](etcd.md#slow-disks)
   near_quota:
     means: A member's database has 80 % of its quota or more.  At 100 % etcd refuses writes
     do: Delete keys, run `etcd-mesos-ctl defrag`, or raise [the quota](etcd.md#the-quota)
@@ -169,7 +172,7 @@ events:
   leadership: This scheduler began or ceased to lead, or could not tell for a while.
   master: The Mesos master, and this scheduler's subscription to it.
   record: The record could not be read or written, or was put aside.
-  member: A member was added, started, joined or is leaving, or counts as dead.
+  member: A member was added, started, joined or is leaving, counts as dead, or has to hand over leadership.
   order: An operator gave an order, or it has ended; with the name of the token that was shown.
   change: A change of etcd's member list began, or is over.
   reseed: A new cluster is started from a survivor.

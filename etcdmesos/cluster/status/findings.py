@@ -30,6 +30,7 @@ from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.cluster.state.views import RISES, WINDOW
 from etcdmesos.cluster.status.corruption import corruption
+from etcdmesos.cluster.status.disks import slow_disks
 from etcdmesos.cluster.status.leftovers import lost_writes
 from etcdmesos.cluster.status.progress import remedy
 from etcdmesos.cluster.status.recovery import of_the_loss
@@ -58,6 +59,7 @@ class FindingKind(enum.Enum):
     CLUSTER_ID_MISMATCH = "cluster_id_mismatch"
     STUCK_COMMIT_INDEX = "stuck_commit_index"
     STUCK_APPLIED_INDEX = "stuck_applied_index"
+    SLOW_DISK = "slow_disk"
     NEAR_QUOTA = "near_quota"
     NOSPACE = "nospace"
     CORRUPT = "corrupt"
@@ -103,6 +105,7 @@ def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
         *_of_alarms(model, state),
         *(_finding(FindingKind.NEAR_QUOTA, r, name) for name, r in nearly_full(model, state, now)),
         *_of_progress(model, state, now),
+        *(_finding(FindingKind.SLOW_DISK, reason, name) for name, reason in slow_disks(model, now)),
         *_of_access(model),
         *_of_the_list(model),
         *_of_the_term(model, now),

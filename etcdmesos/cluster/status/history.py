@@ -35,6 +35,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Change, Member, Record, Step
 from etcdmesos.cluster.status.backups import backup_news
 from etcdmesos.cluster.status.corruption import corruption_news
+from etcdmesos.cluster.status.disks import slow_leader_news
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.cluster.status.leftovers import leftover_news
 from etcdmesos.cluster.status.progress import defrag_news
@@ -72,6 +73,7 @@ def history_of(
         *_restored(event, before, step.model),
         *_of_newcomers(before, step.model),
         *_defragmented(before, step.model),
+        *slow_leader_news(before, step.model),
         *_led(before, step.model),
         *_phase(before, step.model, now),
     ]

@@ -4,11 +4,12 @@ one of their users."""
 from __future__ import annotations
 
 import json
+import queue
 import signal
 import socket
 import threading
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -18,9 +19,10 @@ from etcdmesos.adapters.etcd.http import Within, members_at
 from etcdmesos.adapters.etcd.port import EtcdAdapter
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotFailed
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.cluster.state.commands import ProbeProgress
-from etcdmesos.cluster.state.events import CommandFailed, ProgressMade
+from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
+from etcdmesos.cluster.state.events import CommandFailed, MemberProbed, ProgressMade
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.members import Fsyncs
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.real_etcd import PATIENCE, VERSIONS, EtcdCluster, enable_users, etcd_cluster, etcdctl
 from tests.waiting import until
@@ -67,6 +69,27 @@ def test_who_serves_is_seen_without_a_user(guarded: EtcdCluster) -> None:
         assert told.revision == header["revision"]
         assert told.db_size == status["dbSize"] >= told.db_size_in_use > 0
         assert told.serving_voter
+
+
+def test_a_probe_reads_fsyncs_without_a_user(guarded: EtcdCluster) -> None:
+    """Only when it is asked to.  The totals rise with a write."""
+    events: queue.SimpleQueue[object] = queue.SimpleQueue()
+    url = guarded.members[0].client_url
+
+    def fsyncs(*, wanted: bool) -> Fsyncs | None:
+        adapter.submit(ProbeMember(member="m", client_url=url, with_fsyncs=wanted))
+        event = events.get(timeout=2 * PATIENCE)
+        assert isinstance(event, MemberProbed)
+        return event.fsyncs
+
+    with closing(EtcdAdapter(events.put, probe_timeout=PATIENCE)) as adapter:
+        assert fsyncs(wanted=False) is None
+        before = fsyncs(wanted=True)
+        assert before is not None
+        etcdctl(guarded.version, url, "put", "key", "value", user=ROOT)
+        after = until(lambda: (new := fsyncs(wanted=True)) != before and new, "an fsync")
+    assert after.count > before.count > 0
+    assert after.seconds > before.seconds > 0
 
 
 def test_a_quorum_that_serves_is_seen_without_a_user(guarded: EtcdCluster) -> None:

@@ -1,0 +1,50 @@
+"""When a disk counts as slow, from the totals that etcd reports."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.cluster.state.disk import Disk
+from etcdmesos.etcd.members import Fsyncs
+
+
+def after(*milliseconds: float | None) -> Disk:
+    """A disk with a million fast fsyncs behind it, then ten for each reading (None: no fsync)."""
+    count, seconds = 1_000_000, 1000.0
+    disk = Disk().seeing(Fsyncs(count=count, seconds=seconds), 0.0)
+    for each in milliseconds:
+        if each is not None:
+            count, seconds = count + 10, seconds + each / 100
+        disk = disk.seeing(Fsyncs(count=count, seconds=seconds), disk.read_at)
+    return disk
+
+
+@pytest.mark.parametrize(
+    ("milliseconds", "slow"),
+    [
+        ([110] * 6, True),
+        ([110] * 5, False),
+        ([90] * 20, False),
+        ([2, 2, 60_000, 2, 2, 2], False),
+        ([500, 500, 500, 500, 500, 2] * 3, False),
+        ([30_000, None, None] * 6, True),
+        ([None] * 20, False),
+        ([110] * 6 + [70] * 20, True),
+        ([110] * 6 + [2, 2, 110] * 5, True),
+        ([110] * 6 + [2] * 3, False),
+    ],
+)
+def test_only_a_lasting_change_counts(milliseconds: list[float | None], slow: bool) -> None:
+    assert after(*milliseconds).slow is slow
+
+
+def test_the_latency_is_that_of_the_last_minute() -> None:
+    assert after().latency is None
+    assert after(*[900] * 9, *[200] * 6).latency == pytest.approx(0.2)
+
+
+def test_a_restart_of_etcd_is_no_measurement() -> None:
+    """Its totals begin at zero again."""
+    disk = after(*[200] * 6).seeing(Fsyncs(count=5, seconds=1.0), 100.0)
+    assert disk.slow
+    assert disk.seeing(Fsyncs(count=10, seconds=2.0), 110.0).latency == pytest.approx(0.2)
