@@ -114,8 +114,8 @@ def _read(values: Values) -> dict[str, Any]:
 
 
 def _listed(manifest: Manifest) -> dict[str, Any]:
-    recipients = list(manifest.encryption.recipients) if manifest.encryption else []
-    return {**asdict(manifest), "taken_at": iso(manifest.taken_at), "recipients": recipients}
+    keys = {"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}
+    return {**asdict(manifest), "taken_at": iso(manifest.taken_at), **keys}
 
 
 def _lines(told: Mapping[str, Any], width: int | None) -> list[Line]:
@@ -124,7 +124,7 @@ def _lines(told: Mapping[str, Any], width: int | None) -> list[Line]:
     rows = [{**one, "whose": _whose(one)} for one in told["backups"]]
     columns = COLUMNS
     if any(one.get("recipients") for one in rows):
-        rows = [{**one, "encrypted": "yes" if one["recipients"] else "no"} for one in rows]
+        rows = [{**one, "encrypted": "yes" if one.get("recipients") else "no"} for one in rows]
         columns = {**COLUMNS, "ENCRYPTED": "encrypted"}
     head, *others = table(rows, columns, width).split("\n")
     return [Line(head, BOLD), *map(Line, others)]

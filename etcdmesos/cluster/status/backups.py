@@ -78,7 +78,7 @@ def _described(manifest: Manifest) -> dict[str, Any]:
         "etcd_version": manifest.etcd_version,
         "survivor": manifest.survivor,
         "leftover": manifest.leftover,
-        "recipients": list(manifest.encryption.recipients) if manifest.encryption else [],
+        **({"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}),
     }
 
 
