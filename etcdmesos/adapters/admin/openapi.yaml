@@ -649,6 +649,7 @@ components:
         etcd_version: {type: string}
         survivor: {type: boolean, description: "Taken without quorum, before a reseed"}
         leftover: {type: boolean, description: "Of a former member that returned; it is never `latest`"}
+        recipients: {type: array, items: {type: string}, description: "The age public keys that it is encrypted to; absent if it is not encrypted"}
       required: [name, taken_at, revision, size, sha256, member, generation, cluster_id, etcd_version, survivor]
     Operation:
       type: object
