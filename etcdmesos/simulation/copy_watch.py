@@ -53,13 +53,17 @@ class _Stored:
     destroyed: bool = False
 
 
+def _has_wrong_values(data: DataDirectory) -> bool:
+    return bool(data.log.base.damage(data.cluster_id))
+
+
 class CopyWatch:
     """The copies of the data in one world."""
 
     def __init__(self, world: World, members: MemberWatch) -> None:
         self._world = world
         self._members = members
-        self._reach = ReachWatch(world)
+        self.reach = ReachWatch(world)
         self._clusters: list[int] = []
         """In the order in which they began."""
         self._announced = -1
@@ -200,6 +204,9 @@ class CopyWatch:
         # A disk that is wiped while its machine is off is a fault, whatever was on it.
         if not host.up or not (volume or self._released & {folder, path}):
             return
+        if _has_wrong_values(content):
+            member, now = hexadecimal(content.member_id), self._world.clock.now
+            self._world.see(f.DamagedDataDestroyed(member=member, now=now))
         stored = _Stored(host, path, content, destroyed=True)
         in_use = self._in_use(content)
         needed = in_use and not self._others_are_a_quorum(content)
@@ -226,7 +233,7 @@ class CopyWatch:
 
     def census(self) -> f.Census:
         """The copies that a new cluster could be made of now."""
-        self._reach.look()
+        self.reach.look()
         return f.Census(
             now=self._world.clock.now, copies=tuple(self._copies()), majority=self._majority()
         )
@@ -258,7 +265,7 @@ class CopyWatch:
         folder = sandbox_of(stored.path)
         containers = (one.container for one in self._world.executors.running)
         held = any(folder in (one.sandbox, one.volume) for one in containers)
-        return held and not self._reach.absence(stored.host.name).lasts
+        return held and not self.reach.absence(stored.host.name).lasts
 
     def _intact(self, data: DataDirectory) -> bool:
         written_off = data in self._declared_gone and data.holder is None
@@ -271,7 +278,8 @@ class CopyWatch:
 
     def _copies(self) -> Iterator[f.Copy]:
         for stored in (*self._on_disks(), *self._destroyed):
-            if self._in_use(stored.data) and self._can_be_found(stored):
+            sound = not _has_wrong_values(stored.data)
+            if sound and self._in_use(stored.data) and self._can_be_found(stored):
                 yield self._copy(stored)
         storage = self._world.storage
         if storage is None:
@@ -289,7 +297,7 @@ class CopyWatch:
         return evolve(self._at(stored.host.name, name, frozenset(keys)), destroyed=stored.destroyed)
 
     def _at(self, place: str, name: str, keys: frozenset[str]) -> f.Copy:
-        absence = self._reach.absence(place)
+        absence = self.reach.absence(place)
         return f.Copy(
             name=name,
             keys=keys,
@@ -321,6 +329,6 @@ class CopyWatch:
                 hosts = tuple(sorted(stored[one].host.name for one in group))
                 lists = (own_lists[one] for one in group)
                 agreed = all(len(one.intersection(group)) >= quorum(len(one)) for one in lists)
-                if agreed and self._reach.can_work_together(hosts):
+                if agreed and self.reach.can_work_together(hosts):
                     return hosts
         return ()

@@ -26,6 +26,8 @@ __all__ = [
     "Committed",
     "Copy",
     "CopyDestroyed",
+    "DamageChanged",
+    "DamagedDataDestroyed",
     "DataAtRest",
     "DataMoved",
     "DataRemoved",
@@ -387,6 +389,28 @@ class DataAtRest(Fact):
     census: Census
 
 
+# Wrong values in the members' data
+
+
+@frozen(kw_only=True)
+class DamageChanged(Fact):
+    """A member's data has a wrong value or has lost one, or the voters have changed since then."""
+
+    cluster: str
+    voters: frozenset[str]
+    damage: Mapping[str, object]
+    """The wrong values of each member that has any.  Members are given by id."""
+
+
+@frozen(kw_only=True)
+class DamagedDataDestroyed(Fact):
+    """The product has destroyed a data directory with a wrong value, or let Mesos delete it."""
+
+    member: str
+    """Its id."""
+    now: float
+
+
 # Where backups lie
 
 
@@ -401,6 +425,11 @@ class BackupCounts(Fact):
     """In the snapshot, of which it was taken."""
     learner: bool = False
     """It was taken of a learner."""
+    damaged: str = ""
+    """The id of the member that it was taken of, if the snapshot has a wrong value."""
+    comparable: bool = False
+    """Since before the snapshot, nothing has kept the scheduler from comparing that member with a
+    sound majority."""
 
 
 @frozen(kw_only=True)
@@ -464,6 +493,10 @@ class Settled(Fact):
     """Executors whose agent has not heard how their task is."""
     never_joined: frozenset[str] = frozenset()
     """External members that were invited, and whose disks never held any data."""
+    damaged: tuple[str, ...] = ()
+    """Voters with a wrong value, which the scheduler could compare with a sound majority."""
+    corrupt_alarm: bool = False
+    """Whether the CORRUPT alarm is raised in the cluster that serves."""
 
 
 @frozen(kw_only=True)

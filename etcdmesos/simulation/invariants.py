@@ -162,6 +162,13 @@ class Invariant(enum.Enum):
         """Members outside are exchanged one for one, and the last one only on the operator's word.
         While one of them votes nothing is reseeded, as nobody here can hold it.""",
     )
+    CORRUPTION = (
+        "21",
+        """A member is marked as corrupt only if its data differs from a majority's, or if etcd's
+        alarm names it and no voter's data differs. It gives no backups, is a seed only if the
+        operator names it, and is replaced. Its data is kept for a day. The CORRUPT alarm is
+        disarmed only when no voter's data differs.""",
+    )
     HEALTHY = (
         "L1",
         "Healthy: as many voters as wanted serve, agree on a stable leader, and commit proposals.",

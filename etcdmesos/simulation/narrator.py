@@ -87,6 +87,9 @@ def _event(event: Event) -> str:
         return f"{event.point.name} is sound"
     if isinstance(event, e.BackupDamaged):
         return f"{event.name} {event.reason}".strip()
+    if isinstance(event, e.MembersHashed):
+        hashes = {name: f"{one.value:08x}" for name, one in event.hashes.items()}
+        return "hashes " + ", ".join(f"{n}: {x}" for n, x in {**hashes, **event.failures}.items())
     if isinstance(event, e.ExecutorSaid):
         return _message(event.data)
     reason = getattr(event, "reason", "") or getattr(event, "agent_id", "")
@@ -151,6 +154,8 @@ def _record(before: Record, after: Record) -> str:
             changes.append(f"{member.name} {member.step.value} on {member.agent_id}")
         elif known.step is not member.step:
             changes.append(f"{member.name} {member.step.value}")
+        elif member.corrupt and not known.corrupt:
+            changes.append(f"{member.name} corrupt")
     changes += [f"without {name}" for name in old_members]
     if before.reseed != after.reseed:
         changes.append(_reseed(after.reseed))

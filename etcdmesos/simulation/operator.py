@@ -331,11 +331,20 @@ class Operator:
         world.clock.call_after(LOOKS_EVERY, self.look_after)
         if waits & RESEED_WAITED_FOR:
             self.reseed()
+        if Code.ONLY_CORRUPT_LEFT in waits:
+            self._accept_corrupt_data()
         if Code.DATA_TAKES_ROOM in waits:
             self._release()
         if Code.OUTSIDERS_VOTE in waits and world.observer.settled().lost_majority:
             assert world.outsiders is not None
             world.outsiders.declare_dead()
+
+    def _accept_corrupt_data(self) -> None:
+        """`POST /reseed` with one of the corrupt members that the status names."""
+        model, now = self._world.scheduler.model, self._world.scheduler.now
+        for reason in reasons(model, now) if model is not None else ():
+            if reason.code is Code.ONLY_CORRUPT_LEFT:
+                self.reseed(self._random.choice(reason.about["members"]))
 
     def _release(self) -> None:
         """`POST /release` with the members that the status names."""

@@ -115,6 +115,10 @@ class Options(Course):
     """Whether members have certificates."""
     etcd_user: bool = False
     """Whether the scheduler knows a user of etcd, for when those are switched on."""
+    compare_interval: float = 0.0
+    """Between two comparisons of the members' data; 0: they are never compared."""
+    snapshot_count: int = 0
+    """etcd's flag; 0: its default.  With a low one, new members get the leader's snapshot."""
     backup_interval: float = 0.0
     """Between two backups; 0: none are taken."""
     backup_keep: int = 48
@@ -179,6 +183,8 @@ class Options(Course):
             probe_interval_settling=PROBE_INTERVAL_SETTLING,
             membership_interval=max(10.0, self.probe_interval),
             bootstrap_limit=self.bootstrap_limit,
+            compare_interval=self.compare_interval,
+            etcd_options=(f"snapshot-count={self.snapshot_count}",) if self.snapshot_count else (),
             auto_reseed=self.auto_reseed,
             reseed_timeout=self.reseed_timeout,
             reseed_policy=self.reseed_policy,

@@ -22,7 +22,9 @@ from etcdmesos.cluster.state.commands import (
     AddLearner,
     CheckBackup,
     Defragment,
+    DisarmAlarm,
     FindOutsiders,
+    HashMembers,
     ListMembers,
     MoveLeader,
     ProbeMember,
@@ -46,6 +48,8 @@ from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember, Memb
 from etcdmesos.simulation.backups.storage import CLUSTER, Loan, Storage, TargetFrom
 from etcdmesos.simulation.clock import ProcessClock
 from etcdmesos.simulation.etcd import EtcdClient
+from etcdmesos.simulation.etcd.world import Alarm
+from etcdmesos.simulation.hashing import Hashing
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, CommandUnknown, Event
 
@@ -79,6 +83,8 @@ class EtcdPort:
         MoveLeader,
         FindOutsiders,
         Defragment,
+        DisarmAlarm,
+        HashMembers,
     )
 
     def __attrs_post_init__(self) -> None:
@@ -103,6 +109,8 @@ class EtcdPort:
             find_outsiders(self._patient, command, self._post)
         elif isinstance(command, Defragment):
             self._defragment(command)
+        elif isinstance(command, HashMembers):
+            Hashing(evolve(self._client, timeout=command.seconds), command, self._post).go_on()
         else:
             self._change(command)
 
@@ -151,6 +159,9 @@ class EtcdPort:
             self._patient.move_leader(command.client_url, command.id, done)
         elif isinstance(command, RemoveMember):
             self._patient.remove_member(command.client_url, command.id, done)
+        elif isinstance(command, DisarmAlarm):
+            alarm = Alarm(command.alarm.member_id, command.alarm.kind)
+            self._patient.disarm(command.client_url, alarm, done)
         else:
             raise TypeError(f"not for this port: {command!r}")
 

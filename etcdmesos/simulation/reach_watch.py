@@ -91,7 +91,7 @@ class ReachWatch:
     def look(self) -> None:
         """Note how things are now."""
         world, now = self._world, self._world.clock.now
-        watched = now - self._looked if self._scheduler_can_act() else 0.0
+        watched = now - self._looked if self.scheduler_can_act() else 0.0
         self._looked = now
         schedulers = [one.host for one in world.schedulers]
         frozen = {process.host for process in world.etcd.processes if process.paused}
@@ -115,7 +115,8 @@ class ReachWatch:
             if one.core.model.record.held is not None:
                 yield one.container.host
 
-    def _scheduler_can_act(self) -> bool:
+    def scheduler_can_act(self) -> bool:
+        """Whether a scheduler runs, and so do the master and ZooKeeper."""
         world = self._world
         scheduler = world.scheduler
         return (

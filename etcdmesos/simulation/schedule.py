@@ -18,6 +18,7 @@ from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.invariants import ImpossibleWorld, Runaway, Violation
 from etcdmesos.simulation.options import Cores, Options
+from etcdmesos.simulation.oracles.corruption import unrepaired
 from etcdmesos.simulation.oracles.writes import unfinished
 from etcdmesos.simulation.virtual_world import break_down
 from etcdmesos.simulation.world import World
@@ -175,7 +176,7 @@ def _at_rest(world: World) -> bool:
     if model is None:
         return False
     settled = world.observer.settled()
-    if unfinished(settled, model):
+    if unfinished(settled, model) or unrepaired(settled, model):
         return False
     if settled.lost_majority and outsiders(model.record):
         return False  # the operator may declare them dead a moment after they have ended

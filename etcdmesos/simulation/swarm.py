@@ -61,6 +61,8 @@ FORGETFUL = 0.1
 """In how many worlds the record is lost or rolled back."""
 WITH_OUTAGES = 0.12
 """How many have long outages and staggered power cuts."""
+COMPARED, DAMAGED = 0.35, 0.5
+"""How many compare the members' data, and in how many of these a member's data changes."""
 FLAG_FORGOTTEN = 0.3
 """In how many of the worlds with -adopt or -restore-from a scheduler's successor lacks the flag."""
 SET_BACK = 0.3
@@ -102,6 +104,7 @@ def draw(
     outsiders = size if moved and not restoring.get("restore_from") else 0
     outages = _sometimes(seed, "outages", WITH_OUTAGES, groups["outages"])
     flag_faults = _sometimes(seed, "flags", FLAG_FORGOTTEN, groups["flags"])
+    comparing, damage = _comparing(seed, groups["damage"], unhurried)
     return Options(
         seed=seed,
         cluster_size=size,
@@ -132,6 +135,7 @@ def draw(
             **_sometimes(seed, "records", FORGETFUL, groups["records"]),
             **_sometimes(seed, "disks", FULL_DISKS, groups["disks"]),
             **outages,
+            **damage,
             **(flag_faults if outsiders or restoring.get("restore_from") else {}),
         },
         faults_wanted=random.randint(5, 12),
@@ -150,6 +154,7 @@ def draw(
         **_reseeding(seed),
         **backing_up,
         **restoring,
+        **comparing,
         etcd_user=etcd_user,
     )
 
@@ -220,6 +225,20 @@ def _restoring(seed: int, names: list[str]) -> tuple[dict[str, Any], dict[str, f
     mix = {name: OFTEN for name in names if random.random() < share}
     lost = {name: OFTEN**2 for name in names if name == EVERYBODY}
     return options, {**mix, **lost}
+
+
+def _comparing(
+    seed: int, names: list[str], unhurried: float
+) -> tuple[dict[str, Any], dict[str, float]]:
+    """Some worlds compare the members' data, and only in those does a member's data change."""
+    random = Random(f"comparing {seed}")  # noqa: S311 (nothing secret)
+    if random.random() >= COMPARED:
+        return {}, {}
+    options = {"compare_interval": max(random.choice((10.0, 60.0, 300.0)), unhurried)}
+    if not names or random.random() >= DAMAGED:
+        return options, {}
+    often = random.choice((OFTEN**2, OFTEN**3, OFTEN**4))
+    return {**options, "snapshot_count": random.choice((0, 10))}, dict.fromkeys(names, often)
 
 
 def _users(seed: int, names: list[str]) -> tuple[bool, dict[str, float]]:

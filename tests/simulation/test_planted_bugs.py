@@ -12,14 +12,12 @@ from typing import Any
 import pytest
 
 from etcdmesos.simulation import schedule
-from etcdmesos.simulation.faults import registered as faults
 from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted import PlantedBug, registered
 from etcdmesos.simulation.schedule import Outcome, settle
-from etcdmesos.simulation.swarm import draw
 from etcdmesos.simulation.world import World
-from tests.simulation import data_losses, plain_moments
+from tests.simulation import corruption_moments, data_losses, plain_moments
 from tests.simulation.disk_moments import all_disks_are_full, etcds_crash_in_turn
 from tests.simulation.leftover_moments import a_partition_heals
 from tests.simulation.mesos_moments import (
@@ -49,6 +47,7 @@ from tests.simulation.rare_moments import (
     two_are_dead,
     what_was_given_up_comes_back,
 )
+from tests.simulation.recorded_seeds import without_comparisons
 from tests.simulation.worst_moments import (
     a_removal_is_in_flight,
     a_restart_would_cost_the_quorum,
@@ -185,6 +184,13 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "keeps_empty_volumes": data_losses.empty_volumes_fill_the_agents,
     "overlooks_a_newer_backup": data_losses.the_survivor_is_older_than_the_backup,
     "trusts_an_old_record": data_losses.an_old_record_returns,
+    "backs_up_without_comparing": corruption_moments.a_value_changes_before_a_backup,
+    "disarms_at_once": corruption_moments.the_alarm_names_a_sound_member,
+    "discards_corrupt_data": corruption_moments.a_value_changes,
+    "forgets_the_marks_in_a_reseed": corruption_moments.only_the_corrupt_member_survives,
+    "never_confirms_a_difference": corruption_moments.a_value_changes,
+    "trusts_the_first_hash": corruption_moments.a_value_changes,
+    "trusts_the_name_in_the_alarm": corruption_moments.the_alarm_names_a_sound_member,
     "acts_after_suspension": plain_moments.a_member_dies_while_zookeeper_is_away,
     "kicks_the_other_off": plain_moments.a_replaced_scheduler_wakes_up,
     "reconciles_once": plain_moments.agents_are_slow_to_find_a_new_master,
@@ -240,7 +246,7 @@ def found_by_chance(bug: PlantedBug) -> tuple[int, Outcome]:
     """The first seed of the default mix that finds the bug, looked for where it last was."""
     cores, known = bug.cores(), WHERE_FOUND.get(bug.name, 0)
     for seed in [known, *(s for s in range(SEEDS_MAX) if s != known)]:
-        outcome = schedule.run(draw(seed, faults()), cores)
+        outcome = schedule.run(without_comparisons(seed), cores)
         if outcome.violation:
             return seed, outcome
     raise AssertionError(f"{bug.name}: not found within {SEEDS_MAX} seeds")
@@ -284,4 +290,4 @@ def test_a_planted_bug_is_found(bug: PlantedBug) -> None:
 
 def test_without_a_bug_the_same_seeds_find_nothing() -> None:
     for seed in sorted(set(WHERE_FOUND.values()))[:5]:
-        assert schedule.run(draw(seed, faults())).violation == ""
+        assert schedule.run(without_comparisons(seed)).violation == ""

@@ -54,6 +54,7 @@ class Taken:
     snapshot: Snapshot
     learner: bool
     """It was taken of a learner."""
+    at: float = 0.0
 
 
 @frozen(kw_only=True, eq=False)

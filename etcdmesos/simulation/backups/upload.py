@@ -151,7 +151,7 @@ class UploadPort:
     def _stream(self, sending: _Sending, snapshot: Snapshot) -> None:
         sending.content = snapshot.content
         learner = snapshot.member_id in snapshot.state.learners
-        self._storage.note(Taken(snapshot=snapshot, learner=learner))
+        self._storage.note(Taken(snapshot=snapshot, learner=learner, at=self._storage.clock.now))
         sending.left = self._storage.random.uniform(*_SECONDS)
         self._go_on(sending)
 

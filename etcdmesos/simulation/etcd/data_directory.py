@@ -154,7 +154,7 @@ class Snapshot:
         """The file: what no other content has, and the hash it ends in."""
         state = self.state
         content = (self.cluster_id, state.applied, state.revision, sorted(state.keys.items()))
-        data = repr(content).encode()
+        data = repr((*content, *sorted(state.flips))).encode()
         return data + hashlib.sha256(data).digest()
 
     @property

@@ -35,6 +35,7 @@ _INVALID_ARGUMENT = 3
 _NOT_FOUND = 5
 _RESOURCE_EXHAUSTED = 8
 _FAILED_PRECONDITION = 9
+_OUT_OF_RANGE = 11
 _UNAVAILABLE = 14
 _DATA_LOSS = 15
 
@@ -53,6 +54,7 @@ NO_USER = Refusal(_INVALID_ARGUMENT, "etcdserver: user name is empty")
 LEASE_NOT_FOUND = Refusal(_NOT_FOUND, "etcdserver: requested lease not found")
 MEMBER_NOT_FOUND = Refusal(_NOT_FOUND, "etcdserver: member not found")
 NO_SPACE = Refusal(_RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
+FUTURE_REVISION = Refusal(_OUT_OF_RANGE, "etcdserver: mvcc: required revision is a future revision")
 CORRUPT = Refusal(_DATA_LOSS, "etcdserver: corrupt cluster", certain=False)
 MEMBER_EXISTS = Refusal(_FAILED_PRECONDITION, "etcdserver: member ID already exist")
 PEER_URL_EXISTS = Refusal(_FAILED_PRECONDITION, "etcdserver: Peer URLs already exists")

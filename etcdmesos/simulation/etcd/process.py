@@ -18,6 +18,7 @@ from etcdmesos.simulation.etcd.members import Member, hexadecimal
 from etcdmesos.simulation.etcd.options import EtcdOptions
 from etcdmesos.simulation.etcd.raft import Raft
 from etcdmesos.simulation.etcd.server import Server
+from etcdmesos.simulation.etcd.state import Flip
 from etcdmesos.simulation.etcd.surroundings import Links, Role
 from etcdmesos.simulation.hosts import Host
 
@@ -191,6 +192,16 @@ class EtcdProcess:
             if self.running:
                 function(*arguments)
 
+    def flip(self, key: str) -> None:
+        """The value of `key` changes in the backend's file, which etcd reads without a checksum."""
+        assert self.directory is not None
+        flips = {Flip(key, self.cluster_id, self.member_id)}
+        self.raft.state.flips |= flips
+        for log in (self.raft.log, self.directory.log):
+            log.base = log.base.copy()  # other members may share it
+            log.base.flips |= flips
+        self.world.tell(self, f"has a wrong value of {key}")
+
     def _end(self, status: int, reason: str) -> None:
         if not self.running:
             return
@@ -293,7 +304,7 @@ class EtcdProcess:
         if self.world.on_applied is not None:
             self.world.on_applied(self, index, entry)
         if entry.kind in CONFIGURATION_KINDS:
-            self.list_changed()
+            self._list_changed()
         elif entry.kind is Kind.PUBLISH and entry.data[0] == self.member_id and not self.ready:
             self.ready = True
             self.world.tell(self, "ready")
@@ -301,7 +312,12 @@ class EtcdProcess:
         self.server.applied(entry, result)
         self._compact(index)
 
-    def list_changed(self) -> None:
+    def snapshot_installed(self) -> None:
+        """The leader's backend has replaced its own."""
+        self.world.tell(self, "has the leader's snapshot")
+        self._list_changed()
+
+    def _list_changed(self) -> None:
         """The member list is another."""
         raft = self.raft
         if raft.leadership is not None:

@@ -304,7 +304,7 @@ class Raft:
             self.log.install(index, index_term, base)
             self.commit = index
             self.state = base.copy()
-            self.around.list_changed()
+            self.around.snapshot_installed()
         self._acknowledge(sender, self.commit)
 
     def on_commit(self, sender: int, term: int, commit: int) -> None:

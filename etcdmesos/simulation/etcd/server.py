@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from attrs import evolve
 
+from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm, MemberHealth
 from etcdmesos.simulation.clock import Timer
 from etcdmesos.simulation.etcd import members
 from etcdmesos.simulation.etcd.data_directory import Snapshot
 from etcdmesos.simulation.etcd.log import Entry, Kind
 from etcdmesos.simulation.etcd.members import Reconfiguration, hexadecimal
-from etcdmesos.simulation.etcd.state import CORRUPT, NOSPACE
+from etcdmesos.simulation.etcd.state import NOSPACE
 from etcdmesos.simulation.network import Exchange, Listener, address_of
 
 if TYPE_CHECKING:
@@ -85,6 +86,7 @@ class Server:
             "promote": self._reconfiguration.promote,
             "remove_member": self._reconfiguration.remove,
             "snapshot": self._snapshot,
+            "hash": self._hash,
             "move_leader": self._move_leader,
             "alarms": self._alarms,
             "disarm": self._disarm,
@@ -309,9 +311,9 @@ class Server:
         else:
             self.read(exchange, lambda: self._revision_of(key))
 
-    def _revision_of(self, key: str) -> Any:
-        state = self._process.raft.state
-        return members.CORRUPT if state.has_alarm(CORRUPT) else state.keys.get(key, 0)
+    def _revision_of(self, key: str) -> int:
+        """Reads work under the CORRUPT alarm, too (seen on 3.4.23 and 3.5.30)."""
+        return self._process.raft.state.keys.get(key, 0)
 
     def _progress(self, exchange: Exchange) -> None:
         self.propose_for(exchange, Kind.REVOKE, None)
@@ -336,6 +338,15 @@ class Server:
         snapshot = Snapshot(state.copy(), process.member_id, process.cluster_id)
         seconds = state.db_size / _SNAPSHOT_BYTES_PER_SECOND
         process.after(seconds, self.answer, exchange, snapshot)
+
+    def _hash(self, exchange: Exchange, revision: int) -> None:
+        state = self._process.raft.state
+        revision = revision or state.revision
+        if revision > state.revision:
+            self.answer(exchange, members.FUTURE_REVISION)
+            return
+        found = DataHash(revision=revision, compact_revision=0, value=state.hash_at(revision))
+        self.answer(exchange, (hexadecimal(self._process.cluster_id), found))
 
     def _move_leader(self, exchange: Exchange, to: int) -> None:
         process, raft = self._process, self._process.raft
@@ -369,8 +380,8 @@ class Server:
     def _disarm(self, exchange: Exchange, member: int, alarm: str) -> None:
         self.propose_for(exchange, Kind.ALARM, ("deactivate", member, alarm))
 
-    def raise_alarm(self, alarm: str) -> None:
-        """Propose an alarm of this member, as its own checks would."""
-        data = ("activate", self._process.member_id, alarm)
+    def raise_alarm(self, alarm: str, named: int | None = None) -> None:
+        """Propose an alarm, as etcd's own checks would.  By default it names this member."""
+        data = ("activate", self._process.member_id if named is None else named, alarm)
         deadline = self._process.clock.now + REQUEST_SECONDS
         self.propose(Kind.ALARM, data, request=0, deadline=deadline)

@@ -6,13 +6,14 @@ Nothing here knows of time, chance, the network or the disk.
 
 from __future__ import annotations
 
-from typing import Any
+import zlib
+from typing import Any, NamedTuple
 
 from etcdmesos.simulation.etcd import members as refusals
 from etcdmesos.simulation.etcd.log import Entry, Kind
 from etcdmesos.simulation.etcd.members import Member, Refusal, refusal_of_add
 
-__all__ = ["CORRUPT", "NOSPACE", "State"]
+__all__ = ["CORRUPT", "NOSPACE", "Flip", "State"]
 
 NOSPACE = "NOSPACE"
 CORRUPT = "CORRUPT"
@@ -20,6 +21,15 @@ CORRUPT = "CORRUPT"
 _EMPTY_BYTES = 20480
 """A new database's size, seen on 3.4.23 and 3.5.30."""
 _KEY_BYTES = 100
+
+
+class Flip(NamedTuple):
+    """A value that has changed on a disk, without an error."""
+
+    key: str
+    cluster_id: int
+    member_id: int
+    """On whose disk it happened."""
 
 
 class State:
@@ -30,6 +40,7 @@ class State:
         "applied",
         "applied_term",
         "db_size",
+        "flips",
         "keys",
         "kv_index",
         "learners",
@@ -47,6 +58,8 @@ class State:
         """The backend's consistent index: entries up to here don't change keys again."""
         self.revision = 1
         self.keys: dict[str, int] = {}
+        self.flips: frozenset[Flip] = frozenset()
+        """The wrong values.  They are in every copy of the backend, and never in the log."""
         self.db_size = _EMPTY_BYTES
         self.alarms: dict[tuple[int, str], None] = {}
         self.members: dict[int, Member] = {}
@@ -71,6 +84,16 @@ class State:
     def has_alarm(self, alarm: str) -> bool:
         """Whether any member has raised it."""
         return any(raised == alarm for _, raised in self.alarms)
+
+    def hash_at(self, revision: int) -> int:
+        """HashKV: the hash of the keys and values up to `revision`."""
+        keys = {key: written for key, written in self.keys.items() if written <= revision}
+        wrong = sorted(flip for flip in self.flips if flip.key in keys)
+        return zlib.crc32(repr((sorted(keys.items()), wrong)).encode())
+
+    def damage(self, cluster_id: int) -> frozenset[Flip]:
+        """The wrong values, except those that all members of the cluster have from its seed."""
+        return frozenset(flip for flip in self.flips if flip.cluster_id == cluster_id)
 
     def apply(self, index: int, entry: Entry) -> Any:
         """Carry out the entry at `index`; what whoever proposed it is told."""

@@ -81,8 +81,8 @@ class Surroundings(Protocol):
         """A role or a leader is another: somebody may be fed no more."""
         ...
 
-    def list_changed(self) -> None:
-        """The member list is another."""
+    def snapshot_installed(self) -> None:
+        """The leader's snapshot has replaced the state, including the member list."""
         ...
 
     def panic(self, reason: str) -> None:

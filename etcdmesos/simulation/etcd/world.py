@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.etcd.gateway import GatewayError, Outcome
+from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import ListedMember, MemberHealth, MemberList
 from etcdmesos.simulation.clock import Clock
 from etcdmesos.simulation.etcd.boot import Boot
@@ -280,6 +281,10 @@ class EtcdClient:
     def snapshot(self, url: str, done: Done[Snapshot]) -> None:
         """A copy of the member's backend, with its hash, without quorum."""
         self._call(url, Request("snapshot"), done)
+
+    def hash_at(self, url: str, revision: int, done: Done[tuple[str, DataHash]]) -> None:
+        """The member's cluster id and its hash up to `revision`; 0 is the newest one."""
+        self._call(url, Request("hash", (revision,)), done)
 
     def move_leader(self, url: str, to: str, done: Done[None]) -> None:
         """Hand leadership over; only the leader can."""

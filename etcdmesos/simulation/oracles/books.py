@@ -21,6 +21,7 @@ from etcdmesos.mesos.offers import Offer
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.judging import Fact, Oracle
+from etcdmesos.simulation.oracles.damage_books import DamageBooks
 from etcdmesos.simulation.oracles.data_books import DataBooks
 from etcdmesos.simulation.oracles.restore_books import TOLD_OF_RESTORES, BackupBooks, RestoreBooks
 from etcdmesos.simulation.oracles.told import RECONFIGURES, Told, hear
@@ -114,6 +115,7 @@ class Books:
     certified_by: dict[str, int] = field(factory=dict)
     """By executor, the highest epoch that has sent it a certificate."""
     data: DataBooks = field(factory=DataBooks)
+    damage: DamageBooks = field(factory=DamageBooks)
     backups: BackupBooks = field(factory=BackupBooks)
     restores: RestoreBooks = field(factory=RestoreBooks)
     checks: dict[str, int] = field(factory=dict)
@@ -163,6 +165,7 @@ class Books:
 
 def _stepped(books: Books, fact: f.Stepped) -> None:
     told = books.to(fact.process)
+    books.damage.stepped(fact)
     if isinstance(fact.event, e.BackupVerified):
         books.backups.over(fact.process, fact.event.manifest.name)
     elif isinstance(fact.event, e.CommandFailed) and isinstance(
@@ -180,6 +183,7 @@ def _stepped(books: Books, fact: f.Stepped) -> None:
 
 def _released(books: Books, fact: f.Released) -> None:
     told = books.to(fact.process)
+    books.damage.released(fact)
     books.backups.released(fact, books.record_of(fact.process))
     if isinstance(fact.command, RECONFIGURES):
         told.changing, told.listing_stands = fact.command, False
@@ -208,6 +212,7 @@ def _stored(books: Books, fact: f.Stored) -> None:
         books.generation_of[member.name] = member.generation
     if fact.record.move is not None:
         books.generation_of_token.setdefault(fact.record.token, fact.record.generation)
+    books.damage.stored(fact.record)
     _note_reseed(books, before, fact.record)
     _note_restore(books, before, fact.record)
 
@@ -345,6 +350,7 @@ _NOTES: dict[type[f.Fact], Callable[[Books, Any], None]] = {
     f.WriteAcknowledged: _acknowledged,
     f.ClusterBegan: lambda books, fact: books.data.began(fact),
     f.ClusterAnnounced: lambda books, fact: books.data.announce(fact),
+    f.DamageChanged: lambda books, fact: books.damage.changed(fact),
     f.LossAccepted: _loss_accepted,
     f.OrderHeard: _order_heard,
     f.DataMoved: _moved,

@@ -194,7 +194,7 @@ def only_the_failed_are_removed(books: Books, fact: Released) -> Iterator[str]:
         return
     ids = {task.id for task in member.tasks}
     dead = bool(ids) and ids <= told.proven  # one outside has none
-    if dead or told.corrupt(command.id) or _not_needed(books, fact):
+    if dead or _corrupt(books, fact, member) or _not_needed(books, fact):
         return
     over = bool(ids) and ids <= told.dead | told.abandoned
     limit = books.settings.probe_patience if over else books.settings.member_timeout
@@ -212,7 +212,7 @@ def the_serving_stay(books: Books, fact: Released) -> Iterator[str]:
     if record is None or not isinstance(command, RemoveMember):
         return
     member = record.member(command.member)
-    if member is None or member.name not in told.words or told.corrupt(command.id):
+    if member is None or member.name not in told.words or _corrupt(books, fact, member):
         return
     ids = {task.id for task in member.tasks}
     if (ids and ids <= told.proven) or _not_needed(books, fact):
@@ -220,6 +220,14 @@ def the_serving_stay(books: Books, fact: Released) -> Iterator[str]:
     limit = FRESH_INTERVALS * books.settings.probe_interval
     if told.now - told.together.get(member.name, -limit) < limit:
         yield f"{_named(command)}, and it serves"
+
+
+def _corrupt(books: Books, fact: Released, member: Member) -> bool:
+    """Whether the member is marked as corrupt, which `only_the_damaged_are_marked` has judged.  A
+    scheduler that does not compare the members has only etcd's alarm."""
+    if books.settings.compare_interval:
+        return member.corrupt
+    return books.to(fact.process).corrupt(member.id)
 
 
 def _not_needed(books: Books, fact: Released) -> bool:

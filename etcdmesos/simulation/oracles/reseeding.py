@@ -178,7 +178,8 @@ def reseeds_are_told(books: Books, fact: Stored) -> Iterator[str]:
 
 @oracle(Invariant.SEED, Stored)
 def the_best_is_the_seed(books: Books, fact: Stored) -> Iterator[str]:
-    """The seed has the highest commit index of all held voters that have not failed."""
+    """The seed has the highest commit index of all held voters that have not failed, and are not
+    marked as corrupt."""
     before = books.durable.reseed if books.durable is not None else None
     record, reseed, told = fact.record, fact.record.reseed, books.to(fact.process)
     if reseed is None or reseed.member or not _seeds_now(before, reseed):
@@ -190,6 +191,7 @@ def the_best_is_the_seed(books: Books, fact: Stored) -> Iterator[str]:
         member.name: report
         for member in record.members
         if member.name not in {*reseed.failures, *gone} and member.role is Role.VOTER
+        if not member.corrupt
         for report in [told.reports.get(member.tasks[-1].id if member.tasks else "")]
         if report is not None and report.generation == reseed.generation
         if report.standing in (orders.ExecutorState.HELD, orders.ExecutorState.MEASURING)

@@ -8,7 +8,14 @@ from __future__ import annotations
 
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.judging import Oracle
-from etcdmesos.simulation.oracles import data, members, reconfiguration, reseeding, tasks
+from etcdmesos.simulation.oracles import (
+    corruption,
+    data,
+    members,
+    reconfiguration,
+    reseeding,
+    tasks,
+)
 
 __all__ = ["needs_no_record"]
 
@@ -24,6 +31,9 @@ INVARIANTS = (
 )
 """All oracles of these."""
 OTHERS = (
+    corruption.only_the_damaged_are_marked,
+    corruption.damaged_members_leave,
+    corruption.alarms_outlast_the_damage,
     data.volumes_of_members_stay,
     members.removed_members_stay_away,
     reconfiguration.members_join_as_learners,

@@ -163,7 +163,7 @@ def _waits_for_people(fact: Settled, model: Model) -> bool:
     if not fact.sound:
         return True
     return not fact.operator and any(
-        reason.code in (*RESEED_WAITED_FOR, Code.OUTSIDERS_VOTE)
+        reason.code in (*RESEED_WAITED_FOR, Code.OUTSIDERS_VOTE, Code.ONLY_CORRUPT_LEFT)
         for reason in reasons(model, fact.now)
     )
 

@@ -17,6 +17,7 @@ from etcdmesos.statemachine.step import Step
 from tests.simulation.oracles import (
     backed_up,
     copies,
+    corruptions,
     leaderships,
     make,
     on_volumes,
@@ -372,6 +373,7 @@ _ROOMS = (
     reconfigurations,
     leaderships,
     copies,
+    corruptions,
     reseedings,
     backed_up,
     restorings,

@@ -1,0 +1,47 @@
+"""A fault that changes a member's data without any error."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, ClassVar
+
+from attrs import frozen
+
+from etcdmesos.simulation.etcd.state import CORRUPT
+from etcdmesos.simulation.faults.base import Fault, chosen
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.etcd import EtcdProcess
+    from etcdmesos.simulation.world import World
+
+ALARMS = ("none", "none", "none", "unnamed", "right", "wrong")
+"""Whether etcd's own check raises CORRUPT, and which member it names."""
+
+
+@frozen(kw_only=True)
+class DataDiffers(Fault):
+    """One value changes on one member's disk, and stays wrong.  Sometimes etcd raises CORRUPT."""
+
+    group: ClassVar[str] = "damage"
+
+    def available(self, world: World) -> bool:
+        return bool(_with_keys(world))
+
+    def inject(self, world: World) -> None:
+        candidates = _with_keys(world)
+        process = chosen(candidates, self.pick)
+        process.flip(chosen(_keys_on_disk(process), self.pick))
+        alarm = chosen(ALARMS, self.pick // len(candidates))
+        others = [one for one in process.raft.state.voters if one != process.member_id]
+        if alarm == "none" or not others:
+            return
+        named = {"unnamed": 0, "right": process.member_id, "wrong": chosen(others, self.pick)}
+        process.server.raise_alarm(CORRUPT, named[alarm])
+
+
+def _with_keys(world: World) -> list[EtcdProcess]:
+    return [one for one in world.etcd.processes if one.ready and _keys_on_disk(one)]
+
+
+def _keys_on_disk(process: EtcdProcess) -> list[str]:
+    assert process.directory is not None
+    return sorted(process.directory.state().keys)

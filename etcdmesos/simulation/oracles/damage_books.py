@@ -1,0 +1,69 @@
+"""What oracles remember of wrong values, and of what was done about them."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from attrs import define, field
+
+from etcdmesos.cluster.health.assessment import has_quorum
+from etcdmesos.cluster.state.commands import HashMembers, PrepareUpload, RemoveMember
+from etcdmesos.cluster.state.events import ReseedAsked
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.simulation import facts as f
+
+__all__ = ["DamageBooks"]
+
+
+@define
+class DamageBooks:
+    """Of all clusters in one world.  Members are given by id, unless a field says otherwise."""
+
+    present: dict[str, f.DamageChanged] = field(factory=dict)
+    """By cluster."""
+    ever: set[str] = field(factory=set)
+    """Members that have had a wrong value."""
+    spread: set[str] = field(factory=set)
+    """Clusters in which a majority of the voters has had the same wrong values."""
+    at_comparison: dict[int, set[str]] = field(factory=dict)
+    """By scheduler process, what `ever` held when it last asked for hashes."""
+    marked: dict[str, str] = field(factory=dict)
+    """The names of members that were saved as corrupt."""
+    marked_before_upload: set[str] = field(factory=set)
+    """Those that were marked when the last backup began."""
+    removed_at: dict[str, float] = field(factory=dict)
+    """When the removal of a marked member was first asked for."""
+    accepted: set[str] = field(factory=set)
+    """The names of members that an operator has asked to reseed from."""
+
+    def voters(self, cluster: str) -> set[str]:
+        """The voters that have a wrong value now."""
+        fact = self.present.get(cluster)
+        return set() if fact is None else fact.damage.keys() & fact.voters
+
+    def changed(self, fact: f.DamageChanged) -> None:
+        """Take in which members have wrong values."""
+        self.present[fact.cluster] = fact
+        self.ever |= fact.damage.keys()
+        alike = Counter(fact.damage[one] for one in self.voters(fact.cluster))
+        if has_quorum(max(alike.values(), default=0), len(fact.voters)):
+            self.spread.add(fact.cluster)
+
+    def stepped(self, fact: f.Stepped) -> None:
+        """Take in an operator's request."""
+        if isinstance(fact.event, ReseedAsked):
+            self.accepted.add(fact.event.member)
+
+    def released(self, fact: f.Released) -> None:
+        """Take in a scheduler's command."""
+        command = fact.command
+        if isinstance(command, HashMembers):
+            self.at_comparison[fact.process] = set(self.ever)
+        elif isinstance(command, PrepareUpload):
+            self.marked_before_upload = set(self.marked)
+        elif isinstance(command, RemoveMember) and command.id in self.marked:
+            self.removed_at.setdefault(command.id, fact.now)
+
+    def stored(self, record: Record) -> None:
+        """Take in the marks of a record."""
+        self.marked |= {member.id: member.name for member in record.members if member.corrupt}

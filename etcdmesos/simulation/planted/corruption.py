@@ -1,0 +1,95 @@
+"""Planted bugs in what is done about a member whose data differs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from attrs import evolve
+
+from etcdmesos.cluster.backups import schedule
+from etcdmesos.cluster.corruption import alarm, comparing
+from etcdmesos.cluster.health.assessment import assess, voters
+from etcdmesos.cluster.membership import changes
+from etcdmesos.cluster.state.commands import DisarmAlarm
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.etcd.hashes import Comparison, DataHash, compare
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.planted.registry import letting_out, planted, replacing, scheduler_with
+from etcdmesos.statemachine.step import Step
+
+MARKED = "only_the_damaged_are_marked"
+
+
+@planted(MARKED)
+def trusts_the_first_hash() -> Cores:
+    """The first member's hash counts as the right one, so the majority is replaced when that member
+    is the damaged one."""
+
+    def with_the_first(hashes: Mapping[str, DataHash], majority: int) -> Comparison:
+        return evolve(compare(hashes, majority), agreed=next(iter(hashes.values()), None))
+
+    return replacing(scheduler_with(), comparing, compare=with_the_first)
+
+
+@planted(MARKED)
+def trusts_the_name_in_the_alarm() -> Cores:
+    """The member that etcd's alarm names is marked as corrupt without a comparison."""
+
+    def plan(context: Context) -> Context:
+        named = alarm._raised(context.model, context.now)
+        return alarm.plan_corrupt_alarm(alarm._mark_named(context, named))
+
+    return scheduler_with({"plan_corrupt_alarm": plan})
+
+
+@planted("alarms_outlast_the_damage")
+def disarms_at_once() -> Cores:
+    """CORRUPT is disarmed as soon as a member is marked, while that member still votes."""
+
+    def plan(context: Context) -> Context:
+        model, now = context.model, context.now
+        serving = [m for m in voters(model.record) if m.name in assess(model, now).agreeing]
+        if serving and any(member.corrupt for member in model.record.members):
+            for raised in alarm._raised(model, now)[:1]:
+                disarm = DisarmAlarm(member=serving[0].name, alarm=raised, **serving[0].reached)
+                context = context.ask(disarm, every=alarm.DISARM_AGAIN)
+        return alarm.plan_corrupt_alarm(context)
+
+    return scheduler_with({"plan_corrupt_alarm": plan})
+
+
+@planted("damaged_members_leave")
+def never_confirms_a_difference() -> Cores:
+    """A difference is checked again and again, and no member is ever marked."""
+    return replacing(scheduler_with(), comparing, mark_corrupt=lambda context, _: context)
+
+
+@planted("damage_is_not_backed_up")
+def backs_up_without_comparing() -> Cores:
+    """A backup waits for no comparison, so it has the damage that came after the last one."""
+    return replacing(
+        scheduler_with(), schedule, wait_for_comparison=lambda context, _: (context, False)
+    )
+
+
+@planted("the_marked_are_no_seeds")
+def forgets_the_marks_in_a_reseed() -> Cores:
+    """A reseed starts with clean members, so the corrupt one can become the seed."""
+
+    def forget(step: Step[Model, Record]) -> Step[Model, Record]:
+        record = step.model.record
+        if record.reseed is None or not any(member.corrupt for member in record.members):
+            return step
+        record = evolve(record, members=tuple(evolve(m, corrupt=False) for m in record.members))
+        return evolve(step, model=evolve(step.model, record=record), save=step.save and record)
+
+    return letting_out(forget)
+
+
+@planted("damaged_data_is_kept")
+def discards_corrupt_data() -> Cores:
+    """A corrupt member is removed like a dead one: its task is killed, and its data is deleted."""
+    return replacing(
+        scheduler_with(), changes, after_corruption=lambda model, *_: model.record.leftovers
+    )

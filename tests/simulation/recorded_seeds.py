@@ -1,0 +1,16 @@
+"""The worlds of seeds that tests have recorded."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.simulation.faults import registered
+from etcdmesos.simulation.options import Options
+from etcdmesos.simulation.swarm import draw
+
+
+def without_comparisons(seed: int) -> Options:
+    """Comparisons shift the timing of a whole world, so that it would no longer show what its seed
+    was recorded for."""
+    faults = [name for name, kind in registered().items() if kind.group != "damage"]
+    return evolve(draw(seed, faults), compare_interval=0.0)
