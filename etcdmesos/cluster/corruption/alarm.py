@@ -1,8 +1,8 @@
 """What is done about etcd's CORRUPT alarm, which stops all writes?
 
 etcd 3.4 and 3.5 often name no member, and may name a follower when the leader is the corrupt one.
-So the members are compared first.  The member that the alarm names is replaced only if no other one
-differs.  The alarm is disarmed once a corrupt member has been removed and all voters agree.
+So the members are compared first.  The member that the alarm names is replaced only if all voters
+agree.  The alarm is disarmed once a corrupt member has been removed and all voters agree.
 """
 
 from __future__ import annotations
@@ -18,6 +18,8 @@ from etcdmesos.etcd.members import Alarm
 
 DISARM_AGAIN = 10.0
 """Seconds until a request is repeated; the members' next answers show whether it worked."""
+COMPARE_AGAIN = 30.0
+"""Seconds until a comparison is repeated in which a voter gave no hash."""
 
 
 def plan_corrupt_alarm(context: Context) -> Context:
@@ -31,11 +33,9 @@ def plan_corrupt_alarm(context: Context) -> Context:
     if not (alarms or removed) or any(member.corrupt for member in model.record.members):
         return context
     if not no_difference(context.model):
-        return request(context, context.model.comparison.changed_at)
+        return _compare(context)
     if not removed:
         return _mark_named(context, alarms)
-    if not _all_compared(model):
-        return context
     if alarms:
         through = next(m for m in voters(model.record) if m.name in assess(model, now).agreeing)
         disarm = DisarmAlarm(member=through.name, alarm=alarms[0], **through.reached)
@@ -58,16 +58,27 @@ def _note_change(context: Context, alarms: tuple[Alarm, ...]) -> Context:
     return context.update(comparison=evolve(view, watched=watched, changed_at=context.now))
 
 
+def _compare(context: Context) -> Context:
+    """Writes may be waiting, so a voter that gave no hash is soon asked again."""
+    since = context.model.comparison.changed_at
+    if _majority_agrees(context.model):
+        since = max(since, context.now - COMPARE_AGAIN)
+    return request(context, since)
+
+
 def no_difference(model: Model) -> bool:
+    """Whether all voters have agreed since the alarm was raised.  One that gave no hash may be the
+    corrupt one."""
+    hashes = model.comparison.last.hashes
+    return _majority_agrees(model) and all(one.name in hashes for one in voters(model.record))
+
+
+def _majority_agrees(model: Model) -> bool:
     """Whether a majority has agreed since the alarm was raised, and no member has differed."""
     view = model.comparison
     recent = view.last_asked_at >= view.changed_at
     differs = any(model.record.member(name) for name in view.last.differing)
     return recent and view.last.agreed is not None and not differs
-
-
-def _all_compared(model: Model) -> bool:
-    return all(member.name in model.comparison.last.hashes for member in voters(model.record))
 
 
 def _mark_named(context: Context, alarms: tuple[Alarm, ...]) -> Context:
