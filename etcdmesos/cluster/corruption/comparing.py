@@ -133,6 +133,25 @@ def wait_for_comparison(context: Context, since: float) -> tuple[Context, bool]:
     return request(context, since).wake_by(until), True
 
 
+def disagree(model: Model) -> bool:
+    """Whether present members had different hashes in the last comparison.  Then none is added: it
+    may get the leader's snapshot with a wrong value, and the two would outvote a sound member."""
+    hashes = model.comparison.last.hashes
+    return len({one for name, one in hashes.items() if model.record.member(name)}) > 1
+
+
+def compare_before_adding(context: Context) -> tuple[Context, bool]:
+    """Whether a new member has to wait, as no comparison is recent; if so, one is requested.  One
+    that fails counts, too."""
+    model, members = context.model, len(comparable(context.model, context.now))
+    if not model.settings.compare_interval or members < 2:
+        return context, False
+    longest = (members + 1) * (HASH_WITHIN + copying(model))
+    since = max(model.phase_since, context.now - longest)
+    waits = model.comparison.tried_at < since
+    return request(context, since) if waits else context, waits
+
+
 def agreed_since(model: Model, member: Member, since: float) -> DataHash | None:
     """The hash that `member` and a majority reported in a comparison that began since then."""
     view = model.comparison

@@ -11,6 +11,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.backups.schedule import wait_for_backup, wait_no_more
+from etcdmesos.cluster.corruption.comparing import compare_before_adding
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.health.assessment import (
     Assessment,
@@ -125,6 +126,10 @@ def _turn(context: Context, state: Assessment) -> Context:
         context = context if model.record.rollout is not None else wait_no_more(context)
     elif due.member is not None:
         context, waits = wait_for_backup(context, due.member, state)
+        if waits:
+            return context
+    if isinstance(due, Place | Invitation):
+        context, waits = compare_before_adding(context)
         if waits:
             return context
     match due:

@@ -25,6 +25,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from etcdmesos.cluster.backups.schedule import backup_awaited
+from etcdmesos.cluster.corruption.comparing import disagree
 from etcdmesos.cluster.health.assessment import (
     Assessment,
     assess,
@@ -240,6 +241,8 @@ def next_change(model: Model, state: Assessment, now: float) -> Due:
             # A learner that knows only our members could not join, and the list may be full.
             entries = tuple(f"{entry.name} ({entry.id})" for entry in foreign)
             return Blocked(why=Reason(Code.FOREIGN_MEMBERS, members=entries))
+    if disagree(model) and (lacks_member(model, state) or _invited(model, state)):
+        return Blocked(why=Reason(Code.COMPARING_MEMBERS))
     if lacks_member(model, state):
         return _addition(model, now)
     if ailing := reasons_to_replace(model, now):
