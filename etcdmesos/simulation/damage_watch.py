@@ -5,6 +5,7 @@ It never reads the record.  Nothing is judged here: see `oracles/corruption.py`.
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
 from etcdmesos.cluster.health.assessment import has_quorum
@@ -65,7 +66,7 @@ class DamageWatch:
 
     def outvoted(self) -> tuple[str, ...]:
         """The damaged voters, if the scheduler can compare them with a sound majority now."""
-        voters = self._voters() if self._last else []
+        voters = self.voters() if self._last else []
         damaged = [one for one in voters if one.raft.state.damage(one.cluster_id)]
         if not damaged or not self._may_compare(voters):
             return ()
@@ -73,9 +74,17 @@ class DamageWatch:
         sound = has_quorum(len(voters) - len(damaged), size)
         return tuple(one.options.name for one in damaged) if sound else ()
 
+    def split(self) -> bool:
+        """Whether the voters' data differs, and no majority has the same."""
+        voters = self.voters() if self._last else []
+        alike = Counter(one.raft.state.flips for one in voters)
+        if len(alike) < 2:
+            return False
+        return not has_quorum(max(alike.values()), len(self._members.voters(voters[0].cluster_id)))
+
     def alarm_raised(self) -> bool:
         """Whether CORRUPT is raised in the cluster that serves, and the scheduler has access."""
-        voters = self._voters()
+        voters = self.voters()
         raised = any(one.raft.state.has_alarm(CORRUPT) for one in voters)
         return raised and self._may_compare(voters)
 
@@ -87,7 +96,7 @@ class DamageWatch:
         noticed = RECOVERS_WITHIN + FRESH_INTERVALS * self._world.options.probe_interval
         return self._disturbed_at + noticed <= time
 
-    def _voters(self) -> list[EtcdProcess]:
+    def voters(self) -> list[EtcdProcess]:
         """The running voters of the newest cluster that has a leader."""
         cluster = int(self._world.observer.copies.served()[0] or "0", 16)
         ours = (p for p in self._world.etcd.processes if p.ready and p.cluster_id == cluster)
@@ -105,7 +114,7 @@ class DamageWatch:
         self._look()
 
     def _look(self) -> None:
-        world, voters = self._world, self._voters()
+        world, voters = self._world, self.voters()
         faults = sum(n for name, n in world.faults_injected.items() if name != DataDiffers.name)
         conditions = (faults, world.scheduler.process, [(one, one.raft.term) for one in voters])
         if conditions != self._conditions or not self._all_answer(voters):

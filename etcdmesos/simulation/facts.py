@@ -495,6 +495,8 @@ class Settled(Fact):
     """External members that were invited, and whose disks never held any data."""
     damaged: tuple[str, ...] = ()
     """Voters with a wrong value, which the scheduler could compare with a sound majority."""
+    split: bool = False
+    """Whether the voters' data differs, and no majority has the same."""
     corrupt_alarm: bool = False
     """Whether the CORRUPT alarm is raised in the cluster that serves."""
 

@@ -167,7 +167,8 @@ class Invariant(enum.Enum):
         """A member is marked as corrupt only if its data differs from a majority's, or if etcd's
         alarm names it and no voter's data differs. It gives no backups, is a seed only if the
         operator names it, and is replaced. Its data is kept for a day. The CORRUPT alarm is
-        disarmed only when no voter's data differs.""",
+        disarmed only when no voter's data differs. No member is added while the voters are known to
+        disagree.""",
     )
     HEALTHY = (
         "L1",

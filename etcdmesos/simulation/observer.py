@@ -81,7 +81,7 @@ class Observer:
         self._executors: dict[str, _ExecutorView] = {}
         self._members = MemberWatch(world)
         self.copies = CopyWatch(world, self._members)
-        self._damage = DamageWatch(world, self._members)
+        self.damage = DamageWatch(world, self._members)
         self._newest = 0
         """The highest generation of which an etcd was started."""
         self._generations: dict[str, int] = {}
@@ -191,8 +191,8 @@ class Observer:
                 sound=taken is not None,
                 revision=taken.snapshot.revision if taken is not None else 0,
                 learner=taken is not None and taken.learner,
-                damaged=self._damage.owner(taken.snapshot) if taken is not None else "",
-                comparable=taken is not None and self._damage.comparable_since(taken.at),
+                damaged=self.damage.owner(taken.snapshot) if taken is not None else "",
+                comparable=taken is not None and self.damage.comparable_since(taken.at),
             )
         )
 
@@ -210,7 +210,7 @@ class Observer:
 
     def _etcd_event(self, process: EtcdProcess, what: str) -> None:
         self._world.say(process.options.name, what)
-        self._damage.look_at(process)
+        self.damage.look_at(process)
         if self._outside(process):
             return  # no executor has anything to do with it
         if what == "started":
@@ -261,7 +261,7 @@ class Observer:
             write = f.WriteAcknowledged(key=key, token=token, index=index, cluster=cluster)
             self._entries[key] = write
         self._members.applied(process, index, entry)
-        self._damage.look_at(process)
+        self.damage.look_at(process)
         leads = process.raft.leadership is not None
         if leads and self._generations.get(token, self._newest) < self._newest:
             by_hand = bool(self._world.operator.changed)
@@ -384,8 +384,9 @@ class Observer:
             restorable=world.operator.can_restore(),
             restored_on_demand=world.options.restore_answered,
             never_joined=self._never_joined(record),
-            damaged=self._damage.outvoted(),
-            corrupt_alarm=self._damage.alarm_raised(),
+            damaged=self.damage.outvoted(),
+            split=self.damage.split(),
+            corrupt_alarm=self.damage.alarm_raised(),
         )
 
     def _never_joined(self, record: Record | None) -> frozenset[str]:

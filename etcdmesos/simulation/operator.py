@@ -333,6 +333,8 @@ class Operator:
             self.reseed()
         if Code.ONLY_CORRUPT_LEFT in waits:
             self._accept_corrupt_data()
+        if Code.NO_MAJORITY_AGREES in waits:
+            self._remove_damaged()
         if Code.DATA_TAKES_ROOM in waits:
             self._release()
         if Code.OUTSIDERS_VOTE in waits and world.observer.settled().lost_majority:
@@ -345,6 +347,13 @@ class Operator:
         for reason in reasons(model, now) if model is not None else ():
             if reason.code is Code.ONLY_CORRUPT_LEFT:
                 self.reseed(self._random.choice(reason.about["members"]))
+
+    def _remove_damaged(self) -> None:
+        """Find a voter whose data is wrong, and remove it while all voters run."""
+        running = self._world.observer.damage.voters()
+        damaged = next((one for one in running if one.raft.state.damage(one.cluster_id)), None)
+        if damaged is not None and len(running) == len(damaged.raft.state.voters) > 1:
+            self.remove(next(one for one in running if one is not damaged), damaged.member_id)
 
     def _release(self) -> None:
         """`POST /release` with the members that the status names."""

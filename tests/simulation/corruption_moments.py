@@ -82,9 +82,9 @@ def only_the_corrupt_member_survives(cores: Cores | None = None, **options: Any)
     return world
 
 
-def a_follower_dies_beside_a_damaged_leader(cores: Cores | None = None) -> World:
+def a_follower_dies_beside_a_damaged_leader(cores: Cores | None = None, **options: Any) -> World:
     """No majority can agree, and a new member would get the leader's snapshot."""
-    world = compared(cores, snapshot_count=3)
+    world = compared(cores, snapshot_count=3, **options)
     leader = next(one for one in world.etcd.processes if one.raft.leadership is not None)
     damage(leader)
     next(one for one in by_name(world).values() if one.etcd is not leader).kill()

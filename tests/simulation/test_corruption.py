@@ -12,7 +12,7 @@ from etcdmesos.simulation.schedule import settle, uninstall
 from etcdmesos.simulation.world import World
 from tests.simulation import corruption_moments as moments
 from tests.simulation.corruption_moments import DAMAGED, compared, damage, etcd_of
-from tests.simulation.worst_moments import durable, phase, reach
+from tests.simulation.worst_moments import durable, reach
 
 
 def with_wrong_values(world: World) -> set[str]:
@@ -51,15 +51,10 @@ def test_a_backup_is_taken_of_a_sound_member() -> None:
 
 
 def test_a_corrupt_survivor_becomes_the_seed_only_when_the_operator_names_it() -> None:
-    world = moments.only_the_corrupt_member_survives()
+    world = moments.only_the_corrupt_member_survives(backup_interval=1800.0)
     assert durable(world).generation == 1
     settle(world, 300.0)
     assert len(with_wrong_values(world)) == 3
-
-
-def test_a_corrupt_survivor_gives_no_backup() -> None:
-    world = moments.only_the_corrupt_member_survives(backup_interval=1800.0)
-    settle(world, 300.0)
 
 
 def test_a_wrong_value_survives_a_restart() -> None:
@@ -71,7 +66,13 @@ def test_a_wrong_value_survives_a_restart() -> None:
     assert with_wrong_values(world) == {DAMAGED}
 
 
-def test_a_damaged_leader() -> None:
+def test_no_member_is_added_until_the_operator_has_ended_a_disagreement() -> None:
     world = moments.a_follower_dies_beside_a_damaged_leader()
+    assert len(durable(world).members) == 2
     settle(world, 300.0)
-    assert (phase(world), with_wrong_values(world), kept(world)) == 0
+    assert not with_wrong_values(world)
+
+
+def test_without_comparisons_a_new_member_gets_the_wrong_value_of_the_leader() -> None:
+    world = moments.a_follower_dies_beside_a_damaged_leader(compare_interval=0.0)
+    assert len(with_wrong_values(world)) == 2

@@ -183,7 +183,7 @@ def _stepped(books: Books, fact: f.Stepped) -> None:
 
 def _released(books: Books, fact: f.Released) -> None:
     told = books.to(fact.process)
-    books.damage.released(fact)
+    books.damage.released(fact, told)
     books.backups.released(fact, books.record_of(fact.process))
     if isinstance(fact.command, RECONFIGURES):
         told.changing, told.listing_stands = fact.command, False

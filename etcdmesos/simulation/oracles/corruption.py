@@ -9,6 +9,7 @@ from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.state.commands import DisarmAlarm
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import ChangeKind
 from etcdmesos.cluster.status.why import reasons, why
 from etcdmesos.simulation.facts import BackupCounts, DamagedDataDestroyed, Released, Settled, Stored
 from etcdmesos.simulation.invariants import Invariant
@@ -28,7 +29,7 @@ def only_the_damaged_are_marked(books: Books, fact: Stored) -> Iterator[str]:
     for member in fact.record.members:
         if not member.corrupt or member.id in damage.marked or member.id in damage.ever:
             continue
-        if not books.to(fact.process).corrupt(member.id):
+        if member.id not in books.to(fact.process).corrupt_alarms():
             yield f"{member.name} is marked as corrupt, and its data is sound"
         elif others := _overlooked(books, fact.process, cluster):
             yield f"{member.name} is marked as the alarm names it, and the damage is in {others}"
@@ -46,11 +47,24 @@ def alarms_outlast_the_damage(books: Books, fact: Released) -> Iterator[str]:
 
 
 def _overlooked(books: Books, process: int, cluster: str) -> str:
-    """The damaged voters, except those that were sound at this scheduler's last comparison."""
+    """The damaged voters, except those that were sound when they were compared under the alarm."""
     damage = books.damage
     return ", ".join(
         sorted(damage.voters(cluster) & damage.at_comparison.get(process, damage.ever))
     )
+
+
+@oracle(Invariant.CORRUPTION, Stored)
+def disagreements_are_not_outvoted(books: Books, fact: Stored) -> Iterator[str]:
+    """No addition begins while the voters had different data in the last comparison: the new member
+    might get the wrong values, and make a majority for them."""
+    change, record = fact.record.change, books.durable
+    if change is None or change.kind is not ChangeKind.ADD or record is None:
+        return
+    hashes = books.damage.hashes.get(fact.process, {})
+    values = {one.value for name, one in hashes.items() if record.member(name)}
+    if record.change is None and len(values) > 1 and books.damage.voters(record.cluster_id):
+        yield f"{change.member} is to be added while the voters' data differs"
 
 
 @oracle(Invariant.CORRUPTION, Settled)
@@ -75,8 +89,9 @@ def unrepaired(fact: Settled, model: Model) -> str:
 @oracle(Invariant.CORRUPTION, BackupCounts)
 def damage_is_not_backed_up(books: Books, fact: BackupCounts) -> Iterator[str]:
     """No backup with a wrong value counts if its member was marked when it began, or if a sound
-    majority could have shown the difference."""
-    if not fact.damaged:
+    majority could have shown the difference.  A leftover's snapshot only holds lost writes, and an
+    operator who names a seed accepts its data."""
+    if not fact.damaged or fact.manifest.leftover or fact.manifest.member in books.damage.accepted:
         return
     said = f"{fact.manifest.name} counts with a wrong value of {fact.manifest.member}"
     if fact.damaged in books.damage.marked_before_upload:

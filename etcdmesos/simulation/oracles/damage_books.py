@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping
 
 from attrs import define, field
 
 from etcdmesos.cluster.health.assessment import has_quorum
 from etcdmesos.cluster.state.commands import HashMembers, PrepareUpload, RemoveMember
-from etcdmesos.cluster.state.events import ReseedAsked
+from etcdmesos.cluster.state.events import MembersHashed, ReseedAsked
 from etcdmesos.cluster.state.record import Record
+from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.simulation import facts as f
+from etcdmesos.simulation.oracles.told import Told
 
 __all__ = ["DamageBooks"]
 
@@ -26,7 +29,9 @@ class DamageBooks:
     spread: set[str] = field(factory=set)
     """Clusters in which a majority of the voters has had the same wrong values."""
     at_comparison: dict[int, set[str]] = field(factory=dict)
-    """By scheduler process, what `ever` held when it last asked for hashes."""
+    """By scheduler process, what `ever` held at its last comparison, if CORRUPT was raised."""
+    hashes: dict[int, Mapping[str, DataHash]] = field(factory=dict)
+    """By scheduler process and member name, the last answer with more than one hash."""
     marked: dict[str, str] = field(factory=dict)
     """The names of members that were saved as corrupt."""
     marked_before_upload: set[str] = field(factory=set)
@@ -50,15 +55,19 @@ class DamageBooks:
             self.spread.add(fact.cluster)
 
     def stepped(self, fact: f.Stepped) -> None:
-        """Take in an operator's request."""
+        """Take in an operator's request, or the members' hashes."""
+        if isinstance(fact.event, MembersHashed) and len(fact.event.hashes) > 1:
+            self.hashes[fact.process] = fact.event.hashes
         if isinstance(fact.event, ReseedAsked):
             self.accepted.add(fact.event.member)
 
-    def released(self, fact: f.Released) -> None:
+    def released(self, fact: f.Released, told: Told) -> None:
         """Take in a scheduler's command."""
         command = fact.command
-        if isinstance(command, HashMembers):
+        if isinstance(command, HashMembers) and told.corrupt_alarms():
             self.at_comparison[fact.process] = set(self.ever)
+        elif isinstance(command, HashMembers):
+            self.at_comparison.pop(fact.process, None)
         elif isinstance(command, PrepareUpload):
             self.marked_before_upload = set(self.marked)
         elif isinstance(command, RemoveMember) and command.id in self.marked:

@@ -227,7 +227,7 @@ def _corrupt(books: Books, fact: Released, member: Member) -> bool:
     scheduler that does not compare the members has only etcd's alarm."""
     if books.settings.compare_interval:
         return member.corrupt
-    return books.to(fact.process).corrupt(member.id)
+    return member.id in books.to(fact.process).corrupt_alarms()
 
 
 def _not_needed(books: Books, fact: Released) -> bool:

@@ -137,10 +137,10 @@ class Told:
         words = [one.health for one in self.seen.values() if one.at >= since]
         return {word.member_id for word in words if word.serving_voter}
 
-    def corrupt(self, member_id: str) -> bool:
-        """Whether some member has said that this one's data is corrupt."""
+    def corrupt_alarms(self) -> set[str]:
+        """The ids in the CORRUPT alarms that members have reported."""
         alarms = (alarm for one in self.seen.values() for alarm in one.health.alarms)
-        return any(alarm.kind == CORRUPT and alarm.member_id == member_id for alarm in alarms)
+        return {alarm.member_id for alarm in alarms if alarm.kind == CORRUPT}
 
 
 def hear(told: Told, fact: f.Stepped, settings: Settings) -> None:

@@ -85,6 +85,8 @@ def unfinished(fact: Settled, model: Model) -> str:
         return ""  # only the operator knows whose data the other framework had
     if _blocked_by_volumes(fact, model):
         return ""
+    if fact.split and not fact.operator and Code.NO_MAJORITY_AGREES in _codes(fact, model):
+        return ""  # only the operator can tell which data is right
     if record.moves_out and record.uninstalling:
         serves = fact.keys is not None or fact.lost_majority
         return "" if serves else "the cluster has moved out, and does not serve"

@@ -9,7 +9,7 @@ from attrs import evolve
 from etcdmesos.cluster.backups import schedule
 from etcdmesos.cluster.corruption import alarm, comparing
 from etcdmesos.cluster.health.assessment import assess, voters
-from etcdmesos.cluster.membership import changes
+from etcdmesos.cluster.membership import changes, replacement
 from etcdmesos.cluster.state.commands import DisarmAlarm
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Record
@@ -59,6 +59,13 @@ def disarms_at_once() -> Cores:
     return scheduler_with({"plan_corrupt_alarm": plan})
 
 
+@planted("disagreements_are_not_outvoted")
+def adds_beside_a_disagreement() -> Cores:
+    """A dead member is replaced although the two others differ.  The new one gets the damaged
+    leader's snapshot, and the two outvote the sound member."""
+    return replacing(scheduler_with(), replacement, disagree=lambda _: False)
+
+
 @planted("damaged_members_leave")
 def never_confirms_a_difference() -> Cores:
     """A difference is checked again and again, and no member is ever marked."""
@@ -74,12 +81,12 @@ def backs_up_without_comparing() -> Cores:
 
 
 @planted("the_marked_are_no_seeds")
-def forgets_the_marks_in_a_reseed() -> Cores:
-    """A reseed starts with clean members, so the corrupt one can become the seed."""
+def forgets_the_marks_without_a_quorum() -> Cores:
+    """The marks are dropped when quorum is lost, so the corrupt member can become the seed."""
 
     def forget(step: Step[Model, Record]) -> Step[Model, Record]:
         record = step.model.record
-        if record.reseed is None or not any(member.corrupt for member in record.members):
+        if step.model.quorum_watch is None or not any(m.corrupt for m in record.members):
             return step
         record = evolve(record, members=tuple(evolve(m, corrupt=False) for m in record.members))
         return evolve(step, model=evolve(step.model, record=record), save=step.save and record)

@@ -7,6 +7,8 @@ from attrs import evolve
 from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.record import Change, ChangeKind
+from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm
 from etcdmesos.simulation import facts as f
 from tests.simulation.oracles import backed_up, make, reseedings
@@ -22,10 +24,21 @@ def damaged(*numbers: int, voters: tuple[int, ...] = (1, 2, 3)) -> f.DamageChang
 
 
 def marked(number: int, reseed: Reseed | None = None) -> f.Stored:
-    members = tuple(make.member(n, corrupt=n == number) for n in (1, 2, 3))
+    members = tuple(make.member(n, id=f"id-{n}", corrupt=n == number) for n in (1, 2, 3))
     return make.stored(evolve(make.SERVED, members=members, reseed=reseed))
 
 
+def hashed(*values: int) -> f.Stepped:
+    hashes = {
+        f"etcd-{number}": DataHash(revision=1, compact_revision=0, value=value)
+        for number, value in enumerate(values, 1)
+    }
+    return make.stepped(e.MembersHashed(cluster_id="c1", hashes=hashes))
+
+
+ADDING = make.stored(
+    evolve(make.SERVED, change=Change(kind=ChangeKind.ADD, member="etcd-4", generation=1))
+)
 SERVED = make.stored(make.SERVED)
 ALARM = Alarm("id-2", "CORRUPT")
 DISARM = make.released(c.DisarmAlarm(member="etcd-2", client_url="http://b:1", alarm=ALARM))
@@ -44,6 +57,11 @@ CASES = {
         (SERVED, damaged(1, voters=(2, 3)), DISARM),
         (SERVED, damaged(1), DISARM),
         "while id-1 votes with a wrong value",
+    ),
+    "disagreements_are_not_outvoted": (
+        (SERVED, damaged(1), hashed(7, 7), ADDING),
+        (SERVED, damaged(1), hashed(7, 8), ADDING),
+        "etcd-4 is to be added while the voters' data differs",
     ),
     "damaged_members_leave": (
         (make.settled(),),
