@@ -19,6 +19,8 @@ SIM_FLAGS ?=
 # For `make chaos`; each seed has other faults.
 MINUTES ?= 10
 SEED ?=
+# `no`: no byte is flipped, so every report of corruption is a violation.
+FLIP ?= yes
 
 # For `make test`, such as PYTEST_FLAGS="-k reseed -x".
 PYTEST_FLAGS ?=
@@ -126,9 +128,9 @@ test-long: all etcd mesos zookeeper ## the tests that `make test` leaves out, as
 	@.venv/bin/pytest -n $(TEST_JOBS) -m long $(PYTEST_FLAGS)
 
 .PHONY: chaos
-chaos: all etcd mesos zookeeper ## breaks a real cluster under clients, and checks their answers; MINUTES= SEED=
+chaos: all etcd mesos zookeeper ## breaks a real cluster under clients, and checks their answers; MINUTES= SEED= FLIP=no
 	@$(PYTHON) packaging/debian.py ip nft
-	@.venv/bin/python -m tests.chaos.driver $(MINUTES) $(SEED)
+	@.venv/bin/python -m tests.chaos.driver $(MINUTES) $(SEED) $(if $(filter no,$(FLIP)),--no-flip)
 
 .PHONY: check
 check: $(VENV) ## style, types, layers, and pages made from the source that are up to date

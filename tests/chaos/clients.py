@@ -16,6 +16,7 @@ from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.client import NoAddress, client_of, etcd3, grpc
 from tests.chaos import copies
 from tests.chaos.checker import LEASED, Answer, Change, Lease
+from tests.chaos.corruption import FLIPPED
 
 rpc = etcd3.etcdrpc
 KEYS = 10
@@ -119,8 +120,8 @@ class Leasing(Asking):
             begun = time.monotonic()
             granted = etcd.leasestub.LeaseGrant(rpc.LeaseGrantRequest(TTL=TTL), timeout=PATIENCE)
             key = f"{LEASED}{self.name}-{len(self.answers)}"
-            put = Answer(True, key, copies.value(self.name, len(self.answers)), time.monotonic())
-            self._ask(etcd.kvstub.Put, put, lease=granted.ID)
+            write = Answer(True, key, copies.value(self.name, len(self.answers)), time.monotonic())
+            self._ask(etcd.kvstub.Put, write, lease=granted.ID)
             self._keep(granted, key, begun)
             over = begun + self._random.uniform(0.0, 4.0 * TTL)
             while time.monotonic() < over and not self._stopped.wait(TTL / 4):
@@ -208,7 +209,9 @@ def follow(etcd: Any, begin: int) -> Iterator[Batch]:
 
 
 def _change(pair: Any) -> Change:
-    return Change(pair.mod_revision, pair.key.decode(), pair.value.decode())
+    key = pair.key.decode()
+    # A damaged member serves the wrong value until it is removed; `byte_flipped` checks these.
+    return Change(pair.mod_revision, key, key if key.startswith(FLIPPED) else pair.value.decode())
 
 
 def _revision(change: Change) -> int:
@@ -237,6 +240,16 @@ def voters_of(etcd: Any) -> dict[str, str]:
 def newest(etcd: Any) -> Any:
     """The header of an answer of now."""
     return etcd.kvstub.Range(rpc.RangeRequest(key=b"k"), timeout=PATIENCE).header
+
+
+def put(key: str, value: bytes, etcd: Any) -> Any:
+    return etcd.kvstub.Put(rpc.PutRequest(key=key.encode(), value=value), timeout=PATIENCE)
+
+
+def value_of(key: str, etcd: Any) -> bytes:
+    """As this member has it; b"" if it has none."""
+    asked = rpc.RangeRequest(key=key.encode(), serializable=True)
+    return b"".join(one.value for one in etcd.kvstub.Range(asked, timeout=PATIENCE).kvs)
 
 
 def leased(etcd: Any) -> int:

@@ -22,6 +22,7 @@ from etcdmesos.adapters.etcd.client import grpc
 from etcdmesos.certificates.contents import members_name
 from tests.chaos import record
 from tests.chaos.clients import Access, enable_users, newest, voters_of
+from tests.chaos.corruption import Corruption
 from tests.chaos.hosts import Machines, machines
 from tests.chaos.losses import Truth
 from tests.chaos.witness import Witness
@@ -92,6 +93,7 @@ class Cluster:
     """Since when all members run the newest etcd, whose tools raise revisions in a new cluster."""
     old_records: list[bytes] = field(factory=list)
     """Backups of ZooKeeper."""
+    corruption: Corruption = field(factory=Corruption)
     violations: list[str] = field(factory=list)
     """Those that were noticed during the run."""
 
@@ -153,6 +155,7 @@ class Cluster:
                 said = _stats(one.admin)
                 self.members = said["members"] or self.members
                 if said["role"] == "leader":
+                    self.corruption.note(said)
                     return said
         return {}
 
@@ -197,20 +200,21 @@ class Cluster:
     @contextmanager
     def replaced(self) -> Iterator[None]:
         """Returns once a cluster with another id answers.  Raises Unhealed."""
-        before = self.wait_for(lambda: self._ask(newest), "etcd answers").cluster_id
+        before = self.wait_for(lambda: self.ask(newest), "etcd answers").cluster_id
         yield
         self.wait_for(
-            lambda: (header := self._ask(newest)) and header.cluster_id != before,
+            lambda: (header := self.ask(newest)) and header.cluster_id != before,
             "a new cluster answers",
         )
 
     def voters(self) -> dict[str, str]:
         """The host of each voter, according to etcd.  Raises Unhealed."""
-        return self.wait_for(lambda: self._ask(voters_of), "etcd lists its members")
+        return self.wait_for(lambda: self.ask(voters_of), "etcd lists its members")
 
-    def _ask(self, question: Callable[[Any], T]) -> T | None:
-        """The answer of the first member that gives one."""
-        for url in self.urls():
+    def ask(self, question: Callable[[Any], T], member: str = "") -> T | None:
+        """The answer of that member, or else of the first one that gives one."""
+        own = [one["clientURL"] for one in self.members if one["name"] == member]
+        for url in own if member else self.urls():
             with suppress(grpc.RpcError), self.access.at(url) as etcd:
                 return question(etcd)
         return None
@@ -286,6 +290,7 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
             "-member-timeout=20",
             f"-reseed-timeout={RESEED_TIMEOUT:g}",
             "-probe-interval-seconds=1",
+            "-compare-interval=5",
             "-sandbox-disk-limit=1024",
             # The checker reads all that ever happened.
             "-auto-compaction-retention=0",

@@ -1,11 +1,12 @@
 """Breaks a real cluster again and again while clients use it, and holds what they were told against
 what etcd promises:
 
-    python -m tests.chaos.driver MINUTES [SEED [EVERY [PAUSE [FAULTS]]]]
+    python -m tests.chaos.driver MINUTES [SEED [EVERY [PAUSE [FAULTS]]]] [--no-flip]
 
 The seed draws the cluster and each fault.  EVERY is the seconds from one fault to the next, and
 PAUSE the seconds that a client waits after each answer.  FAULTS replaces the drawn order with names
 from faults.py, where `+` joins two that overlap: `power_cut,member_replaced+disk_full`.
+With --no-flip the drawn order has no `byte_flipped`, so every report of corruption is a violation.
 
 The last line is the result.  On any violation the exit status is 1, and the logs are kept.
 """
@@ -30,11 +31,21 @@ from tests.chaos import apart
 from tests.chaos.checker import early_ends, successions, violations
 from tests.chaos.cluster import OLD, Cluster, Kind, Unhealed, cluster
 from tests.chaos.evidence import Clients, clients
-from tests.chaos.faults import ACCIDENTS, INTERRUPTIBLE, SOLITARY, Faults, accident_during, possible
+from tests.chaos.faults import (
+    ACCIDENTS,
+    FLIP,
+    INTERRUPTIBLE,
+    SOLITARY,
+    Faults,
+    accident_during,
+    possible,
+)
 
 EVERY, PAUSE = 20.0, 0.04
 OVERLAPPING = 0.5
 """The chance that an accident happens during a fault that allows it."""
+FLIP_WITHIN = 5
+"""A byte is flipped within so many faults of each round, so that short runs have it, too."""
 KEPT = Path(".cache/chaos")
 LOGS = ("*.log", "log", "stderr")
 
@@ -48,6 +59,7 @@ class Run:
     pause: float
     chosen: str
     """The argument FAULTS."""
+    flips: bool
     faults: int = 0
     requests: int = 0
     unanswered: int = 0
@@ -80,6 +92,7 @@ class Run:
             except Unhealed as unhealed:
                 self.violations.append(str(unhealed))
             finally:
+                self._judge_reports(made)
                 if self.violations or evidence is None:
                     self._keep(folder, made, evidence)
             answers = those.answers()
@@ -105,9 +118,13 @@ class Run:
         """Each kind of fault has its turn before any comes again."""
         draw = random.Random(f"{self.seed}/order")
         kinds = possible((*ACCIDENTS, *INTERRUPTIBLE, *SOLITARY), made)
+        places = random.Random(f"{self.seed}/flips")
         while True:
-            for name in draw.sample(kinds, len(kinds)):
-                overlaps = name not in SOLITARY and draw.random() < OVERLAPPING
+            names = draw.sample(kinds, len(kinds))
+            if self.flips:
+                names.insert(places.randrange(FLIP_WITHIN), FLIP)
+            for name in names:
+                overlaps = name not in (*SOLITARY, FLIP) and draw.random() < OVERLAPPING
                 yield [name, accident_during(name, made, draw)] if overlaps else [name]
 
     def _judge(self, made: Cluster, those: Clients) -> object:
@@ -129,6 +146,13 @@ class Run:
             self.violations += early
         return histories, answers, watches, leases, truth
 
+    def _judge_reports(self, made: Cluster) -> None:
+        """What the schedulers have reported as corrupt, and what they have backed up."""
+        found = made.corruption
+        log = [line for one in made.here.started for line in one.daemon.drain()]
+        self.violations += found.violations(log, made.witness.backups)
+        print(f"comparisons seen: {len(found.comparisons)}, bytes flipped: {len(found.flipped)}")
+
     def _keep(self, folder: Path, made: Cluster, evidence: object) -> None:
         """All logs, and what the checker was given."""
         kept = KEPT / f"seed-{self.seed}"
@@ -144,9 +168,11 @@ class Run:
         print(f"\nlogs are in {kept}", flush=True)
 
 
-def main(minutes: str, seed: str, every: str, pause: str, faults: str, *, alone: bool) -> None:
+def main(
+    minutes: str, seed: str, every: str, pause: str, faults: str, *, alone: bool, flips: bool
+) -> None:
     """Exits."""
-    run = Run(seed, float(every), float(pause), faults)
+    run = Run(seed, float(every), float(pause), faults, flips)
     with (
         tempfile.TemporaryDirectory(prefix="etcd-mesos-chaos-") as folder,
         apart.disk(folder) if alone else nullcontext(),
@@ -159,15 +185,17 @@ def main(minutes: str, seed: str, every: str, pause: str, faults: str, *, alone:
 
 
 if __name__ == "__main__":
-    ALONE = "--alone"
-    given = [word for word in sys.argv[1:] if word != ALONE]
+    ALONE, NO_FLIP = "--alone", "--no-flip"
+    given = [word for word in sys.argv[1:] if word not in (ALONE, NO_FLIP)]
+    flipping = NO_FLIP not in sys.argv
     defaults = ("10", str(random.randrange(10**6)), str(EVERY), str(PAUSE), "")
     words = (*given, *defaults[len(given) :])
     # Or what this one started would go on without it.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     if ALONE in sys.argv:
-        apart.run(lambda: main(*words, alone=True))
+        apart.run(lambda: main(*words, alone=True, flips=flipping))
     if why := apart.why_not():
         print(f"no network is cut and no disk is full, for want of namespaces: {why}", flush=True)
-        main(*words, alone=False)
-    apart.become(sys.executable, "-m", "tests.chaos.driver", *words, ALONE)
+        main(*words, alone=False, flips=flipping)
+    flags = (ALONE,) if flipping else (ALONE, NO_FLIP)
+    apart.become(sys.executable, "-m", "tests.chaos.driver", *words, *flags)

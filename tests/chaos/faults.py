@@ -15,11 +15,13 @@ import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 from attrs import define, field
 
-from tests.chaos import record
+from tests.chaos import corruption, record
+from tests.chaos.clients import put, value_of
 from tests.chaos.cluster import NEWEST, Cluster
 from tests.chaos.hosts import Host
 from tests.end_to_end.operators import drain, drained, reactivate
@@ -68,6 +70,10 @@ SOLITARY = (
     "cluster_rolled_back",
 )
 """Faults that overlap with no other."""
+FLIP = "byte_flipped"
+"""It overlaps with no other either, as a second fault could spread the damage."""
+_PADDING = b"." * 8192
+"""Gives a value database pages of its own, which later writes do not rewrite."""
 _NEED_NAMESPACES = ("host_cut_off", "disk_full")
 _ONLY_ONE = ("master", "zookeeper")
 """A run has one of each, so two faults cannot hit it at the same time."""
@@ -200,6 +206,46 @@ class Faults:
             cluster.order("restore")
             yield
         cluster.settle()
+
+    def byte_flipped(self) -> Fault:
+        """One byte of a value changes in a member's database, and a backup is taken at once."""
+        cluster = self.cluster
+        cluster.settle()
+        others = set(cluster.voters()) - {name := self._member()}
+        key, right = f"{corruption.FLIPPED}{name}", corruption.right_value(name) + _PADDING
+        cluster.wait_for(lambda: cluster.ask(partial(put, key, right)), "etcd takes a write")
+        cluster.wait(2.0)
+        sandbox = Path(f"/proc/{executor_process(cluster.here.folder, name)}/cwd")
+        database = (sandbox / "data" / name / "member" / "snap" / "db").resolve()
+        cluster.corruption.flipped.add(name)
+        cluster.wait_for(partial(self._flip, name, key, database), f"{name} has the wrong value")
+        cluster.back_up()
+        yield
+        cluster.wait_for(lambda: name not in cluster.voters(), f"{name} is removed")
+        cluster.settle()
+        voters = cluster.voters()
+        if gone := others - voters.keys():
+            cluster.violations.append(f"{min(gone)} was removed, and {name} had the wrong value")
+        for voter in voters:
+            read = partial(cluster.ask, partial(value_of, key), voter)
+            if cluster.wait_for(read, f"{voter} answers") != right:
+                cluster.violations.append(f"{voter} has the wrong value of {name}")
+        if not database.exists() or corruption.wrong_value(name) not in database.read_bytes():
+            cluster.violations.append(f"the data of {name} was not kept")
+        cluster.order("release", name)
+
+    def _flip(self, name: str, key: str, database: Path) -> bool:
+        """Whether the member has the wrong value now.  If etcd was about to rewrite the page, the
+        right one returns."""
+        cluster = self.cluster
+        pid = etcd_process(cluster.here.folder, name)
+        _signal(pid, signal.SIGSTOP)
+        corruption.flip(database, name)
+        _signal(pid, signal.SIGCONT)
+        cluster.wait(0.3)
+        served = cluster.ask(partial(value_of, key), name)
+        # It does not answer if it was removed in the meantime.
+        return served is None or served.startswith(corruption.wrong_value(name))
 
     @contextmanager
     def _majority(self) -> Iterator[tuple[dict[str, str], list[str]]]:

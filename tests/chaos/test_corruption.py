@@ -1,0 +1,56 @@
+"""The driver finds each mistake in what is reported as corrupt, and in what is backed up."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT
+from etcdmesos.cluster.reason import Code, Reason
+from tests.chaos.corruption import Corruption, flip, right_value, wrong_value
+
+DIFFERS = str(Reason(Code.MEMBER_CORRUPT, member="etcd-1"))
+SPLIT = str(Reason(Code.NO_MAJORITY_AGREES, revision=5, hashes=("a", "b")))
+ALARM = str(Reason(Code.ALARM_CORRUPT, member="etcd-1", remedy="wait"))
+
+
+def compared(*flipped: str, finding: str = "") -> Corruption:
+    corruption = Corruption(set(flipped))
+    findings = [{"name": "corrupt", "text": finding}] if finding else []
+    corruption.note({"findings": findings, "comparison": {"at": "12:00"}})
+    return corruption
+
+
+def test_accepts_a_report_of_the_flipped_member(tmp_path: Path) -> None:
+    assert not list(compared("etcd-1", finding=DIFFERS).violations([DIFFERS], tmp_path))
+    assert not list(compared().violations(["etcd-1 leads"], tmp_path))
+
+
+@pytest.mark.parametrize("text", [DIFFERS, SPLIT, ALARM])
+def test_any_report_without_a_flip_is_a_violation(tmp_path: Path, text: str) -> None:
+    expected = [f"a false report of corruption: {text}"]
+    assert list(compared().violations([text], tmp_path)) == expected
+    assert list(compared(finding=text).violations([], tmp_path)) == expected
+
+
+def test_a_report_of_another_member_is_a_violation(tmp_path: Path) -> None:
+    assert list(compared("etcd-10").violations([DIFFERS], tmp_path)) == [
+        f"a false report of corruption: {DIFFERS}",
+        "the wrong value of etcd-10 was never reported",
+    ]
+
+
+def test_a_run_without_comparisons_is_a_violation(tmp_path: Path) -> None:
+    assert list(Corruption().violations([], tmp_path)) == ["the members' data was never compared"]
+
+
+def test_a_backup_with_the_wrong_value_is_a_violation_once_it_counts(tmp_path: Path) -> None:
+    snapshot, corruption = tmp_path / f"backup{SNAPSHOT}", compared("etcd-1")
+    snapshot.write_bytes(b"a" + right_value("etcd-1") + b"b")
+    flip(snapshot, "etcd-1")
+    assert snapshot.read_bytes() == b"a" + wrong_value("etcd-1") + b"b"
+    assert not list(corruption.wrong_backups(tmp_path))
+    (tmp_path / f"backup{MANIFEST}").touch()
+    [said] = corruption.wrong_backups(tmp_path)
+    assert "has the wrong value of etcd-1" in said
