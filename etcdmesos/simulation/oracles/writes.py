@@ -77,16 +77,14 @@ def unfinished(fact: Settled, model: Model) -> str:
         listed, wanted = (fact.voters, fact.listed), record.target_size + _beside(record)
         if None not in listed and listed != (wanted, wanted):
             return f"called healthy while etcd lists {fact.voters} voters, {fact.listed} members"
-        return _still_moving(record)
+        return "" if _blocked_by_a_split(fact, model) else _still_moving(record)
     if Code.REBUILDING_RECORD in _codes(fact, model):
         # A quorum must confirm the member list from which the record is rebuilt.
         return "the record is not rebuilt, and the cluster serves" if fact.commits else ""
     if fact.namesake and Code.CLUSTER_EXISTED in _codes(fact, model):
         return ""  # only the operator knows whose data the other framework had
-    if _blocked_by_volumes(fact, model):
+    if _blocked_by_volumes(fact, model) or _blocked_by_a_split(fact, model):
         return ""
-    if fact.split and not fact.operator and Code.NO_MAJORITY_AGREES in _codes(fact, model):
-        return ""  # only the operator can tell which data is right
     if record.moves_out and record.uninstalling:
         serves = fact.keys is not None or fact.lost_majority
         return "" if serves else "the cluster has moved out, and does not serve"
@@ -128,6 +126,11 @@ def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
             model, fact.now
         )
     return not fact.operator and Code.DATA_TAKES_ROOM in _codes(fact, model)
+
+
+def _blocked_by_a_split(fact: Settled, model: Model) -> bool:
+    """Whether the voters' data differs, the status says so, and no operator steps in."""
+    return fact.split and not fact.operator and Code.NO_MAJORITY_AGREES in _codes(fact, model)
 
 
 def _codes(fact: Settled, model: Model) -> set[Code]:
