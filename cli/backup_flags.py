@@ -52,6 +52,8 @@ TARGET_FLAGS = (
 FLAGS = (
     *TARGET_FLAGS,
     f.Flag("backup-interval", f.duration, 1800.0, "time between backups", needs="backup-url"),
+    f.Flag("backup-drill-interval", f.duration, 86400.0, "time between two restore drills, which "
+           "restore the newest backup on this machine; 0 for none", needs="backup-url"),
     f.Flag(
         "backup-keep",
         _keep,
@@ -62,8 +64,10 @@ FLAGS = (
     ),
     encryption_flags.PUBLIC,
     encryption_flags.PRIVATE,
-)
+)  # fmt: skip
 RESTORE_FLAGS = (
+    f.Flag("scratch-dir", f.text, "", "folder in which backups are restored for a drill or before "
+           "a restore; needs room for twice the database", unset="the temporary folder"),
     f.Flag("restore-from", f.address, "", "start a new cluster from a backup: latest, the address "
            "of any cluster's backup, or file:///path of a snapshot or data directory on this host"),
     f.Flag(RESTORE_CREDENTIALS, f.text, "", "like -backup-credentials-file, if -restore-from is "
@@ -150,6 +154,7 @@ def settings(values: Mapping[str, Any]) -> BackupSettings | None:
         s3_endpoint=values["backup_s3_endpoint"],
         s3_region=values["backup_s3_region"],
         environment=_proxies(os.environ),
+        drill_interval=values["backup_drill_interval"],
         interval=values["backup_interval"],
         keep=Keep.parse(values["backup_keep"]),
     )

@@ -30,6 +30,7 @@ from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.admin.v1 import MemberLogs
 from etcdmesos.adapters.backups.choose import opener
+from etcdmesos.adapters.backups.drill import DrillPort
 from etcdmesos.adapters.backups.encrypting import EncryptingBackupPort
 from etcdmesos.adapters.backups.library import BackupPort
 from etcdmesos.adapters.backups.target import Target
@@ -158,11 +159,10 @@ def _run_beside(
         identity.serving() if identity else None,
     )
     artifacts.start()
-    tools = Tools(etcd=files["etcd"], restorer=files.get(RESTORER))
     backups = partial(
         _attach_backups,
         values=values,
-        tools=tools,
+        tools=_tools(values, files),
         relay=relay,
         intake=intake,
         address=artifacts.address(reached),
@@ -176,6 +176,15 @@ def _run_beside(
         return _run_controller(values, sessions, detector, (address, reached), offered, backups)
     finally:
         artifacts.close()
+
+
+def _tools(values: dict[str, Any], files: dict[str, Path]) -> Tools:
+    return Tools(
+        etcd=files["etcd"],
+        restorer=files.get(RESTORER),
+        version=programs.etcd_version(files["etcd"]),
+        folder=Path(values["scratch_dir"]) if values["scratch_dir"] else None,
+    )
 
 
 def _for_snapshots(values: dict[str, Any]) -> Identity | None:
@@ -446,6 +455,9 @@ def _attach_backups(
         )
     elif target is not None:
         runtime.attach(BackupPort(runtime.post, target, cluster))
+    keys = encryption_flags.private_keys_of_scheduler(values)
+    if target is not None:
+        runtime.attach(DrillPort(runtime.post, target, cluster, tools, keys))
 
     def elsewhere(folder: str) -> Target:
         return opener(*backup_flags.elsewhere(values, folder))()
@@ -459,7 +471,7 @@ def _attach_backups(
             opener=target,
             cluster=cluster,
             elsewhere=elsewhere,
-            keys=encryption_flags.private_keys_of_scheduler(values),
+            keys=keys,
             certificate=certificate,
         )
     )

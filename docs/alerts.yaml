@@ -81,7 +81,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: members hold different data"
-          action: "wait until the scheduler has replaced the member; then run `etcdctl alarm disarm`"
+          action: "`etcd-mesos-ctl status` says whether the scheduler repairs it (docs/corruption.md)"
       - alert: EtcdBackupsOld
         expr: time() - max by (job) (etcd_mesos_backup_newest_timestamp_seconds) > 7200
         labels: {severity: ticket}
@@ -95,6 +95,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: backups fail, or old ones cannot be deleted"
           action: "`etcd-mesos-ctl status` says why"
+      - alert: EtcdBackupDoesNotRestore
+        expr: max by (job) (etcd_mesos_findings{name="drill"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: the last restore drill has failed, or drills cannot be run"
+          action: "`etcd-mesos-ctl status` says why (docs/corruption.md, restore drills)"
       - alert: EtcdRefusesItsScheduler
         expr: max by (job) (etcd_mesos_findings{name="no_access"}) > 0
         for: 5m

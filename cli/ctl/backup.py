@@ -6,7 +6,7 @@ scheduler is needed.
 
 from __future__ import annotations
 
-import tempfile
+import threading
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -16,12 +16,14 @@ from urllib.parse import unquote
 from attrs import asdict
 
 from etcdmesos.adapters.backups.choose import opener
-from etcdmesos.adapters.backups.library import Library, Rehearsal, rehearse
+from etcdmesos.adapters.backups.drill import Rehearsal, Tools, rehearse
+from etcdmesos.adapters.backups.library import Library
+from etcdmesos.backups.drill import Drill, NotRestorable, described
 from etcdmesos.backups.manifest import Manifest, is_name
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cli import backup_flags, encryption_flags, programs
 from etcdmesos.cli import flags as f
-from etcdmesos.cli.logs import BOLD, complain
+from etcdmesos.cli.logs import BOLD, RED, complain
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import iso
 
@@ -45,7 +47,7 @@ FLAGS = (
     f.Flag("wait", f.boolean, False, "now: show the progress, and return when it is complete"),
     f.Flag("to", f.text, "", "fetch: the file to write"),
     f.Flag("restore", f.boolean, False, "verify: also restore it in a separate folder, start "
-           "etcd on it and count the keys"),
+           "etcd on it, count the keys and compare their hash"),
     f.Flag("etcd-bin", f.text, "", "path of etcd, by default on PATH"),
     f.Flag("etcdctl-bin", f.text, "", "path of etcdctl, by default beside etcd, or on PATH"),
     f.Flag("etcdutl-bin", f.text, "", "path of etcdutl, by default beside etcd, or on PATH"),
@@ -57,6 +59,7 @@ COLUMNS = {
     "BYTES": "size",
     "MEMBER": "whose",
     "ETCD": "etcd_version",
+    "DRILL": "drilled",
 }
 """A backup's name contains its time and generation."""
 
@@ -110,24 +113,41 @@ def _read(values: Values) -> dict[str, Any]:
             f"there is nothing of cluster {values['cluster_name']} at {target}: give the "
             "scheduler's -backup-url and -cluster-name"
         )
-    return {"target": target, "trouble": "", "backups": list(map(_listed, catalogue.backups))}
+    backups = [_listed(one, catalogue.drills.get(one.name)) for one in catalogue.backups]
+    return {"target": target, "trouble": "", "backups": backups}
 
 
-def _listed(manifest: Manifest) -> dict[str, Any]:
+def _listed(manifest: Manifest, drill: Drill | None) -> dict[str, Any]:
     keys = {"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}
-    return {**asdict(manifest), "taken_at": iso(manifest.taken_at), **keys}
+    return {
+        **asdict(manifest),
+        "taken_at": iso(manifest.taken_at),
+        "drill": described(drill),
+        **keys,
+    }
 
 
 def _lines(told: Mapping[str, Any], width: int | None) -> list[Line]:
     if not told["backups"]:
         return [Line(f"no backups at {told['target']} yet")]
-    rows = [{**one, "whose": _whose(one)} for one in told["backups"]]
+    rows = [
+        {**one, "whose": _whose(one), "drilled": _drilled(one.get("drill"))}
+        for one in told["backups"]
+    ]
     columns = COLUMNS
     if any(one.get("recipients") for one in rows):
         rows = [{**one, "encrypted": "yes" if one.get("recipients") else "no"} for one in rows]
         columns = {**COLUMNS, "ENCRYPTED": "encrypted"}
     head, *others = table(rows, columns, width).split("\n")
-    return [Line(head, BOLD), *map(Line, others)]
+    drills = (one["drill"] for one in told["backups"] if one.get("drill"))
+    failed = (f"{one['backup']} {one['failure']}" for one in drills if not one["passed"])
+    return [Line(head, BOLD), *map(Line, others), *(Line(text, RED) for text in failed)]
+
+
+def _drilled(drill: Mapping[str, Any] | None) -> str:
+    if drill is None:
+        return ""
+    return f"restored in {drill['seconds']:.1f} s" if drill["passed"] else "FAILED"
 
 
 def _whose(backup: Mapping[str, Any]) -> str:
@@ -147,11 +167,16 @@ def _verify(client: AdminClient, values: Values, output: Output) -> None:
         told = {"name": manifest.name, **asdict(found)}
         output.show(told, [Line(_good(found))])
         return
+    drill = library.catalogue().drills.get(manifest.name)
+    if drill is not None and not drill.passed:
+        raise NoBackup(f"{manifest.name} {drill.result}")
     began = time.monotonic()
     library.check(manifest, seconds=values["seconds"])
     seconds = round(time.monotonic() - began, 1)
     told = {"name": manifest.name, "read_seconds": seconds}
-    output.show(told, [Line(f"is complete and undamaged: read back in {seconds} s")])
+    tried = drill.result if drill else "was never restored: verify -restore tries that"
+    said = f"is complete and undamaged: read back in {seconds} s; it {tried}"
+    output.show(told, [Line(said)])
 
 
 def _fetch(client: AdminClient, values: Values, output: Output) -> None:
@@ -172,30 +197,24 @@ def _fetch(client: AdminClient, values: Values, output: Output) -> None:
 
 def _tried_out(library: Library, manifest: Manifest, values: Values) -> Rehearsal:
     etcd = programs.binary("etcd-bin", values["etcd_bin"], "etcd", Path())
-    tool = programs.restorer(values, etcd, programs.etcd_version(etcd))
+    version = programs.etcd_version(etcd)
+    tool = programs.restorer(values, etcd, version)
     if tool is None:
         raise BadUsage("no etcdutl (before 3.5: etcdctl) beside etcd or on PATH")
+    folder = Path(values["work_dir"]) if values["work_dir"] else None
+    tools = Tools(etcd=etcd, restorer=tool, version=version, folder=folder)
     try:
-        with tempfile.TemporaryDirectory(
-            prefix="etcd-mesos-rehearsal-", dir=values["work_dir"] or None
-        ) as folder:
-            return rehearse(
-                library,
-                manifest,
-                etcd=etcd.resolve(),
-                tool=tool.resolve(),
-                folder=Path(folder),
-                seconds=values["seconds"],
-            )
-    except OSError as error:
-        raise NoBackup(f"restoring it: {error.strerror or error}") from None
+        return rehearse(library, manifest, tools, threading.Event(), values["seconds"])
+    except NotRestorable as error:
+        raise NoBackup(f"{manifest.name} {error}") from None
 
 
 def _good(found: Rehearsal) -> str:
+    hashed = "is that of the members" if found.hash_compared else "was not compared"
     return (
         f"is good: {found.keys} keys at revision {found.revision}; fetched in "
         f"{found.fetch_seconds:.1f} s, restored in {found.restore_seconds:.1f} s, served after "
-        f"another {found.start_seconds:.1f} s"
+        f"another {found.start_seconds:.1f} s; its hash {hashed}"
     )
 
 

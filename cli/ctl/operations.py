@@ -397,17 +397,21 @@ def _wait(client: AdminClient, output: Output, outcome: Outcome, steps: Steps) -
 
 def _restored(before: Status) -> Outcome:
     began = []
+    abandoned: list[str] = []
 
     def outcome(status: Status) -> str | None:
         if status["restores"][-1:] != before["restores"][-1:]:
             return str(status["restores"][-1]["text"])
+        reasons = status["reasons"]
+        abandoned.extend(x["about"]["said"] for x in reasons if x["reason"] == "reseed_abandoned")
         now = status["restore"]
         if now is not None and now != before["restore"]:
             began.append(now)
             if now["stage"] == "failed":
                 raise CutShort(f"given up: {now['failure']}")
         elif began or _taken_over(before, status):
-            raise CutShort(f"it was not carried out; the cluster is {status['phase']}")
+            why = "".join(f", as {said}" for said in abandoned[-1:])
+            raise CutShort(f"it was not carried out{why}; the cluster is {status['phase']}")
         return None
 
     return outcome

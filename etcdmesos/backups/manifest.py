@@ -10,12 +10,13 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import partial
 
 import cattrs
 from attrs import evolve, field, frozen, validators
 
+from etcdmesos.backups.drill import Drill
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.hashes import DataHash
 
@@ -196,6 +197,8 @@ class Catalogue:
     """Names of snapshots without a manifest, and when they were begun (Unix time)."""
     broken: tuple[str, ...] = ()
     """Names of manifests that cannot be understood, or that have no snapshot."""
+    drills: Mapping[str, Drill] = {}
+    """By backup: the result of its restore drill, if it has had one."""
     read_at: float
     """Unix time, by the clock that stamped the names."""
 

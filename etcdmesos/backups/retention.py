@@ -6,11 +6,12 @@ A backup is kept if any one rule keeps it.  Whatever is in doubt stays.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from attrs import frozen
 
 from etcdmesos import units
+from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Catalogue, Manifest, newest_first, origin_in
 
 GENERATIONS_KEPT = 11
@@ -80,14 +81,18 @@ def expired(
     jumped, or nobody took any, and makes none of them older.
 
     Never the newest one that counts, nor the newest one that is not a survivor's, of the last
-    generations.  Nothing younger than an hour, and what was left unfinished only while there is a
-    newer one that counts.
+    generations; a backup that has failed its drill does not stand in for these.  Never the last one
+    that has passed a drill.  Nothing younger than an hour, and what was left unfinished only while
+    there is a newer one that counts.
     """
     every = newest_first(m for m in catalogue.backups if origin_in(m.name) == origin)
     ours = tuple(manifest for manifest in every if not manifest.leftover)
     if not ours:
         return ()
-    kept = _last_of_generations(ours) | _in_tiers(ours, keep, catalogue.read_at)
+    drills = catalogue.drills
+    usable = tuple(one for one in ours if one.name not in drills or drills[one.name].passed)
+    kept = _last_of_generations(ours) | _last_of_generations(usable) | _last_passed(usable, drills)
+    kept |= _in_tiers(usable, keep, catalogue.read_at)
     ages = _ages(ours, catalogue.read_at, apart)
     gone = [
         (manifest.taken_at, manifest.name)
@@ -123,6 +128,12 @@ def _last_of_generations(ours: tuple[Manifest, ...]) -> set[str]:
         if manifest.generation in latest and not outdone:
             last.setdefault((manifest.generation, manifest.survivor), manifest.name)
     return set(last.values())
+
+
+def _last_passed(usable: tuple[Manifest, ...], drills: Mapping[str, Drill]) -> set[str]:
+    """The newest backup that has passed a drill, and the newest whose hash was compared, too."""
+    passed = [one.name for one in usable if one.name in drills]
+    return {*passed[:1], *[name for name in passed if drills[name].hash_compared][:1]}
 
 
 def _in_tiers(ours: tuple[Manifest, ...], keep: Keep, read_at: float) -> set[str]:

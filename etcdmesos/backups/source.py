@@ -128,6 +128,7 @@ def choose(
 
     Those in `refused` are passed over.  Nothing else is: the newest one is it, whatever its state.
     Raises NoSuchBackup, and Unsound when nobody needs to read that one to see that it is.
+    A backup that has failed its drill is taken only by its name.
     """
 
     def wanted(name: str) -> bool:
@@ -147,6 +148,9 @@ def choose(
     if not found:
         names = sorted({*[m.name for m in catalogue.backups], *catalogue.broken}, reverse=True)
         raise NoSuchBackup(_nothing(names, source, refused))
+    drill = catalogue.drills.get(found[0].name)
+    if drill is not None and not drill.passed and not source.name:
+        raise Unsound(drill.backup, drill.result)
     return found[0]
 
 

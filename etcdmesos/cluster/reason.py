@@ -340,6 +340,11 @@ class Code(enum.Enum):
         "larger quota-backend-bytes, and {limit} at least four times that"
     )
     BACKUP_FAILED = "{failures:the last backup|the last # backups} failed: {said}"
+    DRILL_FAILED = "backup {backup} {said}[; the last one that passed a drill is {passed}]"
+    DRILL_NOT_RUN = (
+        "backups are not tested, as the restore drill cannot be run ({said}): repair that, or set "
+        "-backup-drill-interval=0"
+    )
     OLD_BACKUPS_KEPT = "old backups cannot be deleted: {said}"
     FINDING = "{said}"
 

@@ -64,6 +64,11 @@ def users_are_off(said: str) -> bool:
     return "authentication is not enabled" in said
 
 
+def is_compacted(said: str) -> bool:
+    """Whether etcd refused a revision that is no longer in its history."""
+    return "required revision has been compacted" in said
+
+
 LONGEST = 300
 _ERRORS = ("error", "dpanic", "panic", "fatal")
 

@@ -9,6 +9,7 @@ from attrs import evolve
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Catalogue, Manifest, name_of, newest_first, origin_of
 from etcdmesos.backups.retention import YOUNG, Keep, expired
 
@@ -234,3 +235,20 @@ def test_how_it_is_said(text: str, keep: Keep) -> None:
 def test_what_says_nothing_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="'"):
         Keep.parse(text)
+
+
+def test_keeps_the_last_backups_that_passed_a_drill() -> None:
+    """The newest that passed, the newest whose hash was compared, and the newest not known bad."""
+    made = [manifest(DAY * (n + 1), number=n) for n in range(6)]
+    results = {
+        0: {"failure": "is damaged"},
+        2: {},
+        4: {"hash_compared": True},
+        5: {"hash_compared": True},
+    }
+    drills = {
+        made[n].name: Drill(backup=made[n].name, at=NOW, seconds=1.0, **result)
+        for n, result in results.items()
+    }
+    listed = evolve(catalogue(*made), drills=drills)
+    assert expired(listed, Keep(count=1), OURS) == (made[5].name, made[3].name)

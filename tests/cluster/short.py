@@ -168,7 +168,10 @@ _WORDS: dict[type[Command], Callable[[Any], str]] = {
     c.FindOutsiders: lambda a: f"find {' '.join(a.client_urls)}",
     c.ProbeMember: lambda a: f"probe {a.member}",
     c.ProbeProgress: lambda a: f"probe progress by {a.member}",
-    c.CheckBackup: lambda a: f"check {a.source} of {a.origin or 'anybody'}",
+    c.CheckBackup: lambda a: (
+        f"check {a.source} of {a.origin or 'anybody'}"
+        + ("" if a.trial is c.Trial.NONE else f", trial {a.trial.value}")
+    ),
     c.PublishSnapshot: lambda a: f"lend {a.point.name}",
     c.UnpublishSnapshot: lambda _: "end the loan",
     c.ListMembers: lambda _: "list etcd's members",
@@ -184,6 +187,8 @@ _WORDS: dict[type[Command], Callable[[Any], str]] = {
     c.ReadCatalogue: lambda _: "read what is backed up",
     c.PrepareUpload: lambda a: f"open a backup of {a.size} bytes",
     c.VerifyBackup: lambda a: f"count the backup of {a.manifest.member} at {a.manifest.revision}",
+    c.DrillBackup: lambda a: f"drill {a.manifest.name}",
+    c.SaveDrill: lambda a: f"store the result of {a.drill.backup}",
     c.AbandonBackup: lambda _: "abandon the backup",
     c.DeleteBackup: lambda a: f"delete backup {a.name}",
     c.AnswerOperator: lambda a: f"answer {'accepted' if a.accepted else 'refused'}: {a.text}",

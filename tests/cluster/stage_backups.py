@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.retention import Keep
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -16,11 +17,18 @@ from tests.cluster import backed_up
 
 
 def backup_settings(options: dict[str, str]) -> BackupSettings | None:
-    """`backups=yes` and, if anything is to be deleted, `keep=2`; both are taken out."""
+    """`backups=yes`, and optionally `keep=2` and `drills=SECONDS`; all are taken out."""
     keep = Keep.parse(options.pop("keep", "48"))
+    drills = float(options.pop("drills", "0"))
     if not options.pop("backups", ""):
         return None
-    return BackupSettings(target="s3://bucket/etcd", tool="test", jitter=0.0, keep=keep)
+    place = "s3://bucket/etcd"
+    return BackupSettings(target=place, tool="test", jitter=0.0, keep=keep, drill_interval=drills)
+
+
+def _drill(backup: str, result: str, at: float) -> Drill:
+    failure = "does not restore" if result == "failed" else ""
+    return Drill(backup=backup, at=at, seconds=2.0, failure=failure)
 
 
 class BackupDirectives:
@@ -28,19 +36,36 @@ class BackupDirectives:
 
     model: Model | None
     asked: list[Command]
+    now: float
 
     def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
     def do_catalogue(self, *ages: str) -> None:
         """The target is read: these backups lie there, each so many seconds old; `60@150` has
-        revision 150."""
+        revision 150; `passed=60` and `failed=60,120` are the stored results of drills."""
+        drills = [
+            _drill(backed_up.name_at(float(age)), result, backed_up.READ_AT - float(age))
+            for result, _, some in (a.partition("=") for a in ages if "=" in a)
+            for age in some.split(",")
+        ]
+        said, ages = " ".join(ages), tuple(a for a in ages if "=" not in a)
         told = sorted(
             (float(age), int(has or 9)) for age, _, has in (a.partition("@") for a in ages)
         )
         made = (evolve(backed_up.manifest(backed_up.name_at(a), a), revision=r) for a, r in told)
-        found = evolve(backed_up.catalogue(), backups=tuple(made))
-        self.feed(e.CatalogueRead(catalogue=found), " ".join(ages))
+        found = evolve(
+            backed_up.catalogue(), backups=tuple(made), drills={one.backup: one for one in drills}
+        )
+        self.feed(e.CatalogueRead(catalogue=found), said)
+
+    def do_drilled(self, result: str) -> None:
+        """The drill in progress has `passed` or `failed`."""
+        assert self.model is not None
+        name = self.model.under_way(c.DrillBackup).manifest.name
+        self.feed(
+            e.BackupDrilled(drill=_drill(name, result, self.model.unix_time(self.now))), result
+        )
 
     def do_backup_now(self) -> None:
         """The operator asks for one."""

@@ -12,6 +12,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize
 
+from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state import commands as c
@@ -338,6 +339,7 @@ def events_of(model: Model) -> Iterator[Event]:
     for name in (BACKUP, backed_up.name_at(1)):
         yield e.UploadPrepared(name=name, taken_at=1.0, way=backed_up.WAY)
         yield e.BackupVerified(manifest=backed_up.manifest(name))
+        yield e.BackupDrilled(drill=Drill(backup=name, at=1.0, seconds=1.0, failure="is damaged"))
         yield e.CatalogueRead(catalogue=backed_up.catalogue(name))
         for sending in Sending:
             report = backed_up.report(name, sending, task_id="etcd-2-1")

@@ -286,15 +286,14 @@ def _joining(here: Cluster) -> tuple[str, int] | None:
 
 
 def test_a_corrupt_member_is_replaced(here: Cluster) -> None:
-    """As etcd's own check would say it; its alarm is left to the operator."""
+    """As etcd's own check would say it; its alarm is disarmed afterwards."""
     (name,) = here.oldest()
     before = here.others(name)
     bad = here.members()[name]
     _raise_corrupt(bad["clientURL"], bad["id"])
     here.heals_without(name)
-    assert here.finds("corrupt") == [""]
-    here.etcdctl("alarm", "disarm")
     until(here.serves, "writes are taken again")
+    assert here.finds("corrupt") == []
     here.etcdctl("put", "after", "all")
     assert here.processes(*before) == before
 

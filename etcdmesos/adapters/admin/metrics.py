@@ -18,6 +18,7 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
 from etcdmesos.adapters.admin.event_log import EventLog
+from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.health.space import spaces
 from etcdmesos.cluster.state.model import Model
@@ -66,6 +67,7 @@ class Metrics(Collector):
         yield from _of_the_last_restore(model, now)
         yield from _of_backups(model, now)
         yield from _of_the_last_comparison(model, now)
+        yield from _of_the_last_drill(model, now)
         yield from _of_members(model, now)
         yield from _of_space(model, now)
         latencies = disks.latencies(model, now)
@@ -149,6 +151,17 @@ def _of_the_last_comparison(model: Model, _now: float) -> Iterator[Metric]:
     if model.comparison.last.conclusive:
         at = model.unix_time(model.comparison.last_asked_at)
         yield from _of_the_last("comparison", ("timestamp_seconds", "When it was (Unix time)", at))
+
+
+def _of_the_last_drill(model: Model, _now: float) -> Iterator[Metric]:
+    """Nothing, if there never was one."""
+    if (last := last_drill(model)) is not None:
+        yield from _of_the_last(
+            "drill",
+            ("timestamp_seconds", "When it was (Unix time)", last.at),
+            ("passed", "1 if the backup was restored", last.passed),
+            ("seconds", "Time to fetch the backup, restore it and start etcd", last.seconds),
+        )
 
 
 def _of_backups(model: Model, now: float) -> Iterator[Metric]:

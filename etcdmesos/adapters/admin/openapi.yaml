@@ -438,6 +438,7 @@ components:
                 target: {type: string}
                 newest:
                   anyOf: [{type: "null"}, {$ref: "#/components/schemas/Backup"}]
+                last_drill: {$ref: "#/components/schemas/Drill"}
                 count: {type: [integer, "null"]}
                 next_at: {$ref: "#/components/schemas/Moment"}
                 under_way:
@@ -650,7 +651,21 @@ components:
         survivor: {type: boolean, description: "Taken without quorum, before a reseed"}
         leftover: {type: boolean, description: "Of a former member that returned; it is never `latest`"}
         recipients: {type: array, items: {type: string}, description: "The age public keys that it is encrypted to; absent if it is not encrypted"}
+        drill: {$ref: "#/components/schemas/Drill"}
       required: [name, taken_at, revision, size, sha256, member, generation, cluster_id, etcd_version, survivor]
+    Drill:
+      description: The result of a restore drill; null if there was none
+      anyOf:
+        - type: "null"
+        - type: object
+          properties:
+            backup: {type: string}
+            at: {$ref: "#/components/schemas/Moment"}
+            passed: {type: boolean}
+            seconds: {type: number, description: "To fetch the backup, restore it and start etcd"}
+            hash_compared: {type: boolean, description: It has the hash that a majority of the members reported}
+            failure: {type: string}
+          required: [backup, at, passed, seconds, hash_compared, failure]
     Operation:
       type: object
       properties:

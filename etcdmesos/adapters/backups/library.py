@@ -1,8 +1,4 @@
-"""One cluster's backups at a target: listed by their manifests, read back before they count.
-
-`rehearse` tries one out: restored into a folder of its own, started there, and asked what it holds.
-Nothing of the cluster is touched; that etcd listens on loopback ports that nobody is told.
-"""
+"""One cluster's backups at a target: listed by their manifests, read back before they count."""
 
 from __future__ import annotations
 
@@ -11,7 +7,6 @@ import contextlib
 import hashlib
 import logging
 import os
-import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -21,11 +16,10 @@ from attrs import frozen
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed, Withheld
-from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
-from etcdmesos.adapters.processes.child_process import CannotStart
-from etcdmesos.adapters.processes.reseed_programs import Programs, Running
+from etcdmesos.backups import drill as drills
 from etcdmesos.backups import manifest as names
+from etcdmesos.backups.drill import DRILL, Drill
 from etcdmesos.backups.manifest import (
     MANIFEST,
     SNAPSHOT,
@@ -41,10 +35,10 @@ from etcdmesos.cluster.state.commands import (
     DeleteBackup,
     PrepareUpload,
     ReadCatalogue,
+    SaveDrill,
     VerifyBackup,
 )
 from etcdmesos.cluster.state.events import BackupVerified, CatalogueRead, UploadPrepared
-from etcdmesos.protocol.orders import COPIED
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
@@ -86,6 +80,7 @@ class Library:
         self._cluster = cluster
         self._wall_clock = wall_clock
         self._manifests: dict[str, Manifest] = {}
+        self._drills: dict[str, Drill | None] = {}
         self._names: frozenset[str] = frozenset()
         """Those that were there when it was last looked."""
 
@@ -125,7 +120,10 @@ class Library:
                 "backups are ignored", extra={"count": len(ignored), "reason": str(ignored[-1])}
             )
         counted = [m for name, m in self._manifests.items() if name in snapshots]
+        drilled = sorted(m.name for m in counted if m.name + DRILL in files)
+        self._drills = {n: self._drills.get(n) or self._drill(n) for n in drilled}
         return Catalogue(
+            drills={name: one for name, one in self._drills.items() if one is not None},
             backups=newest_first(counted),
             unfinished=tuple((n, taken_at(n)) for n in sorted(snapshots - manifests)),
             broken=tuple(sorted(manifests - {m.name for m in counted})),
@@ -134,13 +132,31 @@ class Library:
 
     def _manifest(self, name: str) -> Manifest:
         """Raises BadManifest and TargetFailed."""
+        content = self._small_file(name + names.MANIFEST)
+        if len(content) > _MANIFEST_BYTES:
+            raise BadManifest(f"the manifest of {name} is too long")
+        return decode(content, self._cluster, name)
+
+    def _drill(self, name: str) -> Drill | None:
+        """None if the result cannot be read.  Raises TargetFailed."""
+        with contextlib.suppress(NotThere, Withheld):
+            return drills.decode(self._small_file(name + DRILL), name)
+        return None
+
+    def _small_file(self, file: str) -> bytes:
+        """Its content, or its beginning if it is longer than any manifest."""
         content = b""
-        with self._target.read(name + names.MANIFEST, seconds=SHORT.total) as blocks:
+        with self._target.read(file, seconds=SHORT.total) as blocks:
             for block in blocks:
                 content += block
                 if len(content) > _MANIFEST_BYTES:
-                    raise BadManifest(f"the manifest of {name} is too long")
-        return decode(content, self._cluster, name)
+                    break
+        return content
+
+    def save_drill(self, drill: Drill) -> None:
+        """Store the result beside its backup.  Raises TargetFailed."""
+        self._target.write(drill.backup + DRILL, drills.encode(drill))
+        self._drills[drill.backup] = drill
 
     @contextlib.contextmanager
     def _snapshot(
@@ -219,7 +235,7 @@ class Library:
 
     def delete(self, name: str) -> None:
         """Remove a backup; it stops counting first.  Raises TargetFailed."""
-        for suffix in (names.MANIFEST, names.SNAPSHOT):
+        for suffix in (names.MANIFEST, *([DRILL] if name in self._drills else []), names.SNAPSHOT):
             self._target.delete(name + suffix)
         self._manifests.pop(name, None)
 
@@ -263,7 +279,14 @@ CLOSE_SECONDS = 2.0
 class BackupPort(Port):
     """A CommandPort for everything that is asked of the target."""
 
-    carries_out = (ReadCatalogue, PrepareUpload, VerifyBackup, AbandonBackup, DeleteBackup)
+    carries_out = (
+        ReadCatalogue,
+        PrepareUpload,
+        VerifyBackup,
+        AbandonBackup,
+        DeleteBackup,
+        SaveDrill,
+    )
     harmless = (ReadCatalogue,)
     expected = (TargetFailed,)
     knows_secrets = True
@@ -306,6 +329,9 @@ def carry_out(command: Command, target: Target, library: Library) -> Event:
             target.finish(manifest.name + SNAPSHOT, command.way, command.tags)
             library.count(manifest, seconds=command.seconds)
             return BackupVerified(manifest=manifest)
+        case SaveDrill(drill=drill):
+            library.save_drill(drill)
+            return CommandDone(command=command)
         case AbandonBackup(name=name):
             # Its being counted may have been given up by then, and done all the same.
             if name + MANIFEST not in target.files():
@@ -315,83 +341,3 @@ def carry_out(command: Command, target: Target, library: Library) -> Event:
             assert isinstance(command, DeleteBackup)
             library.delete(command.name)
             return CommandDone(command=command)
-
-
-NAME = "rehearsal"
-RESTORE_SECONDS = 600.0
-START_SECONDS = 60.0
-"""Both plus the time for its size."""
-ASK_SECONDS = 10.0
-_LOOK_EVERY = 0.1
-
-
-@frozen(kw_only=True)
-class Rehearsal:
-    """What a restored backup holds, and how long it took until it served."""
-
-    keys: int
-    revision: int
-    fetch_seconds: float
-    restore_seconds: float
-    start_seconds: float
-
-
-def rehearse(
-    library: Library, manifest: Manifest, *, etcd: Path, tool: Path, folder: Path, seconds: float
-) -> Rehearsal:
-    """Try `manifest` out in `folder`, which must be empty; `tool` is etcdutl, before 3.5 etcdctl.
-
-    `seconds` is how long fetching may take.  Raises TargetFailed, CannotStart, GatewayError and
-    OSError.
-    """
-    began = time.monotonic()
-    snapshot = folder / "snapshot.db"
-    library.fetch(manifest, snapshot, seconds=seconds)
-    fetched = time.monotonic()
-    programs, longer = Programs(folder, threading.Event()), manifest.size / COPIED
-    try:
-        data = folder / "data"
-        restore = ("snapshot", "restore", str(snapshot), f"--data-dir={data}", f"--name={NAME}")
-        peer = "http://127.0.0.1:1"
-        programs.run(
-            tool,
-            (*restore, f"--initial-cluster={NAME}={peer}", f"--initial-advertise-peer-urls={peer}"),
-            RESTORE_SECONDS + longer,
-        )
-        restored = time.monotonic()
-        with programs.copy_of(str(etcd), str(data), NAME) as running:
-            gateway = Gateway(running.client_url, ASK_SECONDS)
-            keys, revision = _answers(running, lambda: _asked(gateway), START_SECONDS + longer)
-            served = time.monotonic()
-    finally:
-        programs.close()
-    if revision < manifest.revision:
-        raise TargetFailed(
-            f"{manifest.name} was restored at revision {revision} of {manifest.revision}"
-        )
-    return Rehearsal(
-        keys=keys,
-        revision=revision,
-        fetch_seconds=fetched - began,
-        restore_seconds=restored - fetched,
-        start_seconds=served - restored,
-    )
-
-
-def _asked(gateway: Gateway) -> tuple[int, int]:
-    return gateway.count_keys(), gateway.status().revision
-
-
-def _answers(
-    running: Running, ask: Callable[[], tuple[int, int]], within: float
-) -> tuple[int, int]:
-    """What it answers, once it does.  Raises CannotStart, and GatewayError when it never does."""
-    deadline = time.monotonic() + within
-    while True:
-        try:
-            return ask()
-        except GatewayError:
-            if time.monotonic() > deadline:
-                raise
-        if said := running.ended(_LOOK_EVERY):
-            raise CannotStart(f"etcd on the restored data: {said}")

@@ -14,7 +14,7 @@ from contextlib import AbstractContextManager, closing
 from pathlib import Path
 from typing import NamedTuple
 
-from etcdmesos.adapters.etcd.snapshot import varint
+from etcdmesos.adapters.etcd.grpc_call import varint
 from etcdmesos.backups.keys import Entry
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd import bbolt

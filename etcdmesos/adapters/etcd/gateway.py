@@ -30,7 +30,7 @@ from etcdmesos.adapters.etcd.http import (
     voter_told_to_all,
 )
 from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.errors import HAS_A_COMMON_NAME, users_are_off
+from etcdmesos.etcd.errors import HAS_A_COMMON_NAME, is_compacted, users_are_off
 from etcdmesos.etcd.members import Alarm, ListedMember, MemberHealth, MemberList
 
 if TYPE_CHECKING:
@@ -66,7 +66,6 @@ _MOST = 3 / 4
 which keeps it from answering anybody."""
 _LOGIN_SECONDS = 20.0
 """For one login, a slow hash."""
-_COMPACTED = "required revision has been compacted"
 _FOR_A_USER = b"CommonName of client"
 
 
@@ -212,7 +211,7 @@ class Gateway:
         try:
             self.call("/v3/kv/compaction", request)
         except GatewayError as error:
-            if _COMPACTED not in str(error):
+            if not is_compacted(str(error)):
                 raise
 
     def defragment(self) -> None:

@@ -1,4 +1,4 @@
-"""Asks members for the hashes of their data, over gRPC: the JSON gateway of 3.4 has no HashKV.
+"""Asks members for the hashes of their data.
 
 A member applies no writes while it hashes, so the members are asked one after the other.
 """
@@ -8,13 +8,13 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any
 
-import grpc
 from attrs import field, frozen
 
-from etcdmesos.adapters.etcd.client import etcd3
+from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.etcd.grpc_call import REFUSED, Message, StreamFailed, encoded, messages
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
+from etcdmesos.etcd.errors import is_compacted
 from etcdmesos.etcd.hashes import DataHash
 
 ROUNDS = 3
@@ -22,30 +22,36 @@ ROUNDS = 3
 CATCH_UP_SECONDS = 2.0
 _LOOK_EVERY = 0.05
 _FUTURE = "required revision is a future revision"
-COMPACTED = "required revision has been compacted"
-EVERY_KEY: Mapping[str, Any] = {"key": b"\0", "range_end": b"\0"}
+
+# Fields of etcd's messages (rpc.proto).
+_HEADER, _CLUSTER_ID, _HEADER_REVISION = 1, 1, 3
+_HASHED_REVISION, _HASH, _COMPACT_REVISION = 1, 2, 3
+_KEY, _RANGE_END, _REVISION, _SERIALIZABLE, _COUNT_ONLY, _COUNT = 1, 2, 4, 7, 9, 4
+_ACTION, _DEACTIVATE, _ALARMS = 1, 2, 2
+_NEVER = 2**64 - 1
+"""The compacted revision before the first compaction."""
 
 
 @frozen
 class Hasher:
     """Calls to one etcd.  All of them raise GatewayError."""
 
-    channel: grpc.Channel
+    client_url: str
     seconds: float
-    with_token: Callable[[Callable[[str], Any]], Any] = field(repr=False)
+    with_token: Callable[[Callable[[str], Message]], Message] = field(repr=False)
     """Calls a function with a user's token, or with "", and returns its result."""
     cluster_id: str = ""
     """Answers of any other cluster are errors; "" accepts all."""
+    who: Who | None = field(default=None, repr=False)
 
     def hash_at(self, revision: int) -> DataHash:
         """The hash up to `revision`; 0 is the newest one."""
-        rpc = etcd3.etcdrpc
-        method = rpc.MaintenanceStub(self.channel).HashKV
-        answer = self.call(method, rpc.HashKVRequest(revision=revision))
+        answer = self._call("Maintenance/HashKV", {_HASHED_REVISION: revision})
+        compacted = answer.number(_COMPACT_REVISION)
         return DataHash(
-            revision=revision or answer.header.revision,
-            compact_revision=max(0, answer.compact_revision),
-            value=answer.hash,
+            revision=revision or _header(answer).number(_HEADER_REVISION),
+            compact_revision=0 if compacted == _NEVER else compacted,
+            value=answer.number(_HASH),
         )
 
     def hash_like(self, other: DataHash) -> DataHash:
@@ -63,11 +69,8 @@ class Hasher:
 
     def count_keys(self, revision: int = 0) -> int:
         """How many keys this member has at `revision`."""
-        rpc = etcd3.etcdrpc
-        wanted = rpc.RangeRequest(
-            **EVERY_KEY, revision=revision, count_only=True, serializable=True
-        )
-        return int(self.call(rpc.KVStub(self.channel).Range, wanted).count)
+        every: dict[int, int | bytes] = {_KEY: b"\0", _RANGE_END: b"\0", _REVISION: revision}
+        return self._call("KV/Range", {**every, _SERIALIZABLE: 1, _COUNT_ONLY: 1}).number(_COUNT)
 
     def is_unreliable(self, found: DataHash) -> bool:
         """Whether `found` may depend on the progress of a compaction.  When no key is left, etcd
@@ -77,27 +80,49 @@ class Hasher:
         except GatewayError as error:
             return "corrupt cluster" not in str(error)  # under that alarm nothing is compacted
 
-    def call(self, method: Callable[..., Any], request: object) -> Any:
-        """The answer of a gRPC method."""
-        answer = self.with_token(partial(self._call, method, request))
-        if self.cluster_id not in ("", f"{answer.header.cluster_id:016x}"):
+    def revision(self) -> int:
+        """The newest revision of this member."""
+        return _header(self._call("Maintenance/Status", {})).number(_HEADER_REVISION)
+
+    def disarm_all(self) -> None:
+        """Disarm every alarm."""
+        for alarm in self._call("Maintenance/Alarm", {}).parts(_ALARMS):
+            # The request has the member and the kind, too, each one field later.
+            named = {field + 1: alarm.number(field) for field in (1, 2)}
+            self._call("Maintenance/Alarm", {_ACTION: _DEACTIVATE, **named})
+
+    def _call(self, method: str, request: Mapping[int, int | bytes]) -> Message:
+        answer = self.with_token(partial(self._ask, method, encoded(request)))
+        if self.cluster_id not in ("", f"{_header(answer).number(_CLUSTER_ID):016x}"):
             raise GatewayError(Outcome.REFUSED, "another cluster answers at this address")
         return answer
 
-    def _call(self, method: Callable[..., Any], request: object, token: str) -> Any:
+    def _ask(self, method: str, request: bytes, token: str) -> Message:
         try:
-            return method(request, self.seconds, metadata=(("token", token),) if token else ())
-        except grpc.RpcError as error:
-            said = " ".join((error.details() or error.code().name).split())
-            refused = error.code() in (grpc.StatusCode.OUT_OF_RANGE, grpc.StatusCode.DATA_LOSS)
-            raise GatewayError(Outcome.REFUSED if refused else Outcome.UNKNOWN, said) from error
+            sent = messages(
+                self.client_url,
+                f"/etcdserverpb.{method}",
+                request,
+                idle_seconds=self.seconds,
+                seconds=self.seconds,
+                user_token=token,
+                who=self.who,
+            )
+            return Message(b"".join(sent))
+        except StreamFailed as error:
+            outcome = Outcome.REFUSED if str(error).startswith(REFUSED) else Outcome.UNKNOWN
+            raise GatewayError(outcome, str(error).removeprefix(REFUSED)) from error
+
+
+def _header(answer: Message) -> Message:
+    return Message(answer.text(_HEADER))
 
 
 def hash_members(members: Mapping[str, Hasher]) -> tuple[dict[str, DataHash], dict[str, str]]:
     """By name, the members' hashes at the revision of the first one, and why others have none."""
     for _ in range(ROUNDS):
         hashes, failures = _round(members)
-        compacted = any(COMPACTED in why for why in failures.values())
+        compacted = any(map(is_compacted, failures.values()))
         if not compacted and len({one.scope for one in hashes.values()}) <= 1:
             break
     differ = len(set(hashes.values())) > len({one.scope for one in hashes.values()})

@@ -9,7 +9,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
-from contextlib import ExitStack
 from functools import partial
 from typing import Any
 
@@ -18,6 +17,7 @@ from attrs import evolve
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.adapters.etcd.http import GatewayError, Within, fsyncs_told_to_all
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.cluster.state.commands import (
@@ -301,20 +301,14 @@ class EtcdHashing(_ToMembers):
         super().__init__(post, OrderedWorker("etcd-hashing"), user, who, who_outside)
 
     def _carry_out(self, command: Command) -> Event:
-        # Not at the top, as gRPC takes long to import.
-        from etcdmesos.adapters.etcd.client import client_of_one
-        from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
-
         assert isinstance(command, HashMembers)
-        with ExitStack() as clients:
-            members = {}
-            for one in command.members:
-                client = client_of_one(one.client_url, command.seconds, self._who_for(one))
-                channel = clients.enter_context(client).channel
-                login = partial(self._with_token, one, command.seconds)
-                members[one.member] = Hasher(channel, command.seconds, login, command.cluster_id)
-            hashes, failures = hash_members(members)
+        members = {one.member: self._hasher(one, command) for one in command.members}
+        hashes, failures = hash_members(members)
         return MembersHashed(cluster_id=command.cluster_id, hashes=hashes, failures=failures)
+
+    def _hasher(self, member: ToMember, command: HashMembers) -> Hasher:
+        login, who = partial(self._with_token, member, command.seconds), self._who_for(member)
+        return Hasher(member.client_url, command.seconds, login, command.cluster_id, who)
 
     def _with_token(self, member: ToMember, seconds: float, call: Callable[[str], Any]) -> Any:
         if self._user is None:

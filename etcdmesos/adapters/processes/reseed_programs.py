@@ -207,7 +207,8 @@ def _words(ended: Ended | CannotStart | None, speaking: Callable[[str], str]) ->
 
 
 def _last_line(log: str) -> str:
-    return (log.strip().splitlines() or [""])[-1][-300:]
+    line = (log.strip().splitlines() or [""])[-1]
+    return (last_words(line) if line.startswith("{") else "") or line[-300:]
 
 
 def free_port() -> int:

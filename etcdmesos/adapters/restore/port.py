@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import contextlib
 import json
+import logging
 import os
 import subprocess
 import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import IO
 from urllib.parse import unquote
@@ -21,6 +23,8 @@ from attrs import evolve, frozen
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.decrypted_file import in_plaintext
+from etcdmesos.adapters.backups.drill import Tools as Tools
+from etcdmesos.adapters.backups.drill import rehearse, try_snapshot
 from etcdmesos.adapters.backups.library import Damaged, Library, named
 from etcdmesos.adapters.backups.target import DirectoryTarget, NotThere, Target
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
@@ -30,10 +34,11 @@ from etcdmesos.adapters.http.pinned import pinned
 from etcdmesos.adapters.processes.child_process import environment, through_loader
 from etcdmesos.adapters.processes.reseed_programs import Programs
 from etcdmesos.adapters.sandbox.data_copy import snapshot_of_copy
+from etcdmesos.backups.drill import NotRestorable, NotTried
 from etcdmesos.backups.manifest import SNAPSHOT, Manifest, is_name
 from etcdmesos.backups.source import LATEST, NO_WHOLE, NoSuchBackup, Source, Unsound, choose
 from etcdmesos.cluster.restore.record import Point
-from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, UnpublishSnapshot
+from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, Trial, UnpublishSnapshot
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged, SnapshotPublished
 from etcdmesos.cluster.state.settings import SLOWEST
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -41,16 +46,21 @@ from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
+log = logging.getLogger(__name__)
+
+Tester = Callable[[Manifest, float], bool]
+"""Restores a backup, which is fetched within so many seconds; False if that was not tried."""
+
 # Finds the backup that is meant, and reads all of it back before anything is made of it.
 
 
-def checked(command: CheckBackup, library: Library) -> Event:
+def checked(command: CheckBackup, library: Library, tried: Tester | None = None) -> Event:
     """What there is to say of the backup that `command` means.  Raises TargetFailed and NoKey
     when another time may be better."""
     source = command.source
     where = f"{source.folder}/" if source.folder else ""
     try:
-        manifest = _sound(command, library)
+        manifest = _sound(command, library, tried)
     except Unsound as error:
         return BackupDamaged(source=source, name=where + error.name, reason=error.reason)
     except NoSuchBackup as error:
@@ -59,18 +69,20 @@ def checked(command: CheckBackup, library: Library) -> Event:
     return BackupChecked(source=source, point=evolve(point, name=where + point.name))
 
 
-def _sound(command: CheckBackup, library: Library) -> Manifest:
+def _sound(command: CheckBackup, library: Library, tried: Tester | None) -> Manifest:
     """The backup that is meant; all of it was read.  Raises Unsound, NoSuchBackup and
     TargetFailed."""
     source = command.source
     wanted = source.there if source.folder else source
     refused = tuple(Source(name=one).there.name for one in command.refused)
     manifest = choose(library.catalogue(), wanted, command.origin, refused)
+    seconds = command.seconds + manifest.size / SLOWEST
     try:
-        library.check(manifest, seconds=command.seconds + manifest.size / SLOWEST)
+        if tried is None or not tried(manifest, seconds):
+            library.check(manifest, seconds=seconds)
     except NotThere as error:  # an index may name what somebody has deleted
         raise Unsound(manifest.name, NO_WHOLE) from error
-    except Damaged as error:
+    except (Damaged, NotRestorable) as error:
         raise Unsound(manifest.name, str(error).removeprefix(f"{manifest.name} ")) from error
     return manifest
 
@@ -239,15 +251,6 @@ CLOSE_SECONDS = 3.0
 _wall_clock = time.time  # noqa: TID251
 
 
-@frozen(kw_only=True)
-class Tools:
-    """What makes a snapshot of what was saved."""
-
-    etcd: Path
-    restorer: Path | None
-    """etcdutl, before 3.5 etcdctl."""
-
-
 class RestorePort(Port):
     """A CommandPort for CheckBackup, PublishSnapshot and UnpublishSnapshot."""
 
@@ -329,9 +332,32 @@ class RestorePort(Port):
         try:
             folder = source.folder
             cluster = unquote(folder).rpartition("/")[2] or self._cluster
-            return checked(command, Library(self._target(folder), cluster, _wall_clock, self._keys))
+            library = Library(self._target(folder), cluster, _wall_clock, self._keys)
+            return checked(command, library, partial(self._try_backup, command, library))
         except (NoSuchBackup, BadUsage) as error:
             return BackupDamaged(source=source, name="", reason=str(error))
+
+    def _try_backup(
+        self, command: CheckBackup, library: Library, manifest: Manifest, seconds: float
+    ) -> bool:
+        if not command.source.newest:
+            # An operator who names a backup may want it although its data differs.
+            manifest = evolve(manifest, data_hash=None)
+        trial = partial(rehearse, library, manifest, self._tools, self._cancelled, seconds)
+        return self._try(command, manifest.etcd_version, trial)
+
+    def _try(self, command: CheckBackup, etcd_version: str, trial: Callable[[], object]) -> bool:
+        """Whether `trial` was run.  The core refuses a backup of a newer etcd, and says why."""
+        if command.trial is Trial.NONE or self._tools.too_old_for(etcd_version):
+            return False
+        try:
+            trial()
+        except NotTried as error:
+            if command.trial is Trial.REQUIRED:
+                raise
+            log.warning("the backup is restored without a trial", extra={"reason": str(error)})
+            return False
+        return True
 
     def _target(self, folder: str) -> Target:
         if folder and self._elsewhere is not None:
@@ -350,8 +376,12 @@ class RestorePort(Port):
             backup = backup_at(file, _wall_clock, command.refused)
             if backup is not None:
                 file = file.with_name(backup.name + SNAPSHOT)
-            return BackupChecked(source=source, point=self._open(file, backup).point)
-        except NotSaved as error:
+            saved = self._open(file, backup)
+            point = saved.point
+            trial = partial(try_snapshot, saved.content, point.size, self._tools, self._cancelled)
+            self._try(command, point.etcd_version, trial)
+            return BackupChecked(source=source, point=point)
+        except (NotSaved, NotRestorable) as error:
             return BackupDamaged(source=source, name=str(file), reason=str(error))
         except Unsound as error:
             file = file.with_name(error.name + SNAPSHOT)

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from attrs import evolve
 
+from etcdmesos.cluster.backups.drills import take_drill_outcome
 from etcdmesos.cluster.backups.observe import take_backup_outcome
 from etcdmesos.cluster.corruption.comparing import take_comparison_outcome
 from etcdmesos.cluster.defrag.running import take_defrag_outcome as defrag_settled
@@ -289,6 +290,8 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
         (c.ReadCatalogue, c.PrepareUpload, c.VerifyBackup, c.AbandonBackup, c.DeleteBackup),
         take_backup_outcome,
     ),
+    c.DrillBackup: take_drill_outcome,
+    c.SaveDrill: take_drill_outcome,
     c.CheckBackup: restore_settled,
     c.PublishSnapshot: restore_settled,
     c.ListMembers: _listing_failed,

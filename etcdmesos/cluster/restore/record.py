@@ -95,3 +95,12 @@ class Restored:
     """The members of the former cluster, and where their data is until Mesos deletes it."""
     before: str = ""
     """The backup of the former cluster that leads back, if that was alive; else ""."""
+
+
+SKIPPED = "; skipped: "
+
+
+def with_refused(why: str, refused: Mapping[str, str]) -> str:
+    """`why`, followed by the newer backups that were skipped, and their faults."""
+    skipped = "; ".join(f"{name} {reason}" for name, reason in refused.items())
+    return f"{why}{SKIPPED}{skipped}" if skipped else why

@@ -1,6 +1,6 @@
 """Setting a living cluster back to a backup: what comes before any member is stopped.
 
-The backup is checked, and then another one is taken, of the cluster as it is: that one leads back.
+A scratch etcd is started on the backup.  Then another backup is taken, which undoes the restore.
 Meanwhile the cluster serves, and nothing is on record.  So the order ends with this scheduler, as
 nobody wants it carried out hours later.
 
@@ -22,11 +22,11 @@ from etcdmesos.cluster.moving.members import outsiders
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
 from etcdmesos.cluster.restore.permission import OLDER, awaits_answer, origin_wanted, unable
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.restore.record import Point, with_refused
 from etcdmesos.cluster.rollout.given import programs, quota_of
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreOverLiving
-from etcdmesos.cluster.state.commands import CheckBackup
+from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
@@ -116,8 +116,9 @@ def _check(context: Context, order: SettingBack) -> Context:
         CheckBackup(
             source=order.source,
             origin=origin_wanted(context.model, order.source),
-            refused=order.refused,
+            refused=tuple(order.refused),
             seconds=context.model.settings.restore.check_limit,
+            trial=Trial.REQUIRED,
         )
     )
 
@@ -131,7 +132,9 @@ def _save(context: Context, order: SettingBack) -> Context:
 
 def stop_members(context: Context, point: Point, before: str) -> Context:
     """Begin to make the cluster anew out of `point`; the backup `before` leads back."""
+    order = context.model.setting_back
     why = f"the operator sets the cluster back to {point.name}"
+    why = with_refused(why, order.refused if order is not None else {})
     begun = Begun(why=why, unproven=False, by_operator=True, point=point, before=before)
     context = decide(RESEED, context.update(setting_back=None), begun)
     return context.wake_by(context.now + SOON).check_again()
@@ -174,6 +177,6 @@ def take_damage(context: Context, name: str, reason: str) -> Context:
     order = context.model.restore_prepared()
     assert order is not None
     if name and order.source.newest and order.older:
-        return context.update(setting_back=evolve(order, refused=(*order.refused, name)))
+        return context.update(setting_back=evolve(order, refused={**order.refused, name: reason}))
     hint = OLDER if name and order.source == Source() else ""
-    return give_up(context, f"{name} {reason}{hint}".strip())
+    return give_up(context, with_refused(f"{name} {reason}{hint}".strip(), order.refused))

@@ -44,7 +44,7 @@ from etcdmesos.cluster.safety.acts import RestoreLost, Wait
 from etcdmesos.cluster.safety.origin import awaits, obstacle
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.commands import CheckBackup
+from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member, Origin
 from etcdmesos.cluster.state.views import RestoreView
@@ -271,6 +271,8 @@ def _check_backup(context: Context, restore: Restore) -> Context:
             origin=origin_wanted(context.model, restore.source),
             refused=tuple(restore.refused),
             seconds=context.model.settings.restore.check_limit,
+            # It doubles the time to recover, so it is done only if there is another choice.
+            trial=Trial.IF_POSSIBLE if restore.older and restore.source.newest else Trial.NONE,
         )
     )
 

@@ -7,10 +7,11 @@ finds out.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 
 from attrs import frozen
 
+from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Manifest, newest_first, origin_in, origin_of
 from etcdmesos.cluster.health.assessment import last_report
 from etcdmesos.cluster.reseed.members import seed_of
@@ -73,8 +74,17 @@ def backups(model: Model) -> tuple[Manifest, ...]:
     )
 
 
+def drills(model: Model) -> Mapping[str, Drill]:
+    """By backup, the results of restore drills."""
+    catalogue, last = model.backups.catalogue, model.drills.last
+    stored = catalogue.drills if catalogue is not None else {}
+    return stored if last is None else {**stored, last.backup: last}
+
+
 def newest_backup(model: Model, damaged: Collection[str] = ()) -> Manifest | None:
-    """The backup of the present cluster with the highest revision; None if none is known."""
+    """The backup of the present cluster with the highest revision that is not known to be damaged;
+    None if there is none."""
+    damaged = {*damaged, *(name for name, drill in drills(model).items() if not drill.passed)}
     ours = (m for m in backups(model) if m.cluster_id == model.record.cluster_id)
     return max((m for m in ours if m.name not in damaged), key=lambda m: m.revision, default=None)
 

@@ -43,7 +43,7 @@ When is a copy discarded?
 - `etcd-mesos-ctl release` accepts the loss of a leftover or of a former member's volume.
 - What reseeds set aside in a sandbox is deleted after the cluster has been healthy for a day.
 - A backup is deleted only if -backup-keep does not keep it, and no reseed or restore is in
-  progress.  The last one before each reseed or restore stays.
+  progress.  The last one before each reseed or restore stays, and the last one that passed a drill.
 
 `origin.py` says when an empty cluster may be bootstrapped.
 """
@@ -271,9 +271,12 @@ def expired_backups(model: Model) -> tuple[str, ...]:
         return ()
     last = catalogue.newest
     apart = 2 * (settings.interval + settings.limit_of(last.size if last else 0))
+    catalogue = evolve(catalogue, drills=copies.drills(model))
     old = expired(catalogue, settings.keep, origin_of(model.record.framework_id), apart)
     needed = {restored.before for restored in model.record.restores}
     needed |= {leftover.backup for leftover in model.record.leftovers}
+    if (drilled := model.under_way(c.DrillBackup)) is not None:
+        needed.add(drilled.manifest.name)
     return tuple(name for name in old if name not in needed)
 
 

@@ -7,8 +7,11 @@ allowed.
 
 from __future__ import annotations
 
+import enum
+
 from attrs import field, frozen
 
+from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.source import Source
 from etcdmesos.certificates.contents import Contents
@@ -359,7 +362,33 @@ class DeleteBackup(Command):
     name: str
 
 
+@frozen(kw_only=True)
+class DrillBackup(Paced):
+    """Restore a backup into a scratch etcd.  Ends in BackupDrilled or, if that could not be tried,
+    in a failure."""
+
+    manifest: Manifest
+    seconds: float
+    """How long it may take to fetch it."""
+
+
+@frozen(kw_only=True)
+class SaveDrill(Command):
+    """Store the result of a drill beside its backup."""
+
+    drill: Drill
+
+
 # Restoring
+
+
+class Trial(enum.Enum):
+    """Whether a scratch etcd is started on a backup before that is restored."""
+
+    NONE = "none"
+    IF_POSSIBLE = "if possible"
+    """Unless the scheduler's machine lacks the means."""
+    REQUIRED = "required"
 
 
 @frozen(kw_only=True)
@@ -376,6 +405,7 @@ class CheckBackup(Paced):
     """Backups that are known to be damaged."""
     seconds: float
     """How long it may take, besides the time for its size."""
+    trial: Trial = Trial.NONE
 
 
 @frozen(kw_only=True)

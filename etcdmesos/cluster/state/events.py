@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 from attrs import field, frozen
 
+from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Catalogue, Manifest
 from etcdmesos.backups.source import LATEST, Source
 from etcdmesos.cluster.restore.record import Point
@@ -294,6 +295,14 @@ class BackupVerified(Event):
     """The backup was read back, and is complete."""
 
     manifest: Manifest
+
+
+@frozen(kw_only=True)
+class BackupDrilled(Event):
+    """The answer to DrillBackup: the backup has passed, or has failed."""
+
+    ends = c.DrillBackup
+    drill: Drill
 
 
 # Restoring

@@ -24,6 +24,7 @@ from etcdmesos.cluster.state.views import (
     BackupView,
     ComparisonView,
     DefragRun,
+    DrillView,
     LeftoverView,
     RestoreView,
     SettingBack,
@@ -417,6 +418,7 @@ class Model(Stateful):
     operator_task: OperatorTask = OperatorTask()
     adoption: AdoptionView = field(factory=AdoptionView)
     backups: BackupView = field(factory=BackupView)
+    drills: DrillView = field(factory=DrillView)
     comparison: ComparisonView = field(factory=ComparisonView)
     defrag: DefragRun | None = None
     """The last or present run that frees space in etcd."""

@@ -40,6 +40,8 @@ class BackupSettings:
     jitter: float = 0.1
     """The part of the interval by which clusters differ, so that not all back up at once."""
     keep: Keep = field(factory=lambda: Keep(count=48))
+    drill_interval: float = 0.0
+    """Between two restore drills; 0: there are none."""
     again_first: float = 30.0
     """Wait after a failure; it doubles up to the interval."""
     order_again: float = 5.0

@@ -9,6 +9,7 @@ from typing import Self
 
 from attrs import evolve, field, frozen
 
+from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Catalogue, Manifest
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.reason import Reason
@@ -127,6 +128,19 @@ class BackupView:
 
 
 @frozen(kw_only=True)
+class DrillView:
+    """This scheduler's restore drills."""
+
+    last: Drill | None = None
+    saved: bool = False
+    """Whether that result is stored at the target."""
+    failure: str = ""
+    """Why the last drill could not be run; "" if it could."""
+    failures: int = 0
+    again_at: float = 0.0
+
+
+@frozen(kw_only=True)
 class LeftoverView:
     """What this scheduler has observed about the task of a leftover."""
 
@@ -218,8 +232,8 @@ class SettingBack:
     since: float
     seen_at: float = 0.0
     """When this was last looked after."""
-    refused: tuple[str, ...] = ()
-    """Damaged backups."""
+    refused: Mapping[str, str] = {}
+    """By backup: why it can't be restored."""
     point: Point | None = None
     """The backup, once it was read back and is sound."""
     saving_since: float | None = None

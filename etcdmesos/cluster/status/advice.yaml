@@ -157,6 +157,9 @@ findings:
   backup:
     means: The last backup failed, or old ones cannot be deleted
     do: The text says what the target answered; see [stores](backups.md#stores)
+  drill:
+    means: The last restore drill has failed, or drills cannot be run on the scheduler's machine
+    do: The text says why; see [restore drills](corruption.md#restore-drills)
 
 # What else `etcd-mesos-ctl status` shows.
 figures:

@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from etcdmesos.backups.drill import described as described_drill
 from etcdmesos.backups.manifest import Manifest, newest_first
+from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety.copies import drills
 from etcdmesos.cluster.state.commands import DeleteBackup
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.views import BackupRun, BackupView
@@ -34,7 +37,8 @@ def backup_stats(model: Model, now: float) -> dict[str, Any] | None:
     made = newest(view)
     return {
         "target": settings.target,
-        "newest": _described(made) if made else None,
+        "newest": _described(model, made) if made else None,
+        "last_drill": described_drill(last_drill(model)),
         "count": len(view.catalogue.backups) if view.catalogue else None,
         "next_in_seconds": round(max(0.0, view.due_at - now), 1),
         "under_way": _progress(view.run) if view.run else None,
@@ -54,7 +58,7 @@ def listed(model: Model) -> dict[str, Any]:
         "target": settings.target if settings else None,
         "s3_endpoint": settings.s3_endpoint if settings else "",
         "s3_region": settings.s3_region if settings else "",
-        "backups": [_described(manifest) for manifest in backups],
+        "backups": [_described(model, manifest) for manifest in backups],
         "trouble": str(trouble(model) or ""),
     }
 
@@ -65,7 +69,7 @@ def newest(view: BackupView) -> Manifest | None:
     return next(iter(newest_first(m for m in known if m)), None)
 
 
-def _described(manifest: Manifest) -> dict[str, Any]:
+def _described(model: Model, manifest: Manifest) -> dict[str, Any]:
     return {
         "name": manifest.name,
         "taken_at": manifest.taken_at,
@@ -78,6 +82,7 @@ def _described(manifest: Manifest) -> dict[str, Any]:
         "etcd_version": manifest.etcd_version,
         "survivor": manifest.survivor,
         "leftover": manifest.leftover,
+        "drill": described_drill(drills(model).get(manifest.name)),
         **({"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}),
     }
 
@@ -95,6 +100,9 @@ def _progress(run: BackupRun) -> dict[str, Any]:
 
 def backup_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     """What a step changed, and whether somebody should look."""
+    drill = after.drills.last
+    if drill is not None and drill is not before.drills.last:
+        yield f"{drill.backup} {drill.result}", not drill.passed
     was, view = before.backups, after.backups
     if was is view:
         return

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from attrs import Factory, field, frozen
 
+from etcdmesos.cluster.backups.drills import drill_trouble
 from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.corruption.alarm import next_step
 from etcdmesos.cluster.health import assessment
@@ -65,6 +66,7 @@ class FindingKind(enum.Enum):
     CORRUPT = "corrupt"
     NO_ACCESS = "no_access"
     BACKUP = "backup"
+    DRILL = "drill"
     PRINCIPAL = "principal"
     ETCD_VERSION = "etcd_version"
     QUOTA = "quota"
@@ -279,6 +281,8 @@ def _of_the_term(model: Model, now: float) -> Iterator[Finding]:
 def _of_backups(model: Model) -> Iterator[Finding]:
     if (reason := trouble(model)) is not None:
         yield _finding(FindingKind.BACKUP, reason)
+    if (reason := drill_trouble(model)) is not None:
+        yield _finding(FindingKind.DRILL, reason)
 
 
 def _of_the_principal(model: Model) -> Iterator[Finding]:

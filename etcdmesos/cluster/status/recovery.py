@@ -24,7 +24,7 @@ from etcdmesos.cluster.reseed.safety import watched
 from etcdmesos.cluster.reseed.seed import unverified
 from etcdmesos.cluster.reseed.stages import next_in_hold, overdue
 from etcdmesos.cluster.restore.permission import awaits_answer, unable
-from etcdmesos.cluster.restore.record import Point, Restore, Restored, RestoreStage
+from etcdmesos.cluster.restore.record import SKIPPED, Point, Restore, Restored, RestoreStage
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import (
     BeginReseed,
@@ -312,14 +312,15 @@ _RESTORE_STAGES: Mapping[RestoreStage, Callable[[Model, Restore, float], Iterabl
 
 def of_a_restore(one: Restored) -> str:
     """One that succeeded, and which writes are missing since."""
-    by = "as the operator asked" if one.by_operator else f"as {one.why}"
+    why, mark, skipped = one.why.partition(SKIPPED)
+    by = "as the operator asked" if one.by_operator else f"as {why}"
     seen = one.highest_revision
     lost = f"; the highest revision ever seen was {seen}" if seen else ""
     back = f"; `restore {one.before} -over-living` leads back" if one.before else ""
     twice = "" if one.bump else "; clients may see some revisions twice"
     return (
         f"{iso(one.at)}: restored from {one.source} of {iso(one.taken_at)}, {by}; writes after "
-        f"revision {one.revision} are missing{lost}{twice}{back}"
+        f"revision {one.revision} are missing{lost}{twice}{back}{mark}{skipped}"
     )
 
 
@@ -388,6 +389,7 @@ def _setting_back(model: Model) -> dict[str, Any] | None:
         "began": iso(model.unix_time(order.since)),
         **told,
         "failure": order.failure,
+        "refused": dict(order.refused),
     }
 
 

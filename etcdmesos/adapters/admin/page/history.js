@@ -34,10 +34,15 @@ export function past({ status }) {
   return [h("h2", {}, "Reseeds and restores"), h("ul", {}, told.map((one) => h("li", {}, one.text)))];
 }
 
+function drill({ backup, at, passed, seconds, failure }, now) {
+  const mark = h("strong", { class: `mark ${passed ? "good" : "bad"}` }, `restore drill ${passed ? "passed" : "failed"}`);
+  return h("p", {}, mark, ` ${since(at, now)} ago: ${backup} ${passed ? `was restored in ${seconds.toFixed(1)} s` : failure}`);
+}
+
 export function backups(view, redraw) {
   const { status, now } = view;
   if (status.backups === null) return null;
-  const { newest, target, next_at, under_way, failures_in_a_row, count } = status.backups;
+  const { newest, target, next_at, under_way, failures_in_a_row, count, last_drill } = status.backups;
   const coming = Date.parse(next_at) > now ? `is due at ${moment(next_at, now)} UTC` : "is taken as soon as a member can give it";
   return [
     h("h2", {}, "Backups"),
@@ -45,6 +50,7 @@ export function backups(view, redraw) {
       ? h("p", {}, h("strong", { class: "mark good" }, "verified"), ` ${since(newest.taken_at, now)} ago: `,
         `${newest.name}, revision ${newest.revision}, ${octets(newest.size)}`)
       : h("p", { class: "mark warning" }, "none yet"),
+    last_drill ? drill(last_drill, now) : null,
     failures_in_a_row ? h("p", { class: "mark bad" }, `${failures_in_a_row} failed since`) : null,
     h("p", { class: "quiet" },
       under_way ? `${under_way.name || "A backup"} is being taken (${under_way.stage})` : `The next one ${coming}`,

@@ -1,0 +1,186 @@
+"""Restores a backup into a scratch etcd, and checks what it holds.  The cluster is not touched."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import threading
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import IO
+
+from attrs import frozen
+
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.library import Damaged, Library
+from etcdmesos.adapters.backups.scratch_etcd import Scratch, private_folder, scratch_etcd
+from etcdmesos.adapters.backups.target import Target
+from etcdmesos.adapters.etcd.hashing import Hasher
+from etcdmesos.adapters.etcd.http import GatewayError
+from etcdmesos.backups.drill import Drill, NotRestorable, NotTried
+from etcdmesos.backups.manifest import Manifest
+from etcdmesos.cluster.state.commands import DrillBackup
+from etcdmesos.cluster.state.events import BackupDrilled
+from etcdmesos.errors import EtcdMesosError
+from etcdmesos.etcd.errors import is_compacted
+from etcdmesos.etcd.hashes import DataHash
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Command, Event
+from etcdmesos.statemachine.threads import OrderedWorker, Port
+
+SNAPSHOT = "snapshot.db"
+
+
+@frozen(kw_only=True)
+class Rehearsal:
+    """What a restored backup holds, and how long it took until it served."""
+
+    keys: int
+    revision: int
+    fetch_seconds: float
+    restore_seconds: float
+    start_seconds: float
+    hash_compared: bool = False
+    """Whether it has the hash that a majority of the members reported."""
+
+    @property
+    def seconds(self) -> float:
+        return self.fetch_seconds + self.restore_seconds + self.start_seconds
+
+
+@frozen(kw_only=True)
+class Tools:
+    """What restores snapshots on this machine."""
+
+    etcd: Path
+    restorer: Path | None
+    """etcdutl, before 3.5 etcdctl."""
+    version: tuple[int, ...] = ()
+    """Of `etcd`; () if it is not known."""
+    folder: Path | None = None
+    """Where scratch data goes; None for the system's temporary folder."""
+
+    def too_old_for(self, etcd_version: str) -> bool:
+        """Whether this etcd may be unable to read a snapshot of that version."""
+        theirs = tuple(int(part) for part in etcd_version.split(".")[:2] if part.isdecimal())
+        return bool(self.version) and self.version[:2] < theirs
+
+
+def rehearse(
+    library: Library, manifest: Manifest, tools: Tools, cancelled: threading.Event, seconds: float
+) -> Rehearsal:
+    """Fetch the backup within `seconds`, restore it, and compare its hash.
+
+    Raises NotRestorable if the backup is at fault, and other EtcdMesosErrors if it is not.
+    """
+    if tools.too_old_for(manifest.etcd_version):
+        raise NotTried(f"it is of etcd {manifest.etcd_version}: give -etcd-bin of that version")
+
+    def fetch(path: Path) -> None:
+        try:
+            library.fetch(manifest, path, seconds=seconds)
+        except Damaged as error:
+            raise NotRestorable(str(error).removeprefix(f"{manifest.name} ")) from None
+
+    with _restored(fetch, manifest.size, tools, cancelled) as (scratch, fetch_seconds):
+        if scratch.revision < manifest.revision:
+            raise NotRestorable(f"has revision {scratch.revision} instead of {manifest.revision}")
+        return Rehearsal(
+            hash_compared=_has_hash(scratch.hasher, manifest.data_hash),
+            keys=scratch.hasher.count_keys(),
+            revision=scratch.revision,
+            fetch_seconds=fetch_seconds,
+            restore_seconds=scratch.restore_seconds,
+            start_seconds=scratch.start_seconds,
+        )
+
+
+def try_snapshot(content: IO[bytes], size: int, tools: Tools, cancelled: threading.Event) -> None:
+    """Return if etcd starts on a snapshot without a manifest.  Raises as `rehearse` does."""
+
+    def copy(path: Path) -> None:
+        content.seek(0)
+        with path.open("wb") as file:
+            shutil.copyfileobj(content, file)
+
+    with _restored(copy, size, tools, cancelled):
+        pass
+
+
+@contextlib.contextmanager
+def _restored(
+    fetch: Callable[[Path], None], size: int, tools: Tools, cancelled: threading.Event
+) -> Iterator[tuple[Scratch, float]]:
+    """The scratch etcd, and how many seconds `fetch` took to write the snapshot."""
+    if tools.restorer is None:
+        raise NotTried("there is no etcdutl (before 3.5: etcdctl) beside etcd or on PATH")
+    etcd, tool = tools.etcd.resolve(), tools.restorer.resolve()
+    with private_folder(tools.folder, size) as folder:
+        began = time.monotonic()
+        fetch(folder / SNAPSHOT)
+        seconds = time.monotonic() - began
+        with scratch_etcd(folder / SNAPSHOT, etcd=etcd, tool=tool, cancelled=cancelled) as scratch:
+            yield scratch, seconds
+
+
+def _has_hash(hasher: Hasher, expected: DataHash | None) -> bool:
+    """True if the hashes are equal, and False if they cannot be compared, as after a compaction
+    just before the snapshot.  Raises NotRestorable if they differ."""
+    if expected is None:
+        return False
+    try:
+        found = hasher.hash_like(expected)
+    except GatewayError as error:
+        if is_compacted(str(error)):
+            return False
+        raise
+    if found == expected or found.scope != expected.scope or hasher.is_unreliable(found):
+        return found == expected
+    raise NotRestorable(
+        f"has other data than the members had: its hash at revision {expected.revision} is "
+        f"{found.value}, and a majority reported {expected.value}"
+    )
+
+
+class DrillPort(Port):
+    """A CommandPort for DrillBackup, on a thread of its own."""
+
+    carries_out = (DrillBackup,)
+    harmless = carries_out
+    expected = (EtcdMesosError, OSError)
+    knows_secrets = True
+
+    def __init__(
+        self,
+        post: Post[Event],
+        opener: Callable[[], Target],
+        cluster: str,
+        tools: Tools,
+        keys: age.PrivateKeys = age.NO_KEYS,
+        wall_clock: Callable[[], float] = time.time,  # noqa: TID251
+    ) -> None:
+        """`opener` opens the folder of that cluster, and may raise TargetFailed."""
+        super().__init__(post, OrderedWorker("drills"))
+        self._library: Callable[[], Library] = lambda: Library(opener(), cluster, wall_clock, keys)
+        self._tools = tools
+        self._wall_clock = wall_clock
+        self._cancelled = threading.Event()
+
+    def _break_off(self) -> None:
+        self._cancelled.set()
+
+    def _carry_out(self, command: Command) -> Event:
+        assert isinstance(command, DrillBackup)
+        manifest, at, began = command.manifest, self._wall_clock(), time.monotonic()
+        try:
+            found = rehearse(
+                self._library(), manifest, self._tools, self._cancelled, command.seconds
+            )
+        except NotRestorable as error:
+            seconds = round(time.monotonic() - began, 2)
+            drill = Drill(backup=manifest.name, at=at, seconds=seconds, failure=str(error))
+        else:
+            seconds, compared = round(found.seconds, 2), found.hash_compared
+            drill = Drill(backup=manifest.name, at=at, seconds=seconds, hash_compared=compared)
+        return BackupDrilled(drill=drill)

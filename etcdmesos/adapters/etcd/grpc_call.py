@@ -1,0 +1,257 @@
+"""One call of etcd's gRPC interface, by h2: executors and etcd-mesos-ctl have no grpcio.
+
+The JSON gateway sends a snapshot five times slower, and in 3.4 has no HashKV.  Nothing is read
+ahead.
+"""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+from urllib.parse import unquote
+
+from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.etcd.gateway import host_and_port
+from etcdmesos.adapters.http.client import reason_of
+from etcdmesos.errors import EtcdMesosError
+
+if TYPE_CHECKING:
+    from mmap import mmap
+
+_BLOCK_BYTES = 256 * 1024
+_WINDOW_BYTES = 16 * 1024 * 1024
+"""Large, or etcd would wait for us on a busy machine.  What is not read yet waits in the kernel."""
+MESSAGE_BYTES_MAX = 4 * 1024 * 1024
+"""gRPC's own default; etcd's messages of a snapshot have 32 KiB."""
+_PREFIX_BYTES = 5
+_STREAM = 1
+UNIX = "unix://"
+REFUSED = "refused: "
+"""Begins the text of an error that etcd itself has sent."""
+
+
+class StreamFailed(EtcdMesosError):
+    """The stream did not come to a good end; one line."""
+
+
+def messages(
+    client_url: str,
+    method: str,
+    request: bytes,
+    *,
+    idle_seconds: float,
+    seconds: float,
+    user_token: str = "",
+    who: Who | None = None,
+) -> Generator[bytes, None, None]:
+    """The messages that answer `request`, a protobuf message, until etcd says that it was all.
+
+    `idle_seconds` is how long etcd may send nothing, `seconds` how long all may take.  Raises
+    BadUsage for an address that is none, and StreamFailed.
+    """
+    deadline = time.monotonic() + seconds
+    try:
+        connection = _connected(client_url, min(idle_seconds, seconds), who)
+    except TimeoutError as error:
+        raise StreamFailed("no connection within the time limit") from error
+    except OSError as error:
+        raise StreamFailed(reason_of(error)) from error
+    with connection:
+        try:
+            metadata = [("token", user_token)] if user_token else []
+            data = _data(connection, client_url, method, request, deadline, metadata)
+            yield from _split(data)
+        except TimeoutError as error:
+            if time.monotonic() > deadline:
+                raise StreamFailed(f"not complete within {seconds:g} s") from error
+            raise StreamFailed(f"nothing was received for {idle_seconds:g} s") from error
+        except OSError as error:
+            raise StreamFailed(reason_of(error)) from error
+
+
+def _connected(client_url: str, seconds: float, who: Who | None) -> socket.socket:
+    """Raises BadUsage, StreamFailed and OSError."""
+    if client_url.startswith(UNIX):
+        return unix_socket(client_url, seconds)
+    address = host_and_port(client_url)
+    connection = socket.create_connection(address, seconds)
+    return _secured(connection, address[0], who) if client_url.startswith("https:") else connection
+
+
+def unix_socket(url: str, seconds: float) -> socket.socket:
+    """A connection to `unix://PATH`.  Raises OSError."""
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(seconds)
+        connection.connect(url.removeprefix(UNIX))
+        return connection.dup()
+
+
+def _secured(connection: socket.socket, host: str, who: Who | None) -> socket.socket:
+    """The connection with TLS.  Raises StreamFailed and OSError."""
+    if who is None:
+        connection.close()
+        raise StreamFailed("it needs a client certificate, and there is none")
+    identity = who()
+    return identity.http2_context.wrap_socket(
+        connection, server_hostname=identity.server_name or host
+    )
+
+
+def _data(
+    connection: socket.socket,
+    client_url: str,
+    method: str,
+    request: bytes,
+    deadline: float,
+    metadata: Sequence[tuple[str, str]],
+) -> Iterator[bytes]:
+    """What is sent in the stream, in pieces as they come; its end is the stream's good one."""
+    # Not at the top: an executor starts without it.
+    from h2.config import H2Configuration
+    from h2.connection import H2Connection
+    from h2.events import DataReceived, ResponseReceived, StreamEnded, StreamReset, TrailersReceived
+    from h2.exceptions import H2Error
+    from h2.settings import SettingCodes, Settings
+
+    config = H2Configuration(
+        client_side=True, header_encoding="utf-8", validate_inbound_headers=False
+    )
+    http2 = H2Connection(config)
+    window = {SettingCodes.INITIAL_WINDOW_SIZE: _WINDOW_BYTES, SettingCodes.ENABLE_PUSH: 0}
+    http2.local_settings = Settings(client=True, initial_values=window)
+    http2.initiate_connection()
+    http2.increment_flow_control_window(_WINDOW_BYTES)
+    url = "http://localhost" if client_url.startswith(UNIX) else client_url
+    scheme, _, authority = url.partition("://")
+    headers = [
+        (":method", "POST"),
+        (":scheme", scheme),
+        (":path", method),
+        (":authority", authority.rstrip("/")),
+        ("content-type", "application/grpc"),
+        ("te", "trailers"),
+        *metadata,
+    ]
+    http2.send_headers(_STREAM, headers)
+    http2.send_data(_STREAM, b"\0" + len(request).to_bytes(4, "big") + request, end_stream=True)
+    connection.sendall(http2.data_to_send())
+    while block := connection.recv(_BLOCK_BYTES):
+        if time.monotonic() > deadline:
+            raise TimeoutError
+        try:
+            events = http2.receive_data(block)
+        except H2Error as error:
+            raise StreamFailed("the answer is not gRPC") from error
+        taken, ended = 0, False
+        for event in events:
+            if isinstance(event, DataReceived):
+                taken += event.flow_controlled_length or 0
+                yield event.data or b""
+            elif isinstance(event, ResponseReceived | TrailersReceived):
+                _refuse_complaints(dict(event.headers or ()))
+            elif isinstance(event, StreamReset):
+                raise StreamFailed("the stream was cut off")
+            ended = ended or isinstance(event, StreamEnded)
+        if ended:
+            return
+        if taken:
+            http2.acknowledge_received_data(taken, _STREAM)
+        connection.sendall(http2.data_to_send())
+    raise StreamFailed("the connection was cut within the stream")
+
+
+def _refuse_complaints(headers: dict[Any, Any]) -> None:
+    """Raises StreamFailed for what says that something is wrong."""
+    status = headers.get(":status", "200")
+    if status != "200":
+        raise StreamFailed(f"HTTP status {status}, not an answer of etcd")
+    if headers.get("grpc-status", "0") != "0":
+        said = unquote(headers.get("grpc-message", "")) or f"code {headers['grpc-status']}"
+        raise StreamFailed(f"{REFUSED}{' '.join(said.split())}")
+
+
+def _split(data: Iterator[bytes]) -> Iterator[bytes]:
+    """The messages in the stream."""
+    held = bytearray()
+    for piece in data:
+        held += piece
+        while len(held) >= _PREFIX_BYTES:
+            length = int.from_bytes(held[1:_PREFIX_BYTES], "big")
+            if held[0] or length > MESSAGE_BYTES_MAX:
+                raise StreamFailed("the answer is not etcd's")
+            end = _PREFIX_BYTES + length
+            if len(held) < end:
+                break
+            yield bytes(memoryview(held)[_PREFIX_BYTES:end])
+            del held[:end]
+    if held:
+        raise StreamFailed("the stream ended within a message")
+
+
+# Protocol buffers, as far as etcd's messages need them: numbers and byte strings.
+
+
+class Message:
+    """The fields of one message, by their numbers in rpc.proto."""
+
+    def __init__(self, data: bytes) -> None:
+        """Raises StreamFailed."""
+        self._numbers: dict[int, int] = {}
+        self._texts: dict[int, list[bytes]] = {}
+        at = 0
+        try:
+            while at < len(data):
+                key, at = varint(data, at)
+                value, at = varint(data, at)
+                if key & 7 == 0:
+                    self._numbers[key >> 3] = value
+                elif key & 7 == 2 and at + value <= len(data):
+                    self._texts.setdefault(key >> 3, []).append(data[at : at + value])
+                    at += value
+                else:
+                    raise IndexError
+        except IndexError:
+            raise StreamFailed("the answer is not etcd's") from None
+
+    def number(self, field: int) -> int:
+        """As an unsigned number; 0 if it is missing."""
+        return self._numbers.get(field, 0)
+
+    def text(self, field: int) -> bytes:
+        """Empty if it is missing."""
+        return self._texts.get(field, [b""])[-1]
+
+    def parts(self, field: int) -> list[Message]:
+        """The messages in a repeated field."""
+        return [Message(data) for data in self._texts.get(field, ())]
+
+
+def encoded(fields: Mapping[int, int | bytes]) -> bytes:
+    """A message with these fields; no number is negative."""
+    return b"".join(
+        _as_varint(field << 3 | 2) + _as_varint(len(value)) + value
+        if isinstance(value, bytes)
+        else _as_varint(field << 3) + _as_varint(value)
+        for field, value in fields.items()
+    )
+
+
+def _as_varint(number: int) -> bytes:
+    return (
+        bytes([number])
+        if number < 0x80
+        else bytes([number & 0x7F | 0x80]) + _as_varint(number >> 7)
+    )
+
+
+def varint(message: bytes | mmap, at: int) -> tuple[int, int]:
+    """The number there and where it ends.  Raises IndexError."""
+    number = shift = 0
+    while True:
+        byte = message[at]
+        number |= (byte & 0x7F) << shift
+        at, shift = at + 1, shift + 7
+        if byte < 0x80:
+            return number, at

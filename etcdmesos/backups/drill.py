@@ -1,0 +1,76 @@
+"""The result of a restore drill.  It is stored beside the backup, whose manifest never changes."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import cattrs
+from attrs import asdict, field, frozen, validators
+
+from etcdmesos.errors import EtcdMesosError
+from etcdmesos.units import iso
+
+DRILL = ".drill"
+"""The suffix of its file."""
+_LATEST = 253402300800.0
+"""Unix time of the year 10000."""
+
+
+class NotRestorable(EtcdMesosError):
+    """The snapshot is at fault; the text is the rest of a sentence that begins with its name."""
+
+
+class NotTried(EtcdMesosError):
+    """This machine cannot try the snapshot now, which says nothing about the snapshot."""
+
+
+@frozen(kw_only=True)
+class Drill:
+    """A backup was restored into a scratch etcd."""
+
+    backup: str
+    at: float = field(validator=[validators.ge(0.0), validators.lt(_LATEST)])
+    """When the drill began, in Unix time."""
+    seconds: float = field(validator=[validators.ge(0.0), validators.lt(_LATEST)])
+    """How long it took to fetch the backup, restore it and start etcd, or until that failed."""
+    hash_compared: bool = False
+    """Whether the restored data had the hash that a majority of the members had reported."""
+    failure: str = ""
+    """Why it failed, as the rest of a sentence that begins with the backup's name."""
+
+    @property
+    def passed(self) -> bool:
+        return not self.failure
+
+    @property
+    def result(self) -> str:
+        """The rest of a sentence that begins with the backup's name."""
+        if not self.passed:
+            return f"failed its restore drill, as it {self.failure}"
+        hashed = "has the members' hash" if self.hash_compared else "its hash was not compared"
+        return f"passed its restore drill in {self.seconds:.1f} s, and {hashed}"
+
+
+def described(drill: Drill | None) -> dict[str, Any] | None:
+    """`drill` as the HTTP API and etcd-mesos-ctl show it."""
+    if drill is None:
+        return None
+    return {**asdict(drill), "at": iso(drill.at), "passed": drill.passed}
+
+
+_converter = cattrs.Converter()
+
+
+def encode(drill: Drill) -> bytes:
+    """`drill` as it is stored."""
+    return json.dumps(_converter.unstructure(drill), sort_keys=True, indent=2).encode() + b"\n"
+
+
+def decode(data: bytes, backup: str) -> Drill | None:
+    """The result for `backup` in `data`; None if there is none, so that the drill is repeated."""
+    try:
+        drill = _converter.structure(json.loads(data), Drill)
+    except (ValueError, TypeError, RecursionError, cattrs.BaseValidationError):
+        return None
+    return drill if drill.backup == backup else None

@@ -1,0 +1,143 @@
+"""Restore drills of snapshots of real etcd, of both versions."""
+
+import hashlib
+import queue
+import time
+from contextlib import closing
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.backups.drill import DrillPort, Tools
+from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.target import DirectoryTarget
+from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.backups.drill import Drill
+from etcdmesos.cluster.state.commands import DrillBackup
+from etcdmesos.cluster.state.events import CommandFailed
+from tests.adapters.etcd.test_hashing import hashed
+from tests.cluster import backed_up
+from tests.damage import break_entry, overwrite
+from tests.end_to_end.acknowledged import call, put
+from tests.real_etcd import PATIENCE, VERSIONS, binary, enable_users, etcd_cluster, etcdctl
+
+pytestmark = pytest.mark.real
+NAME = backed_up.name_at(0)
+CLUSTER = backed_up.manifest(NAME).cluster
+
+
+class Source:
+    """One member with a few keys, and a folder for its backup."""
+
+    def __init__(self, cluster, folder):
+        self.cluster, self.version, self.folder = cluster, cluster.version, folder
+        self.url = cluster.members[0].client_url
+        self.database = cluster.members[0].folder / "data/member/snap/db"
+        for name in ("backups", "scratch"):
+            (folder / name).mkdir()
+        put(self.url, "account", "balance=1000")
+        put(self.url, "unread", "x")
+        self.hash = hashed(cluster).hashes["m0"]
+        tool = binary(self.version, "etcdctl" if self.version < "3.5" else "etcdutl")
+        version = tuple(map(int, self.version.split(".")))
+        self.tools = Tools(
+            etcd=binary(self.version), restorer=tool, version=version, folder=folder / "scratch"
+        )
+
+    def target(self):
+        return DirectoryTarget(self.folder / "backups")
+
+    def library(self):
+        return Library(self.target(), CLUSTER, time.time)
+
+    def backup(self, user=""):
+        file = self.folder / "backups" / f"{NAME}.db"
+        etcdctl(self.version, self.url, "snapshot", "save", str(file), user=user)
+        content = file.read_bytes()
+        manifest = evolve(
+            backed_up.manifest(NAME),
+            revision=self.hash.revision,
+            etcd_version=self.version,
+            size=len(content),
+            sha256=hashlib.sha256(content).hexdigest(),
+            data_hash=self.hash,
+        )
+        self.library().count(manifest, seconds=PATIENCE)
+        return manifest
+
+    def drill(self, manifest, **tools):
+        events = queue.SimpleQueue()
+        with closing(
+            DrillPort(events.put, self.target, CLUSTER, evolve(self.tools, **tools))
+        ) as port:
+            port.submit(DrillBackup(manifest=manifest, seconds=PATIENCE))
+            event = events.get(timeout=4 * PATIENCE)
+        assert not list((self.folder / "scratch").iterdir())
+        return event if isinstance(event, CommandFailed) else event.drill
+
+
+@pytest.fixture(params=VERSIONS)
+def source(request, tmp_path):
+    with etcd_cluster(request.param, 1, tmp_path / "etcd") as cluster:
+        yield Source(cluster, tmp_path)
+
+
+def test_passes_with_later_writes_users_and_an_alarm(source):
+    put(source.url, "later", "yes")
+    call(source.url, "/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "CORRUPT"})
+    enable_users(source.version, source.url, "root:secret")
+    drill = source.drill(source.backup(user="root:secret"))
+    assert (drill.failure, drill.hash_compared) == ("", True)
+
+
+def test_fails_for_a_changed_value(source):
+    overwrite(source.database, b"balance=1000", b"balance=9000")
+    assert "has other data than the members had" in source.drill(source.backup()).failure
+
+
+def test_fails_if_etcd_cannot_start(source):
+    break_entry(source.database, b"unread")
+    failure = source.drill(source.backup()).failure
+    assert failure.startswith("does not restore: ")
+    assert "unmarshal" in failure
+
+
+def test_passes_without_the_hash_after_a_compaction(source):
+    Gateway(source.url, PATIENCE).compact(put(source.url, "account", "closed"))
+    drill = source.drill(source.backup())
+    assert (drill.failure, drill.hash_compared) == ("", False)
+
+
+def test_does_not_blame_the_backup_for_this_machine(source):
+    manifest = source.backup()
+    abandoned = source.folder / "scratch" / "etcd-mesos-drill-killed"
+    abandoned.mkdir()
+    (abandoned / "locked").touch()
+    killed = source.folder / "killed"
+    killed.write_text("#!/bin/sh\nkill -KILL $$\n")
+    killed.chmod(0o755)
+    assert "status -9" in source.drill(manifest, etcd=killed).reason
+    assert "MiB are needed" in source.drill(evolve(manifest, size=2**60)).reason
+    assert "-scratch-dir" in source.drill(manifest, folder=source.folder / "missing").reason
+    assert "no etcdutl" in source.drill(manifest, restorer=None).reason
+    assert "of etcd 3.9.0" in source.drill(evolve(manifest, etcd_version="3.9.0")).reason
+
+
+@pytest.mark.parametrize("source", VERSIONS[-1:], indirect=True)
+def test_the_result_is_stored_and_deleted_with_its_backup(source):
+    source.backup()
+    drill = Drill(backup=NAME, at=1.0, seconds=2.0, failure="does not restore")
+    source.library().save_drill(drill)
+    library = source.library()
+    assert library.catalogue().drills == {NAME: drill}
+    for garbage in (
+        b"",
+        b"[]",
+        b"\xff",
+        b'{"backup": "%s", "at": NaN, "seconds": 1}' % NAME.encode(),
+    ):
+        (source.folder / "backups" / f"{NAME}.drill").write_bytes(garbage)
+        library = source.library()
+        assert (library.catalogue().drills, len(library.catalogue().backups)) == ({}, 1)
+    library.delete(NAME)
+    assert not list((source.folder / "backups").iterdir())

@@ -1,0 +1,92 @@
+"""The members' hashes, from real etcd of both versions."""
+
+import queue
+import threading
+from contextlib import closing
+
+import pytest
+
+from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.port import EtcdHashing
+from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.cluster.state.commands import HashData, HashMembers
+from etcdmesos.etcd.hashes import compare
+from tests.damage import overwrite
+from tests.end_to_end.acknowledged import call, coded, put
+from tests.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster
+from tests.waiting import until
+
+pytestmark = pytest.mark.real
+
+
+@pytest.fixture(params=VERSIONS)
+def cluster(request, tmp_path):
+    with etcd_cluster(request.param, 3, tmp_path / "etcd") as made:
+        yield made
+
+
+def hashed(cluster, user=None, cluster_id=""):
+    events = queue.SimpleQueue()
+    members = tuple(HashData(member=m.name, client_url=m.client_url) for m in cluster.members)
+    with closing(EtcdHashing(events.put, user=user)) as port:
+        port.submit(HashMembers(cluster_id=cluster_id, members=members, seconds=PATIENCE))
+        return events.get(timeout=4 * PATIENCE)
+
+
+def all_compared(cluster, user=None):
+    def complete():
+        found = compare(hashed(cluster, user).hashes, 2)
+        return found if len(found.hashes) == 3 else None
+
+    return until(complete, "all three hashes can be compared")
+
+
+def test_finds_a_changed_byte_in_an_idle_compacted_cluster_with_users(cluster):
+    """At the compacted revision 3.4 refuses a hash by number, and 3.5 has a stored one."""
+    url = cluster.members[0].client_url
+    put(url, "account", "balance=1000")
+    Gateway(url, PATIENCE).compact(put(url, "later", "yes"))
+    enable_users(cluster.version, url, "root:secret")
+    root = EtcdUser(lambda: ("root", "secret"))
+    assert all_compared(cluster, root).differing == set()
+    overwrite(cluster.members[1].folder / "data/member/snap/db", b"balance=1000", b"balance=9000")
+    assert all_compared(cluster, root).differing == {"m1"}
+    refused = hashed(cluster)
+    assert (refused.hashes, len(refused.failures)) == ({}, 3)
+
+
+def test_ignores_another_cluster_and_a_dead_member(cluster):
+    assert "another cluster" in hashed(cluster, cluster_id="1" * 16).failures["m0"]
+    cluster.members[0].kill()
+    found = hashed(cluster, cluster_id=cluster.members[1].status().cluster_id)
+    assert (set(found.hashes), set(found.failures)) == ({"m1", "m2"}, {"m0"})
+
+
+def test_members_never_differ_while_a_client_deletes_and_compacts(cluster):
+    """Some compactions leave no key, and then etcd also hashes what it has yet to delete."""
+    url, done, compactions = cluster.members[0].client_url, threading.Event(), []
+    every = {"key": coded("k"), "range_end": coded("l")}
+
+    def churn():
+        while not done.is_set():
+            for batch in range(12):
+                puts = [{"request_put": {"key": coded(f"k{batch}-{n}")}} for n in range(120)]
+                call(url, "/v3/kv/txn", {"success": puts})
+            revision = call(url, "/v3/kv/deleterange", every)["header"]["revision"]
+            call(url, "/v3/kv/compaction", {"revision": revision})
+            compactions.append(revision)
+            done.wait(0.05)
+
+    client = threading.Thread(target=churn)
+    client.start()
+    agreed = 0
+    try:
+        while client.is_alive() and (agreed < 50 or len(compactions) < 15):
+            found = compare(hashed(cluster).hashes, 2)
+            assert not found.differing
+            assert not found.split
+            agreed += found.agreed is not None
+    finally:
+        done.set()
+        client.join()
+    assert agreed >= 50
