@@ -14,6 +14,7 @@ pytestmark = real_mesos.needed
 BENCH = ROOT / "bench"
 SHORTEST = {
     "backup": ["-mebibytes=8", "-runs=1", "ETCD"],
+    "corruption": ["-mebibytes=8", "-seconds=4", "ETCD"],
     "heal": ["-runs=1", "ETCD"],
     "proxy": ["-runs=1", "ETCD"],
     "reseed": ["-runs=1", "ETCD"],
@@ -25,7 +26,7 @@ SHORTEST = {
     "tls": ["-size=1", "-runs=1", "ETCD"],
 }
 SHARED = {"stand", "state_reading"}
-LONG = {"backup", "heal", "proxy", "reseed", "restart", "simulation", "tls"}
+LONG = {"backup", "corruption", "heal", "proxy", "reseed", "restart", "simulation", "tls"}
 """The others, `start` with a cluster among them, are run every time."""
 
 

@@ -176,6 +176,14 @@ def test_a_backup_is_taken(cluster) -> None:
     assert "is complete" in cluster.ctl("backup", "now", "-wait")
 
 
+def test_the_members_are_compared_and_a_backup_passes_its_drill(cluster) -> None:
+    cluster.ctl("backup", "now", "-wait")
+    compared = stats(cluster.admin)["comparison"]
+    assert (len(compared["hashes"]), compared["failure"]) == (3, "")
+    verify = ("backup", "verify", "-restore", f"-etcd-bin={etcd_binary(VERSION)}")
+    assert "its hash is that of the members" in cluster.ctl(*verify)
+
+
 def test_a_dead_member_is_replaced_and_a_lost_majority_reseeded(cluster) -> None:
     """The new ones have certificates of their own, and the data is there."""
     first, *_ = [member["name"] for member in cluster.members()]
