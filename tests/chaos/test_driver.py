@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests import real_mesos
+from tests.chaos.faults import FLIP
 
 ROOT = Path(__file__).resolve().parents[2]
 FAULTS = "host_cut_off,member_restarted,etcd_frozen,disk_full,member_and_data_lost,etcd_killed"
@@ -29,3 +30,13 @@ def test_a_minute_of_faults_breaks_no_promise():
     assert told, last
     requests, unanswered = (int(number.replace(",", "")) for number in told.groups())
     assert requests - unanswered > 300
+
+
+@real_mesos.needed
+@pytest.mark.real
+@pytest.mark.timeout(900)
+def test_a_member_with_a_flipped_byte_is_reported_and_replaced() -> None:
+    command = [sys.executable, "-m", "tests.chaos.driver", "0.1", "3454", "6", "0.2", FLIP]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "bytes flipped: 1" in done.stdout
