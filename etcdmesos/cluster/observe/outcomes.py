@@ -16,6 +16,7 @@ from etcdmesos.cluster.moving.adoption import not_found
 from etcdmesos.cluster.observe.mesos import framework_removed, not_subscribed
 from etcdmesos.cluster.observe.store import uninstalled
 from etcdmesos.cluster.observe.tasks import explain_end, take_silence
+from etcdmesos.cluster.reseed.safety import stop_watching
 from etcdmesos.cluster.restore.stages import take_restore_outcome as restore_settled
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -180,6 +181,14 @@ def _suppress_failed(context: Context, _command: c.Command) -> Context:
     return context.update(mesos=mesos)
 
 
+def _revive_settled(context: Context, command: c.Command) -> Context:
+    """Without offers no member could be restarted on its data, so that time does not count towards
+    a reseed."""
+    if isinstance(context.event, e.CommandDone):
+        return context
+    return stop_watching(_suppress_failed(context, command))
+
+
 def _subscribe_failed(context: Context, _command: c.Command) -> Context:
     if isinstance(context.event, e.CommandDone) or context.model.mesos.subscribed:
         return context
@@ -281,7 +290,7 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
     c.DestroyVolumes: _destruction_settled,
     c.Reconcile: _reconcile_settled,
     c.Suppress: _suppress_failed,
-    c.Revive: _suppress_failed,
+    c.Revive: _revive_settled,
     c.Subscribe: _subscribe_failed,
     c.Teardown: _teardown_settled,
     c.DeleteRecord: _deletion_settled,
