@@ -223,9 +223,13 @@ def wanted(library: Library, values: Values) -> Manifest:
     name = "" if values["backup"] == LATEST else values["backup"]
     if name and not is_name(name):
         raise BadUsage(f"{name}: is not the name of a backup; `backup list` shows them")
-    found = [m for m in library.catalogue().backups if m.name == name or not (name or m.leftover)]
+    catalogue = library.catalogue()
+    found = [m for m in catalogue.backups if m.name == name or not (name or m.leftover)]
     if not found:
         raise NoBackup(f"there is no backup {name}".rstrip() + f" of {values['cluster_name']}")
+    drill = catalogue.drills.get(found[0].name)
+    if drill is not None and not drill.passed and not name:
+        raise NoBackup(f"{drill.backup} {drill.result}: name the backup that you want")
     return found[0]
 
 

@@ -108,7 +108,8 @@ def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
         listed = here.ctl("backup", "list")
         assert "restored in" in listed
         assert [line for line in listed.splitlines() if bad in line and "FAILED" in line]
-        assert "failed its restore drill" in here.ctl("backup", "verify", bad, status=1)
+        for words in (("backup", "verify", bad), ("restore", "-prefix=key-")):
+            assert f"{bad} failed its restore drill" in here.ctl(*words, status=1)
 
         said = here.ctl("restore", "-over-living", "-older", "-wait")
         assert f"restored from {good}" in said
