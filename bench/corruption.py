@@ -64,9 +64,7 @@ def write(port: int, pipe: Connection) -> None:
     due = time.monotonic()
     while not pipe.poll(max(0.0, due - time.monotonic())):
         connection.request("POST", "/v3/kv/put", '{"key": "aw==", "value": "dg=="}')
-        answer = connection.getresponse()
-        assert answer.status == 200, answer.read()
-        answer.read()
+        connection.getresponse().read()  # one that times out counts with its time
         writes.append((due, time.monotonic() - due))
         due += 1 / RATE
     pipe.send(writes)
@@ -80,7 +78,8 @@ def clients(members: Sequence[BareMember]) -> Iterator[list[Write]]:
     for member, (_, theirs) in zip(members, pipes, strict=True):
         spawn.Process(target=write, args=(member.client, theirs), daemon=True).start()
     yield writes
-    for ours, _ in pipes:
+    for ours, theirs in pipes:
+        theirs.close()
         ours.send(None)
         writes += ours.recv()
 
@@ -88,7 +87,7 @@ def clients(members: Sequence[BareMember]) -> Iterator[list[Write]]:
 def compared(members: Sequence[BareMember]) -> DataHash:
     """As the scheduler does it."""
     hashers = {one.name: Hasher(url_of(one), LIMIT, lambda call: call("")) for one in members}
-    found = compare(hash_members(hashers)[0], len(members))
+    found = compare(hash_members(hashers, LIMIT)[0], len(members))
     assert found.agreed is not None, found
     return found.agreed
 

@@ -272,8 +272,11 @@ class Code(enum.Enum):
     )
     NO_MAJORITY_AGREES = (
         "the members' data differs at revision {revision} ({hashes}) and no majority agrees, so no "
-        "member is replaced: find out which data is right, and remove the other members"
+        "member is added or replaced: find out which data is right, and remove the other members "
+        "with etcdctl member remove"
     )
+    NOT_COMPARED = "the members' data cannot be compared, so corruption is not found: {said}"
+    WAITING_FOR_EQUAL_DATA = "no member is added while the members' data differs"
     CORRUPT_DATA_KEPT = (
         "{member} was removed as corrupt; its data is kept on {hostname}[ in {path}] until {until}"
     )

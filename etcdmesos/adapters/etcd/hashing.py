@@ -1,6 +1,8 @@
 """Asks members for the hashes of their data.
 
-A member applies no writes while it hashes, so the members are asked one after the other.
+A member applies no writes during HashKV, which takes a hundred times longer if its database is not
+in memory.  So each member first reads its database by the call Hash, which holds up nothing.  Then
+the members are asked one after the other.
 """
 
 from __future__ import annotations
@@ -43,6 +45,18 @@ class Hasher:
     cluster_id: str = ""
     """Answers of any other cluster are errors; "" accepts all."""
     who: Who | None = field(default=None, repr=False)
+
+    def warm_up(self, seconds: float) -> None:
+        """Return once the member has read its whole database within so many seconds."""
+        for _ in range(2):
+            began = time.monotonic()
+            self._call("Maintenance/Hash", {})
+            if (took := time.monotonic() - began) <= seconds:
+                return
+        raise GatewayError(
+            Outcome.REFUSED,
+            f"it would apply no writes for {took:.0f} s: give it more memory or CPU",
+        )
 
     def hash_at(self, revision: int) -> DataHash:
         """The hash up to `revision`; 0 is the newest one."""
@@ -118,17 +132,27 @@ def _header(answer: Message) -> Message:
     return Message(answer.text(_HEADER))
 
 
-def hash_members(members: Mapping[str, Hasher]) -> tuple[dict[str, DataHash], dict[str, str]]:
-    """By name, the members' hashes at the revision of the first one, and why others have none."""
+def hash_members(
+    members: Mapping[str, Hasher], stall: float
+) -> tuple[dict[str, DataHash], dict[str, str]]:
+    """By name, the members' hashes at the revision of the first one, and why others have none.
+    A member is skipped if it would apply no writes for more than `stall` seconds."""
+    skipped: dict[str, str] = {}
+    for name, member in members.items():
+        try:
+            member.warm_up(stall)
+        except GatewayError as error:
+            skipped[name] = str(error)
+    ready = {name: member for name, member in members.items() if name not in skipped}
     for _ in range(ROUNDS):
-        hashes, failures = _round(members)
+        hashes, failures = _round(ready)
         compacted = any(map(is_compacted, failures.values()))
         if not compacted and len({one.scope for one in hashes.values()}) <= 1:
             break
     differ = len(set(hashes.values())) > len({one.scope for one in hashes.values()})
     if differ and all(members[name].is_unreliable(one) for name, one in hashes.items()):
         return {}, dict.fromkeys(members, "a compaction may be in progress")
-    return hashes, failures
+    return hashes, {**skipped, **failures}
 
 
 def _round(members: Mapping[str, Hasher]) -> tuple[dict[str, DataHash], dict[str, str]]:

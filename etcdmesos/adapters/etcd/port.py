@@ -303,7 +303,7 @@ class EtcdHashing(_ToMembers):
     def _carry_out(self, command: Command) -> Event:
         assert isinstance(command, HashMembers)
         members = {one.member: self._hasher(one, command) for one in command.members}
-        hashes, failures = hash_members(members)
+        hashes, failures = hash_members(members, command.stall)
         return MembersHashed(cluster_id=command.cluster_id, hashes=hashes, failures=failures)
 
     def _hasher(self, member: ToMember, command: HashMembers) -> Hasher:

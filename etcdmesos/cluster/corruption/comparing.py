@@ -19,6 +19,7 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.views import ComparisonView
 from etcdmesos.etcd.hashes import DataHash, compare
+from etcdmesos.protocol.orders import COPIED
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 
@@ -27,6 +28,10 @@ AGAIN = 5.0
 doubles while nothing is decided."""
 HASH_WITHIN = 20.0
 """Seconds that a member may take for its hash, plus the time for the size of its database."""
+STALL, HASHED = 5.0, 512 * 1024 * 1024
+"""A member may apply no writes for so many seconds, plus one for each so many bytes."""
+REPEATS_REPORTED = 8
+"""So many comparisons in a row without a result take about ten minutes."""
 
 
 def plan_comparison(context: Context) -> Context:
@@ -45,6 +50,7 @@ def plan_comparison(context: Context) -> Context:
         cluster_id=model.record.cluster_id,
         members=tuple(HashData(member=member.name, **member.reached) for member in members),
         seconds=HASH_WITHIN + copying(model),
+        stall=STALL + copying(model) * COPIED / HASHED,
     )
     begun = evolve(view, asked_at=context.now, due_at=context.now + model.settings.compare_interval)
     return context.update(comparison=begun).ask(command)
@@ -157,3 +163,8 @@ def agreed_since(model: Model, member: Member, since: float) -> DataHash | None:
     view = model.comparison
     agrees = view.last_asked_at >= since and view.last.hashes.get(member.name) == view.last.agreed
     return view.last.agreed if agrees else None
+
+
+def not_compared(model: Model) -> str:
+    """Why the members have not been compared for a while; "" if they have been."""
+    return model.comparison.failure if model.comparison.repeats >= REPEATS_REPORTED else ""

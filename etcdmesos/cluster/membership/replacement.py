@@ -242,7 +242,7 @@ def next_change(model: Model, state: Assessment, now: float) -> Due:
             entries = tuple(f"{entry.name} ({entry.id})" for entry in foreign)
             return Blocked(why=Reason(Code.FOREIGN_MEMBERS, members=entries))
     if disagree(model) and (lacks_member(model, state) or _invited(model, state)):
-        return Blocked(why=Reason(Code.COMPARING_MEMBERS))
+        return Blocked(why=Reason(Code.WAITING_FOR_EQUAL_DATA))
     if lacks_member(model, state):
         return _addition(model, now)
     if ailing := reasons_to_replace(model, now):

@@ -8,6 +8,7 @@ allowed.
 from __future__ import annotations
 
 import enum
+import math
 
 from attrs import field, frozen
 
@@ -293,6 +294,8 @@ class HashMembers(Paced):
     members: tuple[HashData, ...]
     seconds: float
     """How long each may take."""
+    stall: float = math.inf
+    """For how many seconds each may apply no writes."""
 
 
 # Certificates

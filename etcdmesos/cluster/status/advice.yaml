@@ -124,6 +124,9 @@ findings:
   corrupt:
     means: A member's data differs from that of the others, or etcd has raised CORRUPT
     do: If a majority agrees, the scheduler replaces the member and disarms the alarm.  Check that machine's disk and memory.  Otherwise see [corruption](corruption.md#if-no-majority-agrees)
+  not_compared:
+    means: The members' data could not be compared for ten minutes
+    do: The text has each member's error; see [comparing the members](corruption.md#comparing-the-members)
   no_access:
     means: etcd refuses this scheduler.  The cluster serves, but nothing is repaired
     do: Give the scheduler [a user](etcd.md#users-and-roles), or [the authority](tls.md#the-authority) that members trust

@@ -13,6 +13,7 @@ from attrs import Factory, field, frozen
 from etcdmesos.cluster.backups.drills import drill_trouble
 from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.corruption.alarm import next_step
+from etcdmesos.cluster.corruption.comparing import not_compared
 from etcdmesos.cluster.health import assessment
 from etcdmesos.cluster.health.assessment import (
     FRESH_INTERVALS,
@@ -64,6 +65,7 @@ class FindingKind(enum.Enum):
     NEAR_QUOTA = "near_quota"
     NOSPACE = "nospace"
     CORRUPT = "corrupt"
+    NOT_COMPARED = "not_compared"
     NO_ACCESS = "no_access"
     BACKUP = "backup"
     DRILL = "drill"
@@ -234,6 +236,8 @@ def _of_alarms(model: Model, state: Assessment) -> Iterator[Finding]:
 def _of_corruption(model: Model) -> Iterator[Finding]:
     for name, reason in corruption(model):
         yield _finding(FindingKind.CORRUPT, reason, name)
+    if said := not_compared(model):
+        yield _finding(FindingKind.NOT_COMPARED, Reason(Code.NOT_COMPARED, said=said))
 
 
 def _of_progress(model: Model, state: Assessment, now: float) -> Iterator[Finding]:

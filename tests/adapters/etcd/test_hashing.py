@@ -25,11 +25,11 @@ def cluster(request, tmp_path):
         yield made
 
 
-def hashed(cluster, user=None, cluster_id=""):
+def hashed(cluster, user=None, cluster_id="", **more):
     events = queue.SimpleQueue()
     members = tuple(HashData(member=m.name, client_url=m.client_url) for m in cluster.members)
     with closing(EtcdHashing(events.put, user=user)) as port:
-        port.submit(HashMembers(cluster_id=cluster_id, members=members, seconds=PATIENCE))
+        port.submit(HashMembers(cluster_id=cluster_id, members=members, seconds=PATIENCE, **more))
         return events.get(timeout=4 * PATIENCE)
 
 
@@ -60,6 +60,11 @@ def test_ignores_another_cluster_and_a_dead_member(cluster):
     cluster.members[0].kill()
     found = hashed(cluster, cluster_id=cluster.members[1].status().cluster_id)
     assert (set(found.hashes), set(found.failures)) == ({"m1", "m2"}, {"m0"})
+
+
+def test_skips_members_whose_writes_would_wait_too_long(cluster):
+    found = hashed(cluster, stall=0.0)
+    assert (found.hashes, "would apply no writes" in found.failures["m2"]) == ({}, True)
 
 
 def test_members_never_differ_while_a_client_deletes_and_compacts(cluster):
