@@ -108,8 +108,11 @@ def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
         listed = here.ctl("backup", "list")
         assert "restored in" in listed
         assert [line for line in listed.splitlines() if bad in line and "FAILED" in line]
-        for words in (("backup", "verify", bad), ("restore", "-prefix=key-")):
-            assert f"{bad} failed its restore drill" in here.ctl(*words, status=1)
+        assert f"{bad} failed its restore drill" in here.ctl("backup", "verify", bad, status=1)
+
+        # Another backup is taken at once, and has the same damage.
+        until(lambda: len(list(stored.parent.glob("*-e2.drill"))) == 1, "the next backup's drill")
+        assert "failed its restore drill" in here.ctl("restore", "-prefix=key-", status=1)
 
         said = here.ctl("restore", "-over-living", "-older", "-wait")
         assert f"restored from {good}" in said
