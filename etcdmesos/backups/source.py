@@ -17,6 +17,7 @@ from etcdmesos.backups.manifest import (
     newest_first,
     origin_in,
 )
+from etcdmesos.backups.moment import Moment
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
 LATEST = "latest"
@@ -26,16 +27,19 @@ _ELSEWHERE = ("s3", "hdfs", "http", "https")
 
 @frozen(kw_only=True)
 class Source:
-    """At most one is set; none is the newest backup that counts."""
+    """At most one of `name` and `path` is set; none is the newest backup that counts."""
 
     name: str = ""
     """Of a backup; its whole address, which may end in `latest`, where it is another cluster's or
     lies elsewhere."""
     path: str = ""
     """A snapshot, or a member's data directory, on the host of the scheduler."""
+    at: Moment | None = None
+    """None: the end of the change log for the newest backup, and else the snapshot as it is."""
 
     def __str__(self) -> str:
-        return self.name or (_FILE + self.path if self.path else LATEST)
+        what = self.name or (_FILE + self.path if self.path else LATEST)
+        return what if self.at is None else f"{what} at {self.at}"
 
     @property
     def folder(self) -> str:
@@ -46,7 +50,7 @@ class Source:
     def there(self) -> Source:
         """The same as it is called in that folder."""
         last = self.name.rpartition("/")[2]
-        return Source(name="" if last == LATEST else last)
+        return Source(name="" if last == LATEST else last, at=self.at)
 
     @property
     def newest(self) -> bool:

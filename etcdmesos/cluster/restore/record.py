@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 from attrs import frozen
 
+from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import Source
 
 
@@ -47,6 +48,13 @@ class Point:
     """Its path on the scheduler's host, if it is not a backup at the target."""
     etcd_version: str = ""
     """The version of the etcd that it was taken from; "" if that is not known."""
+    moment: Moment | None = None
+    """The revision and time that the change log has moved the backup to; None if it has not.  The
+    other fields describe the result."""
+    closed: bool = False
+    """The cluster was stopped for good at this revision, so no write is missing."""
+    caveat: str = ""
+    """How it differs from the cluster at that moment; "" if it does not."""
 
 
 @frozen(kw_only=True)

@@ -15,9 +15,10 @@ import cattrs
 from attrs import evolve, frozen
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
+from etcdmesos.backups.source import Source
 from etcdmesos.cluster.moving.record import LeftOutside, Move, MoveStage, Outside
 from etcdmesos.cluster.reseed.record import Reseed, Reseeded
-from etcdmesos.cluster.restore.record import Restore, Restored
+from etcdmesos.cluster.restore.record import Point, Restore, Restored
 from etcdmesos.errors import RecordTooNew, RecordUnreadable
 from etcdmesos.mesos import json_text
 from etcdmesos.mesos.resources import Claim
@@ -559,6 +560,13 @@ _converter.register_unstructure_hook(Member, _write_member)
 _converter.register_structure_hook(Member, _read_member)
 _converter.register_unstructure_hook(
     Rollout, make_dict_unstructure_fn(Rollout, _converter, without_backup=_later)
+)
+_converter.register_unstructure_hook(
+    Source, make_dict_unstructure_fn(Source, _converter, at=_later)
+)
+_converter.register_unstructure_hook(
+    Point,
+    make_dict_unstructure_fn(Point, _converter, moment=_later, closed=_later, caveat=_later),
 )
 _converter.register_unstructure_hook(
     Reseed,

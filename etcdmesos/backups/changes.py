@@ -1,0 +1,166 @@
+"""The change log's values, and the format of its segments.
+
+A segment holds consecutive revisions of one cluster.  Its file is a line of JSON, the revisions,
+and the SHA-256 of all before it.  Its name says which revisions and times it covers, so a listing
+is enough to plan a restore.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+import struct
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from attrs import frozen
+
+from etcdmesos.backups.manifest import YEAR_10000
+from etcdmesos.errors import EtcdMesosError
+
+
+class Change(NamedTuple):
+    """One put or delete."""
+
+    deleted: bool
+    entry: bytes
+    """The KeyValue message as etcd stores it; for a delete it has the key alone."""
+
+
+class Revision(NamedTuple):
+    """All changes of one transaction, in their order."""
+
+    number: int
+    at: float
+    """When it reached the scheduler, in Unix time."""
+    changes: tuple[Change, ...]
+    leases: tuple[tuple[int, int], ...] = ()
+    """The ID (unsigned) of each lease that its puts use, and its TTL in seconds; 0 if unknown."""
+
+    @property
+    def size(self) -> int:
+        """About how many bytes of memory it takes."""
+        return 200 + sum(100 + len(change.entry) for change in self.changes)
+
+
+class Users(NamedTuple):
+    """Tells one state of etcd's users and roles from another."""
+
+    revision: int
+    """etcd's auth revision; at least 1."""
+    enabled: bool
+
+
+_NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,15})-(\d{1,15})(-closed)?\.seg")
+
+
+@frozen(kw_only=True, order=True)
+class Extent:
+    """What a segment covers.  At `since` the cluster had revision `after` or a newer one, and at
+    `until` it had `last`."""
+
+    after: int
+    last: int
+    since: float
+    until: float
+    """Unix times, to the millisecond."""
+    closed: bool = False
+    """The cluster was stopped for good at `last`."""
+
+    @property
+    def file(self) -> str:
+        times = f"{round(self.since * 1000)}-{round(self.until * 1000)}"
+        return f"{self.after}-{self.last}-{times}{'-closed' if self.closed else ''}.seg"
+
+    @classmethod
+    def of_file(cls, file: str) -> Extent | None:
+        """None if that is not the name of a segment."""
+        match = _NAME.fullmatch(file)
+        if match is None:
+            return None
+        after, last, since, until = map(int, match.groups()[:4])
+        found = cls(
+            after=after, last=last, since=since / 1000, until=until / 1000, closed=bool(match[5])
+        )
+        plausible = after <= last and found.since <= found.until < YEAR_10000
+        return found if plausible and found.file == file else None
+
+
+@frozen(kw_only=True)
+class Segment:
+    """The revisions above `extent.after`, up to `extent.last`, without a gap."""
+
+    cluster_id: str
+    extent: Extent
+    revisions: tuple[Revision, ...] = ()
+    users: tuple[tuple[float, Users], ...] = ()
+    """Since when the users have been in which state, oldest first."""
+
+
+class Missed(EtcdMesosError):
+    """A member cannot send the next revision, as it has compacted it."""
+
+
+class BadSegment(EtcdMesosError):
+    """The file is not the segment that its name says; the rest of a sentence about it."""
+
+
+FORMAT = 1
+_REVISION = struct.Struct(">dII")
+"""Time, number of changes, number of leases."""
+_CHANGE = struct.Struct(">?I")
+"""Whether it is a delete, length of the entry."""
+_LEASE = struct.Struct(">QQ")
+_HASH_BYTES = hashlib.sha256().digest_size
+
+
+def encode(segment: Segment) -> bytes:
+    """`segment` as it is stored."""
+    header = {
+        "format": FORMAT,
+        "cluster_id": segment.cluster_id,
+        "file": segment.extent.file,
+        "users": [[at, *users] for at, users in segment.users],
+    }
+    parts = [json.dumps(header).encode(), b"\n"]
+    for _, at, changes, leases in segment.revisions:
+        parts.append(_REVISION.pack(at, len(changes), len(leases)))
+        for deleted, entry in changes:
+            parts += _CHANGE.pack(deleted, len(entry)), entry
+        parts += (_LEASE.pack(*lease) for lease in leases)
+    content = b"".join(parts)
+    return content + hashlib.sha256(content).digest()
+
+
+def decode(data: bytes, cluster_id: str, extent: Extent) -> Segment:
+    """The segment in `data`, which must be of that cluster and extent.  Raises BadSegment."""
+    if hashlib.sha256(memoryview(data)[:-_HASH_BYTES]).digest() != data[-_HASH_BYTES:]:
+        raise BadSegment("is damaged: it does not end in its own hash")
+    try:
+        start = data.index(b"\n") + 1
+        header = json.loads(data[:start])
+        if header["format"] != FORMAT:
+            raise BadSegment("was written by a newer version")
+        if (header["cluster_id"], header["file"]) != (cluster_id, extent.file):
+            raise BadSegment("is damaged: it holds another segment")
+        users = tuple((float(at), Users(int(n), bool(on))) for at, n, on in header["users"])
+        revisions = tuple(_revisions(data, start, extent))
+    except (ValueError, KeyError, TypeError, RecursionError, struct.error):
+        raise BadSegment("is damaged: it cannot be read") from None
+    return Segment(cluster_id=cluster_id, extent=extent, revisions=revisions, users=users)
+
+
+def _revisions(data: bytes, at: int, extent: Extent) -> Iterator[Revision]:
+    for number in range(extent.after + 1, extent.last + 1):
+        time, change_count, lease_count = _REVISION.unpack_from(data, at)
+        at += _REVISION.size
+        changes = []
+        for _ in range(change_count):
+            deleted, length = _CHANGE.unpack_from(data, at)
+            at += _CHANGE.size + length
+            changes.append(Change(deleted, data[at - length : at]))
+        leases, at = data[at : at + lease_count * _LEASE.size], at + lease_count * _LEASE.size
+        yield Revision(number, time, tuple(changes), tuple(_LEASE.iter_unpack(leases)))
+    if at != len(data) - _HASH_BYTES:
+        raise ValueError("its length is wrong")
