@@ -1,11 +1,16 @@
 """The layout of etcd's database file, a B+ tree of bbolt pages (`page.go` and `bucket.go` there).
 
 Numbers are in the byte order of the machine that wrote them: little endian wherever Mesos runs.
+A page is passed around as its bytes, with its header and its overflow pages.
 """
 
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from etcdmesos.errors import EtcdMesosError
 
 PAGE = struct.Struct("<QHHI")
 """Page number, kind, number of elements, number of overflow pages."""
@@ -19,6 +24,120 @@ LEAF = struct.Struct("<IIII")
 BUCKET = struct.Struct("<QQ")
 """Root page (0 if the page follows inline), sequence."""
 MAGIC, VERSION = 0xED0CDAED, 2
-IS_BRANCH, IS_LEAF = 1, 2
+IS_BRANCH, IS_LEAF, IS_META = 1, 2, 4
+IS_BUCKET = 1
+"""The flag of a leaf's element whose value is a bucket."""
 DEEPEST = 64
 """More levels than a sound tree can have."""
+META_PAGES = 2
+META_BYTES = PAGE.size + META.size
+_NO_FREE_LIST = 2**64 - 1
+"""bbolt then takes every page that it cannot reach as free."""
+_PAGE_SIZES = frozenset(2**n for n in range(10, 17))
+
+
+class NotReadable(EtcdMesosError):
+    """The file is no snapshot of etcd, or it is damaged."""
+
+
+def damaged(what: str) -> NotReadable:
+    """The error for a file with this fault."""
+    return NotReadable(f"the file is damaged: {what}")
+
+
+class Meta(NamedTuple):
+    """A committed transaction."""
+
+    transaction: int
+    page_size: int
+    root: int
+    """The page of the bucket that holds all buckets."""
+    pages: int
+
+
+def read_meta(page: bytes) -> Meta:
+    """Raises NotReadable."""
+    fields = page[PAGE.size : META_BYTES].ljust(META.size, b"\0")
+    magic, version, page_size, _, root, _, _, pages, transaction, checksum = META.unpack(fields)
+    if magic != MAGIC:
+        raise NotReadable("the file is no snapshot of etcd")
+    if version != VERSION:
+        raise NotReadable(f"the file has an unknown format, version {version}")
+    if checksum != _checksum(fields) or page_size not in _PAGE_SIZES:
+        raise damaged("a meta page is invalid")
+    return Meta(transaction, page_size, root, pages)
+
+
+def meta_page(meta: Meta) -> bytes:
+    """The page of this transaction; even ones are on page 0, and odd ones on page 1."""
+    transaction, page_size, root, pages = meta
+    fields = (MAGIC, VERSION, page_size, 0, root, 0, _NO_FREE_LIST, pages, transaction)
+    body = META.pack(*fields, _checksum(META.pack(*fields, 0)))
+    return (PAGE.pack(transaction % META_PAGES, IS_META, 0, 0) + body).ljust(page_size, b"\0")
+
+
+def _checksum(fields: bytes) -> int:
+    """FNV-1a of all fields before the checksum."""
+    checksum = 0xCBF29CE484222325
+    for byte in fields[:-8]:
+        checksum = (checksum ^ byte) * 0x100000001B3 % 2**64
+    return checksum
+
+
+def children(branch: bytes) -> list[int]:
+    """The page numbers in a branch.  Raises NotReadable."""
+    return [child for _, _, child in BRANCH.iter_unpack(_table(branch))]
+
+
+def elements(leaf: bytes) -> Iterator[tuple[bytes, bytes, int]]:
+    """Each name and value in a leaf, and the value's offset.  Raises NotReadable."""
+    at = PAGE.size
+    for _, offset, name_size, value_size in LEAF.iter_unpack(_table(leaf)):
+        value_at = at + offset + name_size
+        if value_at + value_size > len(leaf) or not name_size:
+            raise damaged("an entry does not fit its page")
+        yield leaf[at + offset : value_at], leaf[value_at : value_at + value_size], value_at
+        at += LEAF.size
+
+
+def span(leaf: bytes) -> tuple[bytes, bytes]:
+    """The first and the last name in a leaf that is not empty.  Raises NotReadable."""
+    last_at = len(_table(leaf))
+    _, first, first_size, _ = LEAF.unpack_from(leaf, PAGE.size)
+    _, last, last_size, value_size = LEAF.unpack_from(leaf, last_at)
+    first, last = first + PAGE.size, last + last_at
+    if last + last_size + value_size > len(leaf) or first > last or not (first_size and last_size):
+        raise damaged("an entry does not fit its page")
+    return leaf[first : first + first_size], leaf[last : last + last_size]
+
+
+def _table(page: bytes) -> bytes:
+    """The elements of a branch or leaf, which have the same size."""
+    end = PAGE.size + PAGE.unpack_from(page)[2] * LEAF.size
+    if end > len(page):
+        raise damaged("a page has too many entries")
+    return page[PAGE.size : end]
+
+
+def leaf_body(entries: Sequence[tuple[bytes, bytes]], flags: int = 0) -> bytes:
+    """What follows the header in a leaf with these names and values."""
+    table: list[bytes] = []
+    data: list[bytes] = []
+    offset = len(entries) * LEAF.size
+    pack, element = LEAF.pack, LEAF.size
+    for entry in entries:
+        name_size, value_size = len(entry[0]), len(entry[1])
+        table.append(pack(flags, offset, name_size, value_size))
+        data += entry
+        offset += name_size + value_size - element
+    return b"".join(table + data)
+
+
+def branch_body(below: Sequence[tuple[bytes, int]]) -> bytes:
+    """What follows the header in a branch, given each child's first name and page number."""
+    table = []
+    offset = len(below) * BRANCH.size
+    for name, child in below:
+        table.append(BRANCH.pack(offset, len(name), child))
+        offset += len(name) - BRANCH.size
+    return b"".join(table + [name for name, _ in below])

@@ -1,41 +1,51 @@
-"""The keys in a snapshot of etcd, read from its file: neither an etcd nor a user is needed for it.
+"""What a snapshot of etcd holds, read from its file: neither an etcd nor a user is needed for it.
 
-A snapshot is etcd's database.  In its bucket `key` each change of a key is an entry, by revision.
-Only what is asked for is read into memory.
+A snapshot is etcd's database.  Only what is asked for is read into memory.
 """
 
 from __future__ import annotations
 
-import mmap
 import sqlite3
-import struct
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, closing
+from contextlib import AbstractContextManager, closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from etcdmesos.adapters.etcd.grpc_call import varint
+from etcdmesos.adapters.etcd.bbolt_reader import Reader
+from etcdmesos.adapters.etcd.grpc_call import Message, StreamFailed, varint
+from etcdmesos.backups.changes import Users
 from etcdmesos.backups.keys import Entry
-from etcdmesos.errors import EtcdMesosError
-from etcdmesos.etcd import bbolt
-
-_KEYS = b"key"
+from etcdmesos.etcd import bbolt, buckets
+from etcdmesos.etcd.bbolt import NotReadable as NotReadable
 
 # The fields of etcd's KeyValue.
 _KEY, _CREATE_REVISION, _MOD_REVISION, _VALUE, _LEASE = 1, 2, 3, 5, 6
-_REVISION_BYTES = 17
-"""Of an entry's name; one of a deletion is longer by a mark."""
 
 
-class NotReadable(EtcdMesosError):
-    """The file is no snapshot of etcd, or it is damaged."""
+class Facts(NamedTuple):
+    """The state of a database."""
+
+    revision: int
+    compacted: int
+    """0 if it was never compacted.  A compaction counts as soon as it is scheduled."""
+    users: Users
 
 
-class _Place(NamedTuple):
-    """Where something is in the file."""
-
-    at: int
-    size: int
+def facts_in(reader: Reader) -> Facts:
+    """Reads a few pages.  Raises NotReadable and OSError."""
+    if buckets.KEYS not in reader.buckets:
+        raise NotReadable("the file has no keys of etcd 3")
+    compactions = (buckets.SCHEDULED_COMPACTION, buckets.FINISHED_COMPACTION)
+    meta, auth = dict(reader.entries(buckets.META)), dict(reader.entries(buckets.AUTH))
+    compacted = max(buckets.revision_in(meta[name]) if name in meta else 0 for name in compactions)
+    last = next(reader.leaves(buckets.KEYS, backwards=True), None)
+    newest = buckets.revision_in(bbolt.span(last[1])[1]) if last else 0
+    users = Users(
+        revision=max(1, int.from_bytes(auth.get(buckets.AUTH_REVISION, b"")[:8], "big")),
+        enabled=auth.get(buckets.AUTH_ENABLED) == b"\1",
+    )
+    # A compaction can remove the newest entry if that is a delete, so it counts as well.
+    return Facts(revision=max(1, newest, compacted), compacted=compacted, users=users)
 
 
 class Database(AbstractContextManager["Database"]):
@@ -43,13 +53,10 @@ class Database(AbstractContextManager["Database"]):
 
     def __init__(self, path: Path) -> None:
         """Raises NotReadable, and OSError."""
-        with path.open("rb") as file:
-            try:
-                self._file = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
-            except ValueError:
-                raise NotReadable("the file is empty") from None
+        self._file = path.open("rb", buffering=0)
         try:
-            self._page_size, self._root = self._meta()
+            self.reader = Reader(self._file.fileno())
+            self.facts = facts_in(self.reader)
         except BaseException:
             self._file.close()
             raise
@@ -58,105 +65,73 @@ class Database(AbstractContextManager["Database"]):
         self._file.close()
 
     def newest(self, prefix: bytes) -> Iterator[Entry]:
-        """The keys below `prefix` as they were last, in their order.  Raises NotReadable.
+        """The keys below `prefix` as they were last, in their order.  Raises NotReadable."""
+        for _, value in live_entries(self.reader, self.facts.revision, prefix, by_key=True):
+            # Restored with raised revisions, etcd has an entry without a key.
+            if (entry := entry_in(value)).key:
+                yield entry
 
-        Which entry is a key's last is noted in a temporary file of SQLite's, and not in memory.
-        """
-        with closing(sqlite3.connect("", isolation_level=None)) as index:
-            index.execute("CREATE TABLE newest (key BLOB PRIMARY KEY, at, size) WITHOUT ROWID")
-            index.execute("BEGIN")
-            for deleted, key, place in self._changes(prefix):
-                if deleted:
-                    index.execute("DELETE FROM newest WHERE key = ?", (key,))
-                else:
-                    index.execute("REPLACE INTO newest VALUES (?, ?, ?)", (key, *place))
-            for at, size in index.execute("SELECT at, size FROM newest ORDER BY key"):
-                yield self._entry(_Place(at, size))
 
-    def _changes(self, prefix: bytes) -> Iterator[tuple[bool, bytes, _Place]]:
-        """Each change of a key below `prefix`, oldest first: whether it was deleted, and where the
-        change is."""
-        try:
-            for name, place in self._elements(self._bucket(_KEYS), bbolt.DEEPEST):
-                key = self._key_at(place)
-                # Restored with raised revisions, etcd has an entry without a key.
-                if key and key.startswith(prefix):
-                    yield name.size > _REVISION_BYTES, key, place
-        except (struct.error, IndexError) as error:
-            raise NotReadable("the file is damaged") from error
+def live_entries(
+    reader: Reader, revision: int, prefix: bytes = b"", *, by_key: bool = False
+) -> Iterator[tuple[bytes, bytes]]:
+    """The name and value of the last entry of each key below `prefix` that exists at `revision`.
 
-    # The tree
+    They come in the order of their names, or of their keys.  Raises NotReadable and OSError.
+    """
 
-    def _meta(self) -> tuple[int, int]:
-        """The size of its pages, and the first page of the root bucket."""
-        try:
-            magic, version, page_size, _, root, *_ = bbolt.META.unpack_from(
-                self._file, bbolt.PAGE.size
-            )
-        except struct.error:
-            magic = 0
-        if magic != bbolt.MAGIC:
-            raise NotReadable("the file is no snapshot of etcd")
-        if version != bbolt.VERSION:
-            raise NotReadable(f"the file has an unknown format, version {version}")
-        return page_size, root
+    def changes() -> Iterator[tuple[bytes, bytes, int, int]]:
+        end = buckets.first_name(revision + 1)
+        for name, value, at in reader.placed_entries(buckets.KEYS):
+            if name >= end:
+                return
+            if (key := _key_in(value)).startswith(prefix):
+                yield key, name, at, len(value)
 
-    def _bucket(self, name: bytes) -> int:
-        """Where the first page of that bucket is."""
-        for key, value in self._elements(self._root * self._page_size, bbolt.DEEPEST):
-            if self._bytes(key) == name:
-                page, _ = bbolt.BUCKET.unpack_from(self._file, value.at)
-                return int(page) * self._page_size if page else value.at + bbolt.BUCKET.size
-        raise NotReadable("the file has no keys of etcd 3")
+    with scratch_table("newest (key BLOB PRIMARY KEY, name, at, size)") as index:
+        index.executemany("REPLACE INTO newest VALUES (?, ?, ?, ?)", changes())
+        for name, at, size in index.execute(
+            "SELECT name, at, size FROM newest ORDER BY key"
+            if by_key
+            else "SELECT name, at, size FROM newest ORDER BY name"
+        ):
+            if not buckets.is_delete(name):
+                yield name, reader.read(at, size)
 
-    def _elements(self, page: int, levels: int) -> Iterator[tuple[_Place, _Place]]:
-        """The names and values below the page that begins there, in order."""
-        _, kind, count, _ = bbolt.PAGE.unpack_from(self._file, page)
-        if not levels or kind not in (bbolt.IS_BRANCH, bbolt.IS_LEAF):
-            raise NotReadable("the file is damaged")
-        first = page + bbolt.PAGE.size
-        for at in range(first, first + count * bbolt.LEAF.size, bbolt.LEAF.size):
-            if kind == bbolt.IS_BRANCH:
-                _, _, below = bbolt.BRANCH.unpack_from(self._file, at)
-                yield from self._elements(below * self._page_size, levels - 1)
-            else:
-                _, key, key_size, value_size = bbolt.LEAF.unpack_from(self._file, at)
-                yield _Place(at + key, key_size), _Place(at + key + key_size, value_size)
 
-    def _bytes(self, place: _Place) -> bytes:
-        found = self._file[place.at : place.at + place.size]
-        if len(found) != place.size:
-            raise NotReadable("the file is damaged: it ends too early")
-        return found
+@contextmanager
+def scratch_table(definition: str) -> Iterator[sqlite3.Connection]:
+    """A table in a temporary file of SQLite's, for what may not fit in memory.  Raises OSError."""
+    try:
+        with closing(sqlite3.connect("", isolation_level=None)) as connection:
+            connection.execute(f"CREATE TABLE {definition} WITHOUT ROWID")
+            connection.execute("BEGIN")
+            yield connection
+    except sqlite3.OperationalError as error:
+        raise OSError(f"a temporary file cannot be written: {error}") from error
 
-    # A KeyValue
 
-    def _key_at(self, place: _Place) -> bytes:
-        """The key alone, which comes first; b"" if there is none."""
-        if not place.size or self._file[place.at] != _KEY << 3 | 2:
-            return b""
-        size, at = varint(self._file, place.at + 1)
-        return self._bytes(_Place(at, size))
+def entry_in(key_value: bytes) -> Entry:
+    """Raises NotReadable."""
+    try:
+        fields = Message(key_value)
+    except StreamFailed:
+        raise bbolt.damaged("a key cannot be read") from None
+    return Entry(
+        key=fields.text(_KEY),
+        value=fields.text(_VALUE),
+        lease=fields.number(_LEASE),
+        revision=fields.number(_MOD_REVISION),
+        created=fields.number(_CREATE_REVISION),
+    )
 
-    def _entry(self, place: _Place) -> Entry:
-        """Raises NotReadable."""
-        message = self._bytes(place)
-        numbers, texts, at = {}, {}, 0
-        try:
-            while at < len(message):
-                tag, at = varint(message, at)
-                value, at = varint(message, at)
-                if tag & 7 == 2:
-                    texts[tag >> 3] = message[at : at + value]
-                    at += value
-                else:
-                    numbers[tag >> 3] = value
-        except IndexError:
-            raise NotReadable("the file is damaged") from None
-        return Entry(
-            key=texts.get(_KEY, b""),
-            value=texts.get(_VALUE, b""),
-            lease=numbers.get(_LEASE, 0),
-            revision=numbers.get(_MOD_REVISION, 0),
-            created=numbers.get(_CREATE_REVISION, 0),
-        )
+
+def _key_in(key_value: bytes) -> bytes:
+    """The key alone, which comes first; b"" if there is none."""
+    if not key_value or key_value[0] != _KEY << 3 | 2:
+        return b""
+    try:
+        size, at = varint(key_value, 1)
+    except IndexError:
+        raise bbolt.damaged("a key cannot be read") from None
+    return key_value[at : at + size]

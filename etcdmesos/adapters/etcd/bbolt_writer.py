@@ -1,0 +1,128 @@
+"""Writes a bbolt file without free pages, from entries that come in the order of their names.
+
+Only one unfinished page per level of a tree is held in memory.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import BinaryIO
+
+from etcdmesos.etcd import bbolt
+
+_LEAF_BYTES = 32 * 1024
+"""New leaves span several pages, which wastes less space on values of a few KiB.  bbolt splits a
+leaf when it changes it."""
+_CHILDREN_MIN = 2
+"""bbolt panics when it deletes below a branch with fewer."""
+
+
+class Writer:
+    """A new file.  Its methods raise OSError."""
+
+    def __init__(self, file: BinaryIO, page_size: int) -> None:
+        self.page_size = page_size
+        self._file = file
+        self._pages = bbolt.META_PAGES
+        self._roots: dict[bytes, int] = {}
+        file.seek(self._pages * page_size)
+
+    def add_bucket(self, name: bytes, tree: Tree) -> None:
+        """Finish `tree`, and make it the bucket of this name."""
+        self._roots[name] = tree.finish()
+
+    def add_entries(self, name: bytes, entries: Iterable[tuple[bytes, bytes]]) -> None:
+        """Write a whole bucket."""
+        tree = Tree(self)
+        tree.extend(entries)
+        self.add_bucket(name, tree)
+
+    def finish(self) -> int:
+        """Complete the file, and return its size."""
+        buckets = Tree(self, bbolt.IS_BUCKET)
+        buckets.extend(
+            (name, bbolt.BUCKET.pack(root, 0)) for name, root in sorted(self._roots.items())
+        )
+        root = buckets.finish()
+        self._file.seek(0)
+        for transaction in range(bbolt.META_PAGES):
+            meta = bbolt.Meta(transaction, self.page_size, root, self._pages)
+            self._file.write(bbolt.meta_page(meta))
+        self._file.flush()
+        return self._pages * self.page_size
+
+    def add_page(self, kind: int, count: int, body: bytes) -> int:
+        """Append a page, with as many overflow pages as it needs, and return its number."""
+        number, size = self._pages, bbolt.PAGE.size + len(body)
+        overflow, padding = (size - 1) // self.page_size, -size % self.page_size
+        self._file.write(bbolt.PAGE.pack(number, kind, count, overflow))
+        self._file.write(body)
+        if padding:
+            self._file.write(bytes(padding))
+        self._pages += 1 + overflow
+        return number
+
+
+class Tree:
+    """The pages of one bucket.  Names must be added in ascending order."""
+
+    def __init__(self, writer: Writer, flags: int = 0) -> None:
+        self._writer = writer
+        self._flags = flags
+        self._levels: list[list[tuple[bytes, int]]] = []
+        """From the leaves up: the first name and the number of each page without a parent yet."""
+        self._longest_name = 0
+
+    def add_leaf(self, first_name: bytes, leaf: bytes) -> None:
+        """Copy a leaf of another file."""
+        count = bbolt.PAGE.unpack_from(leaf)[2]
+        page = self._writer.add_page(bbolt.IS_LEAF, count, leaf[bbolt.PAGE.size :])
+        self._link(0, first_name, page)
+
+    def extend(self, entries: Iterable[tuple[bytes, bytes]]) -> None:
+        """Add names and values, in new leaves."""
+        held: list[tuple[bytes, bytes]] = []
+        free = whole = max(_LEAF_BYTES, self._writer.page_size) - bbolt.PAGE.size
+        element = bbolt.LEAF.size
+        for entry in entries:
+            size = element + len(entry[0]) + len(entry[1])
+            if size > free and held:
+                self._write_leaf(held)
+                held, free = [], whole
+            held.append(entry)
+            free -= size
+        if held:
+            self._write_leaf(held)
+
+    def finish(self) -> int:
+        """Write the remaining branches, and return the root page."""
+        if not self._levels:
+            return self._writer.add_page(bbolt.IS_LEAF, 0, b"")
+        level = 0
+        while len(self._levels[level]) > 1:
+            self._write_branch(level, len(self._levels[level]))
+            level += 1
+        return self._levels[level][0][1]
+
+    def _write_leaf(self, entries: list[tuple[bytes, bytes]]) -> None:
+        body = bbolt.leaf_body(entries, self._flags)
+        self._link(0, entries[0][0], self._writer.add_page(bbolt.IS_LEAF, len(entries), body))
+
+    def _link(self, level: int, first_name: bytes, page: int) -> None:
+        if level == len(self._levels):
+            self._levels.append([])
+        waiting = self._levels[level]
+        waiting.append((first_name, page))
+        if len(first_name) > self._longest_name:
+            self._longest_name = len(first_name)
+        space = self._writer.page_size - bbolt.PAGE.size
+        fitting = space // (bbolt.BRANCH.size + self._longest_name)
+        # Some children are held back, so that the last branch of the level has enough.
+        if len(waiting) - _CHILDREN_MIN >= fitting and len(waiting) >= 2 * _CHILDREN_MIN:
+            self._write_branch(level, len(waiting) - _CHILDREN_MIN)
+
+    def _write_branch(self, level: int, count: int) -> None:
+        below = self._levels[level][:count]
+        del self._levels[level][:count]
+        page = self._writer.add_page(bbolt.IS_BRANCH, count, bbolt.branch_body(below))
+        self._link(level + 1, below[0][0], page)

@@ -1,0 +1,283 @@
+"""Writes a snapshot of another revision: a snapshot plus later revisions, or minus its last ones.
+
+etcd stores each change as the KeyValue that a watch sends, so nothing is replayed.  The source's
+leaves are copied whole, and new leaves follow them.  Memory does not grow with the size of the
+files, and the same input always gives the same bytes.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import sqlite3
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack
+from itertools import takewhile
+from pathlib import Path
+from typing import BinaryIO, NamedTuple
+
+from etcdmesos.adapters.etcd.bbolt_reader import Reader
+from etcdmesos.adapters.etcd.bbolt_writer import Tree, Writer
+from etcdmesos.adapters.etcd.database import Database, entry_in, live_entries, scratch_table
+from etcdmesos.adapters.etcd.database import Facts as Facts
+from etcdmesos.adapters.etcd.grpc_call import encoded
+from etcdmesos.adapters.etcd.snapshot import HASH_BYTES
+from etcdmesos.backups.changes import Revision
+from etcdmesos.errors import EtcdMesosError
+from etcdmesos.etcd import bbolt, buckets
+from etcdmesos.etcd.bbolt import NotReadable as NotReadable
+
+UNKNOWN_TTL = 60
+"""Seconds for a lease whose TTL is unknown: enough for its client to reconnect and renew it."""
+_LEASE_ID, _LEASE_TTL = 1, 2
+"""The fields of etcd's Lease."""
+_LEASES_IN_MEMORY = 10_000
+_BLOCK_BYTES = 256 * 1024
+
+
+class Written(NamedTuple):
+    """A new snapshot."""
+
+    revision: int
+    size: int
+    sha256: str
+    """Of the whole file with its trailing hash, in hex."""
+    compacted: bool
+    """Whether its history was left out to save space."""
+
+
+class Compacted(EtcdMesosError):
+    """The snapshot no longer has the wanted revision."""
+
+    def __init__(self, wanted: int, oldest: int) -> None:
+        super().__init__(f"revision {wanted} is compacted; the snapshot's oldest is {oldest}")
+        self.oldest = oldest
+
+
+class MissingRevision(EtcdMesosError):
+    """The revisions have a gap, or they end before the wanted one."""
+
+    def __init__(self, missing: int) -> None:
+        super().__init__(f"revision {missing} is in neither the snapshot nor the change log")
+        self.missing = missing
+
+
+def facts_of(path: Path) -> Facts:
+    """Reads a few pages, and does not verify the hash.  Raises NotReadable and OSError."""
+    with Database(path) as database:
+        return database.facts
+
+
+def rewrite(
+    source: Path,
+    to: Path,
+    revisions: Iterable[Revision] = (),
+    *,
+    until: int = 0,
+    users_from: Path | None = None,
+    room: int = 0,
+) -> Written:
+    """Write `source` and those of `revisions` that are newer as the snapshot `to`.
+
+    With `until` the result has exactly that revision, and no later one is taken from `revisions`.
+    With `users_from` it has the users and roles of that snapshot.  If it would be larger than
+    `room` bytes, it is compacted at its revision; it may then still be larger.
+
+    `to` is replaced, is not synced to disk, and is removed after an error.  Raises NotReadable,
+    Compacted, MissingRevision, OSError, and whatever `revisions` raises.
+    """
+    if to.exists() and any(to.samefile(path) for path in (source, users_from or source)):
+        raise ValueError("a snapshot cannot be rewritten in place")
+    try:
+        with ExitStack() as stack:
+            database = users = stack.enter_context(_verified(source))
+            if users_from not in (None, source):
+                users = stack.enter_context(_verified(users_from or source))
+            if 0 < until < database.facts.compacted:
+                raise Compacted(until, database.facts.compacted)
+            file = stack.enter_context(_create(to))
+            revision, size = _write(file, database, users.reader, revisions, until)
+            if compacted := 0 < room < size + HASH_BYTES:
+                whole, file = Reader(file.fileno()), stack.enter_context(_create(to))
+                size = _write_compacted(file, whole, revision)
+            return Written(revision, size + HASH_BYTES, _append_hash(file, size), compacted)
+    except BaseException:
+        to.unlink(missing_ok=True)
+        raise
+
+
+def _create(path: Path) -> BinaryIO:
+    """A new file in place of the old one, which stays readable for those who have it open."""
+    path.unlink(missing_ok=True)
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
+    return open(descriptor, "wb", buffering=_BLOCK_BYTES)
+
+
+# The trailing hash
+
+
+def _verified(path: Path) -> Database:
+    """Without this check, a damaged snapshot would get a new and valid hash."""
+    with path.open("rb", buffering=0) as file:
+        size = os.fstat(file.fileno()).st_size
+        # As for etcdutl, a file of whole sectors is a member's database, which has no hash.
+        if size % 512 and size > HASH_BYTES:
+            stored = os.pread(file.fileno(), HASH_BYTES, size - HASH_BYTES)
+            if _hash_of(file.fileno(), size - HASH_BYTES).digest() != stored:
+                Reader(file.fileno())  # says so if the file is no snapshot at all
+                raise bbolt.damaged("it does not end in its own hash")
+    return Database(path)
+
+
+def _append_hash(file: BinaryIO, size: int) -> str:
+    """Returns the SHA-256 of the whole file."""
+    computed = _hash_of(file.fileno(), size)
+    file.seek(size)
+    file.write(computed.digest())
+    file.flush()
+    computed.update(computed.digest())
+    return computed.hexdigest()
+
+
+def _hash_of(descriptor: int, size: int) -> hashlib._Hash:
+    computed = hashlib.sha256()
+    for at in range(0, size, _BLOCK_BYTES):
+        computed.update(os.pread(descriptor, min(_BLOCK_BYTES, size - at), at))
+    return computed
+
+
+# With all history
+
+
+def _write(
+    file: BinaryIO, database: Database, users: Reader, revisions: Iterable[Revision], until: int
+) -> tuple[int, int]:
+    """Returns the revision and the size."""
+    source, facts = database.reader, database.facts
+    writer = Writer(file, source.meta.page_size)
+    keys = Tree(writer)
+    revision = min(until or facts.revision, facts.revision)
+    newest_entry = _copy_keys(source, keys, revision)
+    if revision not in (1, newest_entry, facts.compacted):
+        raise MissingRevision(revision)
+    with scratch_table("leases (name BLOB PRIMARY KEY, value)") as table:
+        leases = _Leases(table, source)
+        if revision < facts.revision:
+            # The source has no entry for a lease that expired or was revoked since then.
+            for _, value in live_entries(source, revision):
+                if lease := entry_in(value).lease:
+                    leases.add(lease, 0)
+        elif revision != until:
+            log = _Log(revision, leases)
+            keys.extend(log.entries(revisions, until))
+            revision = log.revision
+        if revision < until:
+            raise MissingRevision(revision + 1)
+        writer.add_bucket(buckets.KEYS, keys)
+        writer.add_entries(buckets.LEASES, leases.entries())
+    meta = dict(source.entries(buckets.META))
+    if newest_entry < facts.compacted == revision:
+        # The compaction has deleted all it had to.  etcd 3.4 takes its revision from this mark.
+        meta[buckets.FINISHED_COMPACTION] = buckets.first_name(revision)
+    writer.add_entries(buckets.META, sorted(meta.items()))
+    _copy_buckets(users, writer, users.buckets.intersection(buckets.USERS))
+    written = {buckets.KEYS, buckets.LEASES, buckets.META, *buckets.USERS}
+    _copy_buckets(source, writer, source.buckets - written)
+    return revision, writer.finish()
+
+
+def _copy_keys(source: Reader, keys: Tree, revision: int) -> int:
+    """Copy the entries up to `revision`.  Returns the revision of the last one, or 0."""
+    end, newest = buckets.first_name(revision + 1), b""
+    for _, leaf in source.leaves(buckets.KEYS):
+        first, last = bbolt.span(leaf)
+        if not newest < first <= last:
+            raise bbolt.damaged("its entries are out of order")
+        if last >= end:
+            kept = [(name, value) for name, value, _ in bbolt.elements(leaf) if name < end]
+            keys.extend(kept)
+            newest = kept[-1][0] if kept else newest
+            break
+        keys.add_leaf(first, leaf)
+        newest = last
+    return buckets.revision_in(newest) if newest else 0
+
+
+def _copy_buckets(source: Reader, writer: Writer, names: Iterable[bytes]) -> None:
+    for name in sorted(names):
+        writer.add_entries(name, source.entries(name))
+
+
+class _Leases:
+    """The leases of the source, and those added.  Without its lease a key would never expire."""
+
+    def __init__(self, table: sqlite3.Connection, source: Reader) -> None:
+        self._table = table
+        self._ttls: dict[int, int] = {}
+        table.executemany("INSERT INTO leases VALUES (?, ?)", source.entries(buckets.LEASES))
+
+    def add(self, lease: int, ttl: int) -> None:
+        """The last known TTL counts; 0 is unknown."""
+        if ttl or lease not in self._ttls:
+            self._ttls[lease] = ttl
+            if len(self._ttls) >= _LEASES_IN_MEMORY:
+                self._store()
+
+    def entries(self) -> Iterator[tuple[bytes, bytes]]:
+        self._store()
+        return self._table.execute("SELECT name, value FROM leases ORDER BY name")
+
+    def _store(self) -> None:
+        for lease, ttl in self._ttls.items():
+            value = encoded({_LEASE_ID: lease, _LEASE_TTL: ttl or UNKNOWN_TTL})
+            self._table.execute(
+                "REPLACE INTO leases VALUES (?, ?)"
+                if ttl
+                else "INSERT OR IGNORE INTO leases VALUES (?, ?)",
+                (buckets.NUMBER.pack(lease), value),
+            )
+        self._ttls.clear()
+
+
+class _Log:
+    """Turns revisions into entries."""
+
+    def __init__(self, revision: int, leases: _Leases) -> None:
+        self.revision = revision
+        """The last one so far."""
+        self._leases = leases
+
+    def entries(self, revisions: Iterable[Revision], until: int) -> Iterator[tuple[bytes, bytes]]:
+        pack, separator = buckets.NAME.pack, buckets.SEPARATOR
+        for number, _, changes, leases in revisions:
+            if number <= self.revision:
+                continue
+            if number != self.revision + 1 or not changes:
+                raise MissingRevision(self.revision + 1)
+            for position, (deleted, entry) in enumerate(changes):
+                name = pack(number, separator, position)
+                yield name + buckets.DELETED if deleted else name, entry
+            for lease, ttl in leases:
+                self._leases.add(lease, ttl)
+            self.revision = number
+            if number == until:
+                return
+
+
+# Without history
+
+
+def _write_compacted(file: BinaryIO, source: Reader, revision: int) -> int:
+    """Keep each key's last entry, and all of the last revision, from which a watch may start.
+    Returns the size."""
+    writer = Writer(file, source.meta.page_size)
+    mark = buckets.first_name(revision)
+    keys = Tree(writer)
+    keys.extend(takewhile(lambda entry: entry[0] < mark, live_entries(source, revision)))
+    keys.extend(entry for entry in source.entries(buckets.KEYS) if entry[0] >= mark)
+    writer.add_bucket(buckets.KEYS, keys)
+    meta = dict(source.entries(buckets.META))
+    meta[buckets.SCHEDULED_COMPACTION] = meta[buckets.FINISHED_COMPACTION] = mark
+    writer.add_entries(buckets.META, sorted(meta.items()))
+    _copy_buckets(source, writer, source.buckets - {buckets.KEYS, buckets.META})
+    return writer.finish()
