@@ -52,6 +52,8 @@ TARGET_FLAGS = (
 FLAGS = (
     *TARGET_FLAGS,
     f.Flag("backup-interval", f.duration, 1800.0, "time between backups", needs="backup-url"),
+    f.Flag("change-log-interval", f.duration, 10.0, "every write is stored in the change log "
+           "within this time; 0 for no change log", needs="backup-url"),
     f.Flag("backup-drill-interval", f.duration, 86400.0, "time between two restore drills, which "
            "restore the newest backup on this machine; 0 for none", needs="backup-url"),
     f.Flag(
@@ -154,6 +156,7 @@ def settings(values: Mapping[str, Any]) -> BackupSettings | None:
         s3_endpoint=values["backup_s3_endpoint"],
         s3_region=values["backup_s3_region"],
         environment=_proxies(os.environ),
+        change_log_interval=values["change_log_interval"],
         drill_interval=values["backup_drill_interval"],
         interval=values["backup_interval"],
         keep=Keep.parse(values["backup_keep"]),

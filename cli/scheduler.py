@@ -32,6 +32,7 @@ from etcdmesos.adapters.admin.v1 import MemberLogs
 from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.drill import DrillPort
 from etcdmesos.adapters.backups.encrypting import EncryptingBackupPort
+from etcdmesos.adapters.backups.following import ChangeLogPort, Following, StartWatch, watcher
 from etcdmesos.adapters.backups.library import BackupPort
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.certificates.identity import Identity, Who
@@ -213,7 +214,7 @@ def _run_controller(
     detector: MasterDetector,
     addresses: tuple[str, str],
     artifacts: Artifacts,
-    attach_backups: Callable[[Runtime[Model, Record]], None],
+    attach_backups: Callable[[Runtime[Model, Record], StartWatch], None],
 ) -> tuple[int, str]:
     """`addresses` are the one to listen on, and the one at which others reach us."""
     address, reached = addresses
@@ -262,8 +263,9 @@ def _run_controller(
         closing.callback(admin.close)
         scheme = "https" if identity else "http"
         place = f"{bracketed(reached)}:{values['advertise_admin_port'] or admin.port}"
-        _attach_ports(runtime, values, detector, f"{scheme}://{place}", who)
-        attach_backups(runtime)
+        attach_backups(
+            runtime, _attach_ports(runtime, values, detector, f"{scheme}://{place}", who)
+        )
         post, guard = runtime.post, _guard(values, sessions, runtime.post)
         if guard is not None:
             closing.callback(guard.close)
@@ -326,8 +328,8 @@ def _attach_ports(
     detector: MasterDetector,
     admin_url: str,
     who: Who | None,
-) -> None:
-    """`who` we are for members with TLS."""
+) -> StartWatch:
+    """`who` we are for members with TLS.  Returns what watches members in the same way."""
     credentials = credentials_of(values)
     role = values["mesos_role"]
     framework = FrameworkDescription(
@@ -373,6 +375,7 @@ def _attach_ports(
     )
     runtime.attach(EtcdMaintenance(runtime.post, **whose))
     runtime.attach(EtcdHashing(runtime.post, **whose))
+    return watcher(**whose)
 
 
 def _etcd_user(values: dict[str, Any]) -> EtcdUser | None:
@@ -429,6 +432,7 @@ def _serving(authority: Authority, addresses: tuple[str, str]) -> Identity:
 
 def _attach_backups(
     runtime: Runtime[Model, Record],
+    start_watch: StartWatch,
     *,
     values: dict[str, Any],
     tools: Tools,
@@ -456,8 +460,10 @@ def _attach_backups(
     elif target is not None:
         runtime.attach(BackupPort(runtime.post, target, cluster))
     keys = encryption_flags.private_keys_of_scheduler(values)
-    if target is not None:
+    following = Following(start_watch, target, recipients=recipients) if target else None
+    if target is not None and following is not None:
         runtime.attach(DrillPort(runtime.post, target, cluster, tools, keys))
+        runtime.attach(ChangeLogPort(runtime.post, following))
 
     def elsewhere(folder: str) -> Target:
         return opener(*backup_flags.elsewhere(values, folder))()
@@ -473,6 +479,7 @@ def _attach_backups(
             elsewhere=elsewhere,
             keys=keys,
             certificate=certificate,
+            recent=following.recent if following is not None else lambda: None,
         )
     )
 

@@ -62,6 +62,11 @@ events:
   upload_prepared: The target is ready to take a backup.
   backup_verified: A backup was read back and is sound.
   backup_drilled: A backup was restored into a scratch etcd, or that failed.
+  changes_read: The watch of the change log runs.
+  changes_missed: The watched member has compacted the next revision.
+  reading_failed: The watch has ended, or its member does not answer.
+  log_opened: The folder of a backup takes segments of the change log.
+  segment_stored: A segment of the change log was stored and read back.
   backup_checked: The backup to restore was read back and is sound.
   backup_damaged: The backup to restore is damaged or missing.
   snapshot_published: An executor can fetch the backup to restore.
@@ -109,6 +114,7 @@ transitions:
   - {trigger: upload_prepared, source: '*', before: take_upload_target, why: an executor can be told}
   - {trigger: backup_verified, source: '*', before: take_verified, why: old backups may be deleted now}
   - {trigger: backup_drilled, source: '*', before: take_drill, why: the result is stored beside the backup}
+  - {trigger: [changes_read, changes_missed, reading_failed, log_opened, segment_stored], source: '*', before: tell_follower, why: the follower has a chart of its own}
   - {trigger: backup_checked, source: '*', before: take_checked, why: it is what will be restored}
   - {trigger: backup_damaged, source: '*', before: take_damaged, why: "an older one may be restored instead"}
   - {trigger: snapshot_published, source: '*', before: take_published, why: the executor can be told where to fetch it}
@@ -191,13 +197,13 @@ automatic:
 
 reconcile:
   # What may be asked of the outside, phase by phase.
-  - {source: recovering, actions: [stop_watching, stop_timers, plan_putting_aside, plan_rebuild, note_existing_cluster, keep_links, plan_restarts, plan_probes, plan_offers], why: "observe, and change nothing; but restart members that ended on their data, as a new master says nothing for minutes about agents that did not return"}
+  - {source: recovering, actions: [stop_watching, stop_timers, plan_putting_aside, plan_rebuild, note_existing_cluster, keep_links, plan_restarts, plan_probes, plan_offers, plan_change_log], why: "observe, and change nothing; but restart members that ended on their data, as a new master says nothing for minutes about agents that did not return"}
   - {source: bootstrapping, actions: [note_existing_cluster, keep_links, plan_volumes, restore_if_new, adopt_if_new, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
-  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_comparison, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_backups, plan_drills, plan_backup_retention, plan_defrag, relieve_slow_leader], why: "watch the members, replace lost ones, and kill strays"}
-  - {source: reseeding, actions: [keep_links, hold_leftovers, restart_seed, plan_reseed, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_backups], why: "the attempt alone decides about members"}
-  - {source: paused, actions: [keep_links, hold_leftovers, stop_watching, watch_pause, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_backups, plan_drills, plan_backup_retention], why: "watch, and change nothing; but kill strays, as one could serve as a second cluster"}
-  - {source: lost, actions: [keep_links, hold_leftovers, watch, plan_restarts, plan_descriptions, plan_kills, plan_volumes, plan_offers, look_at_backups, restore_if_lost], why: "restart members on their data, restore a backup, and kill strays"}
-  - {source: restoring, actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, look_at_backups, restart_seed, plan_restore, plan_descriptions, plan_kills, plan_probes, plan_offers], why: one member is made from the backup}
+  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_comparison, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_change_log, plan_backups, plan_drills, plan_backup_retention, plan_defrag, relieve_slow_leader], why: "watch the members, replace lost ones, and kill strays"}
+  - {source: reseeding, actions: [keep_links, hold_leftovers, restart_seed, plan_reseed, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups], why: "the attempt alone decides about members"}
+  - {source: paused, actions: [keep_links, hold_leftovers, stop_watching, watch_pause, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_backups, plan_drills, plan_backup_retention], why: "watch, and change nothing; but kill strays, as one could serve as a second cluster"}
+  - {source: lost, actions: [keep_links, hold_leftovers, watch, plan_restarts, plan_descriptions, plan_kills, plan_volumes, plan_offers, look_at_backups, plan_change_log, restore_if_lost], why: "restart members on their data, restore a backup, and kill strays"}
+  - {source: restoring, actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, look_at_backups, plan_change_log, restart_seed, plan_restore, plan_descriptions, plan_kills, plan_probes, plan_offers], why: one member is made from the backup}
   - {source: uninstalling, actions: [keep_links, plan_uninstall, plan_kills, plan_volumes, plan_offers], why: "end its tasks, its framework and its record"}
 
 ignored:

@@ -18,6 +18,7 @@ from attrs import frozen
 
 from etcdmesos.backups.manifest import YEAR_10000
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.etcd.users import Users as Users
 
 
 class Change(NamedTuple):
@@ -44,14 +45,7 @@ class Revision(NamedTuple):
         return 200 + sum(100 + len(change.entry) for change in self.changes)
 
 
-class Users(NamedTuple):
-    """Tells one state of etcd's users and roles from another."""
-
-    revision: int
-    """etcd's auth revision; at least 1."""
-    enabled: bool
-
-
+SEGMENT = ".seg"
 _NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,15})-(\d{1,15})(-closed)?\.seg")
 
 
@@ -71,7 +65,7 @@ class Extent:
     @property
     def file(self) -> str:
         times = f"{round(self.since * 1000)}-{round(self.until * 1000)}"
-        return f"{self.after}-{self.last}-{times}{'-closed' if self.closed else ''}.seg"
+        return f"{self.after}-{self.last}-{times}{'-closed' if self.closed else ''}{SEGMENT}"
 
     @classmethod
     def of_file(cls, file: str) -> Extent | None:

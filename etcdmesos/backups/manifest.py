@@ -19,9 +19,12 @@ from attrs import evolve, field, frozen, validators
 from etcdmesos.backups.drill import Drill
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.hashes import DataHash
+from etcdmesos.etcd.users import Users
 
 SNAPSHOT = ".db"
 MANIFEST = ".json"
+LOG = ".log"
+"""The suffix of the folder with the segments of the change log that follow a backup."""
 
 _NAME = re.compile(
     r"(?P<stamp>\d{8}T\d{6}Z)-(?P<origin>[0-9a-f]{8})-g(?P<generation>\d+)-e(?P<epoch>\d+)"
@@ -158,6 +161,8 @@ class Manifest:
     0."""
     data_hash: DataHash | None = None
     """What a majority of the members reported just before; None if they were not compared."""
+    users: Users | None = None
+    """The users just before, as the follower of the change log saw them; None if it did not."""
 
 
 def encrypted(manifest: Manifest, encryption: Encryption) -> Manifest:
@@ -237,6 +242,11 @@ def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
 
     in_order = sorted(by_framework.values(), key=rank, reverse=True)
     return tuple(manifest for ours in (*in_order, leftovers) for manifest in ours)
+
+
+def is_blank(manifest: Manifest) -> bool:
+    """Whether no client had written to its cluster since that was started or reseeded."""
+    return bool(manifest.unchanged_from) or not _written(manifest)
 
 
 def _written(manifest: Manifest) -> bool:

@@ -5,6 +5,8 @@ Pure; where backups lie, and how they are read, is not known here.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from attrs import frozen
 
 from etcdmesos.backups.manifest import (
@@ -57,6 +59,11 @@ class Source:
         """Whether the newest backup is meant, ours or another cluster's.  A file on the scheduler's
         host may be called `latest`, too."""
         return self.path.rpartition("/")[2] == LATEST if self.path else not self.there.name
+
+    @property
+    def own(self) -> bool:
+        """Whether this cluster's backups are meant, and none of them by name."""
+        return not (self.name or self.path)
 
     @classmethod
     def parse(cls, text: str, target: str, cluster: str) -> Source:
@@ -156,6 +163,11 @@ def choose(
     if drill is not None and not drill.passed and not source.name:
         raise Unsound(drill.backup, drill.result)
     return found[0]
+
+
+def last_parts(refused: Iterable[str]) -> tuple[str, ...]:
+    """Refused backups and segments, which are known by their addresses, as `choose` takes them."""
+    return tuple(one.rpartition("/")[2].removesuffix(SNAPSHOT) for one in refused)
 
 
 def _nothing(names: list[str], source: Source, refused: tuple[str, ...]) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from attrs import evolve
 
 from etcdmesos.cluster import certificates, connections, operator_tasks, volumes
-from etcdmesos.cluster.backups import drills, schedule
+from etcdmesos.cluster.backups import change_log, drills, schedule
 from etcdmesos.cluster.backups import observe as backups
 from etcdmesos.cluster.backups import retention as backup_retention
 from etcdmesos.cluster.connections import missing_link, unaccounted
@@ -172,7 +172,7 @@ def over_living(context: Context) -> bool:
 ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(adoption, moving),
     *(assessment, backups, bootstrap, certificates, connections, defrag, etcd, stopping),
-    *(backup_retention, copies, drills, origin, retention),
+    *(backup_retention, change_log, copies, drills, origin, retention),
     *(maintenance, mesos, newcomers, offers, operator, operator_tasks, outcomes),
     *(reconcile, relaunch, reseeding, restoring, rollout, safety, schedule, setting_back),
     *(leftover_orders, leftover_tasks, leftovers, release),

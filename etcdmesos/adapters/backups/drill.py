@@ -96,16 +96,23 @@ def rehearse(
         )
 
 
-def try_snapshot(content: IO[bytes], size: int, tools: Tools, cancelled: threading.Event) -> None:
-    """Return if etcd starts on a snapshot without a manifest.  Raises as `rehearse` does."""
+def try_snapshot(
+    content: IO[bytes],
+    size: int,
+    tools: Tools,
+    cancelled: threading.Event,
+    expected: DataHash | None = None,
+) -> None:
+    """Return if etcd starts on a snapshot, and its hash does not differ from `expected`.  Raises as
+    `rehearse` does."""
 
     def copy(path: Path) -> None:
         content.seek(0)
         with path.open("wb") as file:
             shutil.copyfileobj(content, file)
 
-    with _restored(copy, size, tools, cancelled):
-        pass
+    with _restored(copy, size, tools, cancelled) as (scratch, _):
+        _has_hash(scratch.hasher, expected)
 
 
 @contextlib.contextmanager

@@ -15,6 +15,7 @@ from urllib.parse import unquote
 from attrs import frozen
 
 from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.change_log import ChangeLog
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed, Withheld
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
 from etcdmesos.backups import drill as drills
@@ -75,6 +76,7 @@ class Library:
     ) -> None:
         """`target` is the folder of that cluster; `wall_clock` gives Unix time.  Only `check` and
         `fetch` need `keys`, for encrypted backups."""
+        self.log = ChangeLog(target, keys)
         self._keys = keys
         self._target = target
         self._cluster = cluster
@@ -234,9 +236,12 @@ class Library:
             partial.unlink(missing_ok=True)
 
     def delete(self, name: str) -> None:
-        """Remove a backup; it stops counting first.  Raises TargetFailed."""
-        for suffix in (names.MANIFEST, *([DRILL] if name in self._drills else []), names.SNAPSHOT):
+        """Remove a backup and its change log.  It stops counting first, and its snapshot goes last,
+        so a deletion that was cut short is finished later.  Raises TargetFailed."""
+        for suffix in (names.MANIFEST, *([DRILL] if name in self._drills else [])):
             self._target.delete(name + suffix)
+        self.log.delete(name)
+        self._target.delete(name + names.SNAPSHOT)
         self._manifests.pop(name, None)
 
 

@@ -6,246 +6,53 @@ One thing after the other, on a thread of its own; each ends within a limit.
 from __future__ import annotations
 
 import contextlib
-import json
 import logging
-import os
-import subprocess
-import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import IO
 from urllib.parse import unquote
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.decrypted_file import in_plaintext
 from etcdmesos.adapters.backups.drill import Tools as Tools
 from etcdmesos.adapters.backups.drill import rehearse, try_snapshot
-from etcdmesos.adapters.backups.library import Damaged, Library, named
-from etcdmesos.adapters.backups.target import DirectoryTarget, NotThere, Target
-from etcdmesos.adapters.etcd.snapshot import SnapshotHash
+from etcdmesos.adapters.backups.library import Library, named
+from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild
+from etcdmesos.adapters.backups.scratch_etcd import private_folder
+from etcdmesos.adapters.backups.target import DirectoryTarget, Target
+from etcdmesos.adapters.backups.timeline import Route, Timeline
 from etcdmesos.adapters.http.artifacts import Reading, Relay
-from etcdmesos.adapters.http.client import BLOCK_BYTES
 from etcdmesos.adapters.http.pinned import pinned
-from etcdmesos.adapters.processes.child_process import environment, through_loader
-from etcdmesos.adapters.processes.reseed_programs import Programs
-from etcdmesos.adapters.sandbox.data_copy import snapshot_of_copy
+from etcdmesos.adapters.restore.checking import checked, moved
+from etcdmesos.adapters.restore.saved import (
+    NotSaved,
+    Snapshot,
+    backup_at,
+    open_saved,
+    set_back,
+    source_at,
+)
+from etcdmesos.backups.changes import Segment
 from etcdmesos.backups.drill import NotRestorable, NotTried
 from etcdmesos.backups.manifest import SNAPSHOT, Manifest, is_name
-from etcdmesos.backups.source import LATEST, NO_WHOLE, NoSuchBackup, Source, Unsound, choose
+from etcdmesos.backups.moment import END, Moment
+from etcdmesos.backups.source import (
+    NoSuchBackup,
+    Source,
+    Unsound,
+)
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, Trial, UnpublishSnapshot
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged, SnapshotPublished
-from etcdmesos.cluster.state.settings import SLOWEST
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
 log = logging.getLogger(__name__)
-
-Tester = Callable[[Manifest, float], bool]
-"""Restores a backup, which is fetched within so many seconds; False if that was not tried."""
-
-# Finds the backup that is meant, and reads all of it back before anything is made of it.
-
-
-def checked(command: CheckBackup, library: Library, tried: Tester | None = None) -> Event:
-    """What there is to say of the backup that `command` means.  Raises TargetFailed and NoKey
-    when another time may be better."""
-    source = command.source
-    where = f"{source.folder}/" if source.folder else ""
-    try:
-        manifest = _sound(command, library, tried)
-    except Unsound as error:
-        return BackupDamaged(source=source, name=where + error.name, reason=error.reason)
-    except NoSuchBackup as error:
-        return BackupDamaged(source=source, name="", reason=str(error))
-    point = point_of(manifest)
-    return BackupChecked(source=source, point=evolve(point, name=where + point.name))
-
-
-def _sound(command: CheckBackup, library: Library, tried: Tester | None) -> Manifest:
-    """The backup that is meant; all of it was read.  Raises Unsound, NoSuchBackup and
-    TargetFailed."""
-    source = command.source
-    wanted = source.there if source.folder else source
-    refused = tuple(Source(name=one).there.name for one in command.refused)
-    manifest = choose(library.catalogue(), wanted, command.origin, refused)
-    seconds = command.seconds + manifest.size / SLOWEST
-    try:
-        if tried is None or not tried(manifest, seconds):
-            library.check(manifest, seconds=seconds)
-    except NotThere as error:  # an index may name what somebody has deleted
-        raise Unsound(manifest.name, NO_WHOLE) from error
-    except (Damaged, NotRestorable) as error:
-        raise Unsound(manifest.name, str(error).removeprefix(f"{manifest.name} ")) from error
-    return manifest
-
-
-def point_of(manifest: Manifest) -> Point:
-    """What a restore goes by, of a backup."""
-    return Point(
-        name=manifest.name,
-        revision=manifest.revision,
-        taken_at=manifest.taken_at,
-        size=manifest.size,
-        sha256=manifest.sha256,
-        etcd_version=manifest.etcd_version,
-    )
-
-
-# A snapshot of what an operator has saved on this host: a snapshot file, or a data directory.
-#
-# What was saved is only read.  What is made of it is a file without a name, gone when this process
-# is.
-
-
-STATUS_SECONDS = 120.0
-"""How long the tool may take to look at a snapshot."""
-NAME = "saved"
-_LOG = Path("member") / "wal"
-
-
-class NotSaved(EtcdMesosError):
-    """What lies there cannot be restored from, now or ever; the rest of a sentence that begins with
-    the path."""
-
-
-@frozen(kw_only=True)
-class Snapshot:
-    """One that can be read, as often as is wanted."""
-
-    point: Point
-    content: IO[bytes]
-
-    @contextlib.contextmanager
-    def read(self) -> Iterator[Iterator[bytes]]:
-        yield _blocks(self.content.fileno())
-
-
-def backup_at(
-    path: Path, wall_clock: Callable[[], float], refused: Sequence[str] = ()
-) -> Manifest | None:
-    """The backup that `path` means in a cluster's folder of them: by its name, or `latest` where no
-    file is called so; that is none of the files `refused`.  None: no backup is meant, or no
-    manifest tells of it.
-
-    Raises NoSuchBackup and Unsound of the newest alone, and TargetFailed.
-    """
-    name = path.name.removesuffix(SNAPSHOT)
-    newest = name == LATEST and not path.exists()
-    if not newest and not is_name(name):
-        return None
-    catalogue = Library(DirectoryTarget(path.parent), path.parent.name, wall_clock).catalogue()
-    if newest:
-        return choose(catalogue, Source(), "", tuple(Path(one).stem for one in refused))
-    try:
-        return choose(catalogue, Source(name=name), "")
-    except (NoSuchBackup, Unsound):
-        return None
-
-
-def open_saved(
-    path: Path,
-    *,
-    etcd: Path,
-    tool: Path,
-    cancelled: threading.Event,
-    keys: age.PrivateKeys = age.NO_KEYS,
-    recipients: Sequence[str] = (),
-) -> Snapshot:
-    """The snapshot that lies at `path`, or is made of the data directory there.
-
-    `tool` is etcdutl, before 3.5 etcdctl.  `recipients` are those in the manifest of an encrypted
-    backup.  Raises NotSaved; other EtcdMesosErrors and OSError when another time may be better.
-    """
-    if path.is_dir():
-        return _of_directory(path, etcd, cancelled)
-    if not path.is_file():
-        raise NotSaved("is neither a snapshot nor a data directory on this scheduler's host")
-    try:
-        with in_plaintext(path, keys, recipients=recipients) as plain:
-            revision, content = _revision(tool, plain), plain.open("rb")
-    except age.NotDecrypted as error:
-        raise NotSaved(str(error)) from None
-    try:
-        return _of_file(path, content, revision)
-    except BaseException:
-        content.close()
-        raise
-
-
-def _of_file(path: Path, content: IO[bytes], revision: int) -> Snapshot:
-    found = SnapshotHash()
-    for block in _blocks(content.fileno()):
-        found.take(block)
-    if not found.sound:
-        raise NotSaved("is not a complete snapshot: it does not end in its own hash")
-    point = Point(
-        name=str(path),
-        revision=revision,
-        taken_at=path.stat().st_mtime,
-        size=found.size,
-        sha256=found.sha256,
-        path=str(path),
-    )
-    return Snapshot(point=point, content=content)
-
-
-def _of_directory(path: Path, etcd: Path, cancelled: threading.Event) -> Snapshot:
-    if not (path / _LOG).is_dir():
-        raise NotSaved(f"is not a data directory: it has no {_LOG}")
-    taken_at = max(one.stat().st_mtime for one in (path / _LOG).iterdir())
-    with tempfile.TemporaryDirectory(prefix="etcd-mesos-restore-") as folder:
-        programs = Programs(Path(folder), cancelled)
-        try:
-            file = Path(folder) / "snapshot.db"
-            copied = Path(folder) / "copy"
-            saved = snapshot_of_copy(programs, str(etcd), path, copied, NAME, file)
-        finally:
-            programs.close()
-        content = file.open("rb")  # it is nameless when the folder is gone
-    point = Point(
-        name=str(path),
-        revision=saved.revision,
-        taken_at=taken_at,
-        size=saved.size,
-        sha256=saved.sha256,
-        path=str(path),
-    )
-    return Snapshot(point=point, content=content)
-
-
-def _revision(tool: Path, path: Path) -> int:
-    """The newest revision in a snapshot, as the tool says."""
-    try:
-        said = subprocess.run(
-            through_loader([str(tool), "snapshot", "status", str(path), "--write-out=json"]),
-            env={**environment(os.environ), "ETCDCTL_API": "3"},
-            capture_output=True,
-            text=True,
-            timeout=STATUS_SECONDS,
-            check=False,
-        )
-        return int(json.loads(said.stdout)["revision"])
-    except (ValueError, KeyError, TypeError):
-        last = said.stderr.strip().splitlines()[-1:] or ["it printed nothing"]
-        raise NotSaved(f"is not a snapshot, according to {tool.name}: {last[0][-200:]}") from None
-    except subprocess.TimeoutExpired:
-        raise NotSaved(f"could not be checked within {STATUS_SECONDS:g} s") from None
-
-
-def _blocks(descriptor: int) -> Iterator[bytes]:
-    position = 0
-    while block := os.pread(descriptor, BLOCK_BYTES, position):
-        position += len(block)
-        yield block
-
 
 CLOSE_SECONDS = 3.0
 _wall_clock = time.time  # noqa: TID251
@@ -272,11 +79,13 @@ class RestorePort(Port):
         elsewhere: Callable[[str], Target] | None = None,
         keys: age.PrivateKeys = age.NO_KEYS,
         certificate: bytes = b"",
+        recent: Callable[[], Segment | None] = lambda: None,
     ) -> None:
         """`relay` is served at `address` (http://host:port); `opener` opens the folder of that
         cluster at the target, and may raise TargetFailed; None: there is no target.  `elsewhere`
         opens the folder at an address, and may raise BadUsage, too.  `keys` decrypt backups.  With
-        a `certificate`, the relay is also served with TLS under that one."""
+        a `certificate`, the relay is also served with TLS under that one.  `recent` gives the
+        part of the change log that is in memory."""
         super().__init__(post, OrderedWorker("restore"))
         self._relay = relay
         self._address = address
@@ -286,6 +95,7 @@ class RestorePort(Port):
         self._elsewhere = elsewhere
         self._keys = keys
         self._certificate = certificate
+        self._recent = recent
         self._saved: Snapshot | None = None
         self._cancelled = threading.Event()
 
@@ -302,7 +112,7 @@ class RestorePort(Port):
         match command:
             case CheckBackup():
                 return self._check(command)
-            case PublishSnapshot(point=point) if point.path:
+            case PublishSnapshot(point=point) if point.path or point.moment is not None:
                 return self._lend_saved(command)
             case PublishSnapshot(point=point):
                 source, seconds = Source(name=point.name), command.seconds
@@ -325,7 +135,7 @@ class RestorePort(Port):
 
     # Found and read back
 
-    def _check(self, command: CheckBackup) -> Event:
+    def _check(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
         source = command.source
         if source.path:
             return self._check_saved(command)
@@ -333,9 +143,42 @@ class RestorePort(Port):
             folder = source.folder
             cluster = unquote(folder).rpartition("/")[2] or self._cluster
             library = Library(self._target(folder), cluster, _wall_clock, self._keys)
-            return checked(command, library, partial(self._try_backup, command, library))
+            answer = self._check_in(library, command)
         except (NoSuchBackup, BadUsage) as error:
             return BackupDamaged(source=source, name="", reason=str(error))
+        self._call_it(answer)
+        return answer
+
+    def _check_in(self, library: Library, command: CheckBackup) -> BackupChecked | BackupDamaged:
+        self._keep(None)
+        tried, built = (partial(one, command, library) for one in (self._try_backup, self._build))
+        return checked(command, library, tried, built, self._recent())
+
+    def _call_it(self, answer: BackupChecked | BackupDamaged) -> None:
+        """Know the snapshot that was made by the point that the controller will ask for."""
+        if self._saved is not None and isinstance(answer, BackupChecked):
+            self._saved = evolve(self._saved, point=answer.point)
+
+    def _build(
+        self,
+        command: CheckBackup,
+        library: Library,
+        timeline: Timeline,
+        route: Route,
+        seconds: float,
+    ) -> Rebuilt:
+        base = route.base
+        with private_folder(self._tools.folder, base.size) as folder:
+            path = folder / "snapshot.db"
+            made = rebuild(library, timeline, route, path, seconds=seconds, room=command.room)
+            saved = Snapshot(point=moved(route, made), content=path.open("rb"))
+        self._keep(saved)
+        expected = base.data_hash if command.source.newest and not route.exact else None
+        trial = partial(
+            try_snapshot, saved.content, made.size, self._tools, self._cancelled, expected
+        )
+        self._try(command, base.etcd_version, trial)
+        return made
 
     def _try_backup(
         self, command: CheckBackup, library: Library, manifest: Manifest, seconds: float
@@ -368,15 +211,17 @@ class RestorePort(Port):
 
     # What was saved on this host
 
-    def _check_saved(self, command: CheckBackup) -> Event:
+    def _check_saved(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
         source, file = command.source, named(command.source.path)
         try:
             if str(file) in command.refused:
                 raise NoSuchBackup("there is no older one")
+            if (logged := self._check_with_log(command, file)) is not None:
+                return logged
             backup = backup_at(file, _wall_clock, command.refused)
             if backup is not None:
                 file = file.with_name(backup.name + SNAPSHOT)
-            saved = self._open(file, backup)
+            saved = self._open(file, backup, source.at)
             point = saved.point
             trial = partial(try_snapshot, saved.content, point.size, self._tools, self._cancelled)
             self._try(command, point.etcd_version, trial)
@@ -389,7 +234,27 @@ class RestorePort(Port):
         except NoSuchBackup as error:
             return BackupDamaged(source=source, name="", reason=f"{file}: {error}")
 
-    def _open(self, file: Path, backup: Manifest | None) -> Snapshot:
+    def _check_with_log(
+        self, command: CheckBackup, file: Path
+    ) -> BackupChecked | BackupDamaged | None:
+        """The answer if `file` is in a cluster's folder, and its change log matters; else None."""
+        source, there = command.source, source_at(file)
+        if there is None or (source.at is None and not there.newest):
+            return None
+        library = Library(DirectoryTarget(file.parent), file.parent.name, _wall_clock, self._keys)
+        backups = [one for one in library.catalogue().backups if there.name in ("", one.name)]
+        if not any(source.at or library.log.extents(one.name) for one in backups):
+            return None
+        answer = self._check_in(library, evolve(command, source=evolve(there, at=source.at)))
+        if isinstance(answer, BackupDamaged):
+            name = answer.name + SNAPSHOT if is_name(answer.name) else answer.name
+            return evolve(answer, source=source, name=name and str(file.parent / name))
+        path = str(file.with_name(answer.point.name + SNAPSHOT))
+        answer = BackupChecked(source=source, point=evolve(answer.point, name=path, path=path))
+        self._call_it(answer)
+        return answer
+
+    def _open(self, file: Path, backup: Manifest | None, at: Moment | None = None) -> Snapshot:
         if self._tools.restorer is None:
             raise NotSaved("cannot be checked without etcdutl (before etcd 3.5: etcdctl)")
         opened = open_saved(
@@ -404,14 +269,32 @@ class RestorePort(Port):
             point = evolve(opened.point, etcd_version=backup.etcd_version)
             opened = evolve(opened, point=point)
         self._keep(opened)
+        if at is not None and at != END:
+            with private_folder(self._tools.folder, opened.point.size) as folder:
+                opened = set_back(opened, at, folder)
+            self._keep(opened)
         return opened
 
     def _lend_saved(self, command: PublishSnapshot) -> Event:
-        saved = self._saved
-        if saved is None or saved.point.path != command.point.path:
-            file = Path(command.point.path)
-            saved = self._open(file, backup_at(file, _wall_clock))
-        return self._publish(saved.point, saved.read, command.seconds)
+        """Another scheduler may have checked it; then it is made again."""
+        saved, point = self._saved, command.point
+        if saved is None or (saved.point.name, saved.point.moment) != (point.name, point.moment):
+            saved = self._made_again(command)
+        return self._publish(evolve(saved.point, closed=point.closed), saved.read, command.seconds)
+
+    def _made_again(self, command: PublishSnapshot) -> Snapshot:
+        point = command.point
+        if point.moment is None:
+            return self._open(Path(point.path), backup_at(Path(point.path), _wall_clock))
+        source = Source(name="" if point.path else point.name, path=point.path, at=point.moment)
+        again = CheckBackup(
+            source=source, origin="", refused=(), seconds=command.seconds, room=command.room
+        )
+        answer = self._check(again)
+        if isinstance(answer, BackupDamaged):
+            raise NoSuchBackup(f"{answer.name} {answer.reason}".strip())
+        assert self._saved is not None
+        return self._saved
 
     def _keep(self, saved: Snapshot | None) -> None:
         before, self._saved = self._saved, saved

@@ -31,6 +31,7 @@ from etcdmesos.cluster.state.settings import BackupSettings
 from etcdmesos.cluster.state.views import BackupRun, BackupStage, Survivor
 from etcdmesos.cluster.tasks.launch import message
 from etcdmesos.etcd.errors import lacks_access
+from etcdmesos.etcd.users import Users
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import Kept, SavedSnapshot, Sending
 from etcdmesos.statemachine.asking import doubling
@@ -158,9 +159,16 @@ def _plan_beginning(context: Context, settings: BackupSettings) -> Context:
         ends_at=context.now + settings.limit_of(size),
         second=view.refused_at is not None,
         data_hash=agreed_since(model, member, since),
+        users=_users(model),
     )
     begun = evolve(view, asked=False, refused_at=None, wanted_since=None)
     return _open(context.update(backups=begun), run, size)
+
+
+def _users(model: Model) -> Users | None:
+    follower = model.follower
+    ours = follower.cluster_id == model.record.cluster_id
+    return follower.tail.users if ours and follower.tail is not None else None
 
 
 def _wanted_since(context: Context, since: float | None) -> Context:
@@ -271,6 +279,7 @@ def _sent(context: Context, member: Member, run: BackupRun, settings: BackupSett
         restored_from=_ancestor(model.record),
         unchanged_from=0 if run.survivor else _unchanged_from(model.record, report.revision),
         data_hash=run.data_hash,
+        users=run.users,
     )
     ends_at = context.now + settings.limit_of(report.size)
     run = evolve(

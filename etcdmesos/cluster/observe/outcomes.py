@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from attrs import evolve
 
+from etcdmesos.cluster.backups.change_log import tell_follower
 from etcdmesos.cluster.backups.drills import take_drill_outcome
 from etcdmesos.cluster.backups.observe import take_backup_outcome
 from etcdmesos.cluster.corruption.comparing import take_comparison_outcome
@@ -22,6 +23,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, MemberView, StoreLink
 from etcdmesos.etcd.errors import refuses
+from etcdmesos.follower.model import OpenLog, ReadChanges, StoreSegment
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.statemachine.asking import doubling
@@ -299,6 +301,7 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
         (c.ReadCatalogue, c.PrepareUpload, c.VerifyBackup, c.AbandonBackup, c.DeleteBackup),
         take_backup_outcome,
     ),
+    **dict.fromkeys((ReadChanges, OpenLog, StoreSegment), tell_follower),
     c.DrillBackup: take_drill_outcome,
     c.SaveDrill: take_drill_outcome,
     c.CheckBackup: restore_settled,

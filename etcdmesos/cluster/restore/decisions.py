@@ -11,7 +11,14 @@ from etcdmesos.cluster.leftovers.choice import after_restore
 from etcdmesos.cluster.membership.bootstrap import back_off_from_failed, launch_gang
 from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.reseed.decisions import RESEED, ClusterRestored
-from etcdmesos.cluster.restore.record import Point, Restore, Restored, RestoreStage, with_refused
+from etcdmesos.cluster.restore.record import (
+    Point,
+    Restore,
+    Restored,
+    RestoreStage,
+    with_caveat,
+    with_refused,
+)
 from etcdmesos.cluster.state.model import Context, Model, ProgressView, ended_on_record, without
 from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member, Origin
 from etcdmesos.cluster.state.views import RestoreView, Terms
@@ -130,7 +137,7 @@ def _told(context: Context, restore: Restore, seed: Member) -> Restored:
         revision=point.revision,
         bump=restore.bump,
         highest_revision=record.highest_revision,
-        why=with_refused(restore.why, restore.refused),
+        why=with_refused(with_caveat(restore.why, point), restore.refused),
         by_operator=restore.by_operator,
         member=seed.name,
         past=left_behind(record.lost_members),

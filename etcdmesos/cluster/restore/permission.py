@@ -14,6 +14,7 @@ from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.membership.newcomers import backup_unfit
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.restore.record import Point, Restore, RestoreStage
+from etcdmesos.cluster.rollout.given import quota_of
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, UnpublishSnapshot
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
@@ -62,10 +63,16 @@ def source_of(model: Model, text: str) -> Source:
         raise BadUsage(f"{shown(text)} {error}") from None
 
 
+def room(model: Model) -> int:
+    """How large a snapshot with the change log's history may be, so that members can still write."""
+    quotas = (quota_of(member, model.settings) for member in model.record.members)
+    return int(0.8 * min([model.settings.quota_bytes, *quotas]))
+
+
 def origin_wanted(model: Model, source: Source) -> str:
     """The framework that the newest backup must be from: after a loss, the lost one itself, as
     other clusters of the same name may share the target; for a new cluster, any ("")."""
-    own = model.record.served and source == Source()
+    own = model.record.served and source.own
     return origin_of(model.record.framework_id) if own else ""
 
 
@@ -91,7 +98,7 @@ def unfit(model: Model, source: Source) -> str:
         backup = known_backup(model, source)
     except (NoSuchBackup, Unsound):
         return ""
-    if backup is None:
+    if backup is None or source.at is not None:
         return ""
     return str(backup_unfit(model, backup.name, backup.size, backup.etcd_version) or "")
 
@@ -114,7 +121,7 @@ def lend(context: Context, point: Point, ends_at: float) -> Context:
         return context
     if context.now < view.again_at:
         return context.wake_by(view.again_at)
-    lending = PublishSnapshot(point=point, seconds=ends_at - context.now)
+    lending = PublishSnapshot(point=point, seconds=ends_at - context.now, room=room(context.model))
     return context.ask(lending)
 
 

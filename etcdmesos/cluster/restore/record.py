@@ -108,6 +108,11 @@ class Restored:
 SKIPPED = "; skipped: "
 
 
+def with_caveat(why: str, point: Point) -> str:
+    """`why`, followed by how `point` differs from the cluster at its moment."""
+    return f"{why}; {point.caveat}" if point.caveat else why
+
+
 def with_refused(why: str, refused: Mapping[str, str]) -> str:
     """`why`, followed by the newer backups that were skipped, and their faults."""
     skipped = "; ".join(f"{name} {reason}" for name, reason in refused.items())

@@ -21,8 +21,8 @@ from etcdmesos.cluster.membership.newcomers import backup_unfit
 from etcdmesos.cluster.moving.members import outsiders
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
-from etcdmesos.cluster.restore.permission import OLDER, awaits_answer, origin_wanted, unable
-from etcdmesos.cluster.restore.record import Point, with_refused
+from etcdmesos.cluster.restore.permission import OLDER, awaits_answer, origin_wanted, room, unable
+from etcdmesos.cluster.restore.record import Point, with_caveat, with_refused
 from etcdmesos.cluster.rollout.given import programs, quota_of
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreOverLiving
@@ -118,6 +118,7 @@ def _check(context: Context, order: SettingBack) -> Context:
             origin=origin_wanted(context.model, order.source),
             refused=tuple(order.refused),
             seconds=context.model.settings.restore.check_limit,
+            room=room(context.model),
             trial=Trial.REQUIRED,
         )
     )
@@ -133,7 +134,8 @@ def _save(context: Context, order: SettingBack) -> Context:
 def stop_members(context: Context, point: Point, before: str) -> Context:
     """Begin to make the cluster anew out of `point`; the backup `before` leads back."""
     order = context.model.setting_back
-    why = f"the operator sets the cluster back to {point.name}"
+    moment = f" at {point.moment}" if point.moment is not None else ""
+    why = with_caveat(f"the operator sets the cluster back to {point.name}{moment}", point)
     why = with_refused(why, order.refused if order is not None else {})
     begun = Begun(why=why, unproven=False, by_operator=True, point=point, before=before)
     context = decide(RESEED, context.update(setting_back=None), begun)
@@ -178,5 +180,5 @@ def take_damage(context: Context, name: str, reason: str) -> Context:
     assert order is not None
     if name and order.source.newest and order.older:
         return context.update(setting_back=evolve(order, refused={**order.refused, name: reason}))
-    hint = OLDER if name and order.source == Source() else ""
+    hint = OLDER if name and order.source.own else ""
     return give_up(context, with_refused(f"{name} {reason}{hint}".strip(), order.refused))

@@ -33,6 +33,7 @@ from etcdmesos.cluster.restore.permission import (
     lend,
     objection_to_restore,
     origin_wanted,
+    room,
     source_of,
     unable,
     unfit,
@@ -271,6 +272,7 @@ def _check_backup(context: Context, restore: Restore) -> Context:
             origin=origin_wanted(context.model, restore.source),
             refused=tuple(restore.refused),
             seconds=context.model.settings.restore.check_limit,
+            room=room(context.model),
             # It doubles the time to recover, so it is done only if there is another choice.
             trial=Trial.IF_POSSIBLE if restore.older and restore.source.newest else Trial.NONE,
         )
@@ -289,7 +291,7 @@ def unsound(context: Context, restore: Restore, name: str, reason: str) -> Conte
     """The backup `name` is damaged for good, or there is none ("")."""
     if not name:
         return decide(RESTORE, context, d.BackupMissing(why=reason))
-    hint = OLDER if restore.source == Source() else ""
+    hint = OLDER if restore.source.own else ""
     refused = d.BackupRefused(name=name, reason=reason, why=f"{name} {reason}{hint}")
     return decide(RESTORE, context, refused)
 
@@ -451,7 +453,7 @@ def _asked_for(context: Context) -> tuple[Source | str, bool]:
     event, model = event_of(context, e.RestoreAsked), context.model
     older = event.older or model.settings.restore.older
     try:
-        source = source_of(model, event.source)
+        source = evolve(source_of(model, event.source), at=event.at)
     except BadUsage as error:
         return str(error), older
     return unfit(model, source) or source, older

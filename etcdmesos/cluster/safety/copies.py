@@ -89,6 +89,14 @@ def newest_backup(model: Model, damaged: Collection[str] = ()) -> Manifest | Non
     return max((m for m in ours if m.name not in damaged), key=lambda m: m.revision, default=None)
 
 
+def log_holders(model: Model) -> set[str]:
+    """The backups whose folders may have the newest segments of the change log.  That of the
+    backup before the newest has them until the follower has copied them."""
+    ours = [m.name for m in backups(model) if m.cluster_id == model.record.cluster_id]
+    base = model.follower.base
+    return set(ours[:2]) if base is None else {base.name}
+
+
 def newest_kept(model: Model) -> int:
     """The newest revision in any member's data or backup that is not known to be gone."""
     members = (*model.record.members, *model.record.lost_members)

@@ -277,6 +277,8 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     needed |= {leftover.backup for leftover in model.record.leftovers}
     if (drilled := model.under_way(c.DrillBackup)) is not None:
         needed.add(drilled.manifest.name)
+    if model.settings.change_log:
+        needed |= copies.log_holders(model)
     return tuple(name for name in old if name not in needed)
 
 

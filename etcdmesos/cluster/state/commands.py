@@ -409,6 +409,8 @@ class CheckBackup(Paced):
     seconds: float
     """How long it may take, besides the time for its size."""
     trial: Trial = Trial.NONE
+    room: int = field(default=0, eq=False, repr=False)
+    """A snapshot that is made with the change log keeps no history if it would be larger."""
 
 
 @frozen(kw_only=True)
@@ -418,6 +420,8 @@ class PublishSnapshot(Paced):
 
     point: Point
     seconds: float
+    room: int = field(default=0, eq=False, repr=False)
+    """As in CheckBackup."""
 
 
 @frozen(kw_only=True)

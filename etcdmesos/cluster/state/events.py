@@ -12,12 +12,18 @@ from attrs import field, frozen
 
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Catalogue, Manifest
+from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import LATEST, Source
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.views import Defragmented
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import FoundCluster, Fsyncs, MemberHealth, MemberList
+from etcdmesos.follower.model import ChangesMissed as ChangesMissed
+from etcdmesos.follower.model import ChangesRead as ChangesRead
+from etcdmesos.follower.model import LogOpened as LogOpened
+from etcdmesos.follower.model import ReadingFailed as ReadingFailed
+from etcdmesos.follower.model import SegmentStored as SegmentStored
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
 from etcdmesos.mesos.tasks import TaskStatus
@@ -480,3 +486,4 @@ class RestoreAsked(OperatorAsked):
     source: str = LATEST
     older: bool = False
     over_living: bool = False
+    at: Moment | None = None

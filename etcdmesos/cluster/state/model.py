@@ -31,6 +31,7 @@ from etcdmesos.cluster.state.views import (
     Terms,
 )
 from etcdmesos.etcd.members import MemberHealth, MemberList
+from etcdmesos.follower.model import Follower
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
 from etcdmesos.mesos.tasks import ALIVE, TaskState, TaskStatus
@@ -419,6 +420,8 @@ class Model(Stateful):
     adoption: AdoptionView = field(factory=AdoptionView)
     backups: BackupView = field(factory=BackupView)
     drills: DrillView = field(factory=DrillView)
+    follower: Follower = field(factory=Follower)
+    follower_wakes_at: float | None = None
     comparison: ComparisonView = field(factory=ComparisonView)
     defrag: DefragRun | None = None
     """The last or present run that frees space in etcd."""

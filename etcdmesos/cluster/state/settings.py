@@ -42,6 +42,8 @@ class BackupSettings:
     keep: Keep = field(factory=lambda: Keep(count=48))
     drill_interval: float = 0.0
     """Between two restore drills; 0: there are none."""
+    change_log_interval: float = 0.0
+    """A write is in the change log within so many seconds; 0: there is no change log."""
     again_first: float = 30.0
     """Wait after a failure; it doubles up to the interval."""
     order_again: float = 5.0
@@ -375,3 +377,8 @@ class Settings:
     that is repeated."""
     revision_interval: float = 60.0
     """How often the highest revision seen is recorded when nothing else changes."""
+
+    @property
+    def change_log(self) -> float:
+        """Within how many seconds a write is in the change log; 0 if there is none."""
+        return self.backups.change_log_interval if self.backups is not None else 0.0

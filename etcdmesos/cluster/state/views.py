@@ -16,6 +16,7 @@ from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.restore.record import Point, RestoreStage
 from etcdmesos.etcd.hashes import Comparison, DataHash
 from etcdmesos.etcd.members import Alarm, FoundCluster
+from etcdmesos.etcd.users import Users
 from etcdmesos.protocol.orders import BackupReport, Kept, Report, Sending, UploadTarget
 
 # What is known about backups: part of the model, but never on record.
@@ -74,6 +75,8 @@ class BackupRun:
     report: BackupReport | None = None
     second: bool = False
     """Whether this is the second try, after etcd refused the token."""
+    users: Users | None = None
+    """What the follower of the change log saw when it was begun."""
     data_hash: DataHash | None = None
     """What the member and a majority reported just before."""
     manifest: Manifest | None = None

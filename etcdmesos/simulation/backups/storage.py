@@ -313,3 +313,9 @@ class TargetFrom:
     def delete(self, file: str) -> None:
         self.storage.reach(self.party)
         self.storage.remove(file)
+
+    def below(self, folder: str) -> TargetFrom:
+        return TargetFrom(self.storage, self.party)
+
+    def delete_folder(self, folder: str) -> None:
+        pass

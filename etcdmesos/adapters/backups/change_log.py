@@ -1,0 +1,79 @@
+"""The change log's files at a target: each backup has a folder with the segments that follow it."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed
+from etcdmesos.backups.changes import BadSegment, Extent, Segment, decode, encode
+from etcdmesos.backups.manifest import LOG, Manifest
+
+READ_SECONDS = 10 * SHORT.total
+LARGEST_BYTES = 512 * 1024 * 1024
+"""No segment is larger, so a larger file is not read into memory."""
+
+
+def path_of(backup: str, extent: Extent) -> str:
+    """Where that segment is, in the cluster's folder."""
+    return f"{backup}{LOG}/{extent.file}"
+
+
+class ChangeLog:
+    """May be used from one thread at a time.  Every call may raise TargetFailed."""
+
+    def __init__(self, target: Target, keys: age.PrivateKeys = age.NO_KEYS) -> None:
+        """`target` is the cluster's folder.  Only `read` needs `keys`."""
+        self._target = target
+        self._keys = keys
+
+    def extents(self, backup: str) -> tuple[Extent, ...]:
+        """The segments in that backup's folder, oldest first."""
+        files = self._target.below(backup + LOG).files()
+        return tuple(sorted(filter(None, map(Extent.of_file, files))))
+
+    def write(self, backup: str, segment: Segment, recipients: Sequence[str] = ()) -> None:
+        """Store `segment`, encrypted for `recipients` if there are any, and verify it."""
+        content = encode(segment)
+        if recipients:
+            content = b"".join(age.encrypt([content], len(content), recipients)[1])
+        self._put(backup, segment.extent, content)
+
+    def copy(self, extent: Extent, source: str, to: str) -> None:
+        """Copy a segment from one backup's folder to another's, without decrypting it."""
+        self._put(to, extent, self._content(source, extent))
+
+    def read(self, backup: Manifest, extent: Extent) -> Segment:
+        """Raises BadSegment and NoKey, too."""
+        name = path_of(backup.name, extent)
+        try:
+            stored = self._content(backup.name, extent)
+            content = b"".join(age.plaintext(iter([stored]), self._keys, name))
+        except NotThere:
+            raise BadSegment("is missing") from None
+        except age.NotDecrypted as error:
+            raise BadSegment(str(error)) from None
+        return decode(content, backup.cluster_id, extent)
+
+    def delete(self, backup: str) -> None:
+        """Remove all segments of that backup."""
+        self._target.delete_folder(backup + LOG)
+
+    def _put(self, backup: str, extent: Extent, content: bytes) -> None:
+        """A segment counts as soon as it is listed, so one that is not verified is deleted."""
+        folder = self._target.below(backup + LOG)
+        folder.write(extent.file, content)
+        if self._content(backup, extent) != content:
+            with contextlib.suppress(TargetFailed):
+                folder.delete(extent.file)
+            raise TargetFailed(f"{path_of(backup, extent)} was changed on its way to the target")
+
+    def _content(self, backup: str, extent: Extent) -> bytes:
+        content = bytearray()
+        with self._target.below(backup + LOG).read(extent.file, seconds=READ_SECONDS) as blocks:
+            for block in blocks:
+                content += block
+                if len(content) > LARGEST_BYTES:
+                    break
+        return bytes(content)

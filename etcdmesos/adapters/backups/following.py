@@ -1,0 +1,188 @@
+"""Carries out the follower's commands.  The watch and the target never wait for each other."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+from etcdmesos.adapters.backups.change_log import ChangeLog
+from etcdmesos.adapters.backups.tail import TAIL_BYTES, Tail
+from etcdmesos.adapters.backups.target import NotThere, Target, TargetFailed
+from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.etcd.watch import Watch
+from etcdmesos.backups.changes import Extent, Missed, Revision, Segment, Users
+from etcdmesos.backups.history import merged, reach, same_cluster
+from etcdmesos.errors import EtcdMesosError
+from etcdmesos.follower.model import (
+    ChangesMissed,
+    ChangesRead,
+    LogOpened,
+    OpenLog,
+    ReadChanges,
+    ReadingFailed,
+    SegmentStored,
+    StoreSegment,
+)
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Command, Event
+from etcdmesos.statemachine.threads import OrderedWorker, Port
+
+
+class Watching(Protocol):
+    """A watch on all keys of one member, as in `adapters/etcd/watch.py`."""
+
+    def look(self) -> tuple[int, Users]:
+        """The member's revision and users.  Raises Missed and other EtcdMesosErrors."""
+        ...
+
+    def close(self) -> None:
+        """Hand over no more revisions."""
+        ...
+
+
+StartWatch = Callable[[ReadChanges, int, Callable[[Sequence[Revision]], None]], Watching]
+"""Starts a watch on the command's member that hands over the revisions above this one."""
+
+
+def watcher(*, user: EtcdUser | None, who: Who | None, who_outside: Who | None) -> StartWatch:
+    """Watches real members; the arguments are those of EtcdAdapter."""
+
+    def start(
+        command: ReadChanges, after: int, take: Callable[[Sequence[Revision]], None]
+    ) -> Watching:
+        identity = (who_outside or who) if command.outside else who
+        return Watch(command.client_url, command.cluster_id, after, take, user=user, who=identity)
+
+    return start
+
+
+class Following:
+    """One thread may carry out ReadChanges, and another one the other commands."""
+
+    def __init__(
+        self,
+        start_watch: StartWatch,
+        opener: Callable[[], Target],
+        wall_clock: Callable[[], float] = time.time,  # noqa: TID251
+        *,
+        recipients: Sequence[str] = (),
+        tail_bytes: int = TAIL_BYTES,
+    ) -> None:
+        """`opener` opens the cluster's folder.  Segments are encrypted for `recipients`."""
+        self._start_watch = start_watch
+        self._opener = opener
+        self._wall_clock = wall_clock
+        self._recipients = recipients
+        self._tail_bytes = tail_bytes
+        self._tail: Tail | None = None
+        self._watch: tuple[str, Watching] | None = None
+        """With the member's URL."""
+        self._log: ChangeLog | None = None
+        self._runs: dict[str, tuple[Extent, ...]] = {}
+        """Of the backups whose folders get no more segments."""
+
+    def recent(self) -> Segment | None:
+        """The newest revisions, stored or not.  May be called from any thread."""
+        tail = self._tail
+        return None if tail is None else tail.whole()
+
+    def carry_out(self, command: Command) -> Event:
+        """Raises EtcdMesosError."""
+        if isinstance(command, ReadChanges):
+            return self._read(command)
+        self._log = self._log or ChangeLog(self._opener())
+        if isinstance(command, OpenLog):
+            return self._open(command, self._log)
+        assert isinstance(command, StoreSegment)
+        return self._store(command, self._log)
+
+    def stop_watch(self) -> None:
+        watch, self._watch = self._watch, None
+        if watch is not None:
+            watch[1].close()
+
+    def _read(self, command: ReadChanges) -> Event:
+        tail, cluster_id = self._tail_for(command), command.cluster_id
+        if self._watch is None or self._watch[0] != command.client_url:
+            self.stop_watch()
+            watch = self._start_watch(command, tail.state().last, tail.add)
+            self._watch = command.client_url, watch
+        asked_at = self._wall_clock()
+        try:
+            revision, users = self._watch[1].look()
+        except EtcdMesosError as error:
+            self.stop_watch()
+            if isinstance(error, Missed):
+                return ChangesMissed(cluster_id=cluster_id, tail=tail.state())
+            return ReadingFailed(cluster_id=cluster_id, tail=tail.state(), reason=str(error))
+        tail.confirm(revision, users, asked_at)
+        return ChangesRead(cluster_id=cluster_id, tail=tail.state())
+
+    def _tail_for(self, command: ReadChanges) -> Tail:
+        tail, at = self._tail, command.restart_at
+        if tail is not None and tail.cluster_id == command.cluster_id:
+            state = tail.state()
+            if not at or state.stored <= at <= state.last:  # the watch has caught up meanwhile
+                return tail
+        self.stop_watch()
+        self._tail = Tail(command.cluster_id, at, self._wall_clock(), self._tail_bytes)
+        return self._tail
+
+    def _open(self, command: OpenLog, log: ChangeLog) -> Event:
+        base = command.base
+        own = list(log.extents(base.name))
+        others = [one for one in command.backups if one != base and not one.leftover]
+        before = next((one for one in others if same_cluster(one, base) and not one.survivor), None)
+        runs = {one.name: self._runs[one.name] for one in others if one.name in self._runs}
+        if before is not None:
+            theirs = log.extents(before.name)
+            runs[before.name] = merged(theirs)
+            for extent in theirs:
+                if extent.last > reach(own, base.revision) and extent not in own:
+                    with contextlib.suppress(NotThere):
+                        log.copy(extent, before.name, base.name)
+                        own.append(extent)
+        with contextlib.suppress(TargetFailed):  # these are only for showing what can be restored
+            for one in others:
+                if one.name not in runs:
+                    runs[one.name] = merged(log.extents(one.name))
+        self._runs = runs
+        logs = {**runs, base.name: merged(own)}
+        return LogOpened(
+            cluster_id=command.cluster_id, backup=base.name, logs=logs, segments=len(own)
+        )
+
+    def _store(self, command: StoreSegment, log: ChangeLog) -> Event:
+        tail = self._tail
+        if tail is None or tail.cluster_id != command.cluster_id:
+            raise EtcdMesosError("the changes of that cluster are no longer in memory")
+        segment = tail.next_segment(closed=command.closed)
+        log.write(command.backup, segment, self._recipients)
+        tail.mark_stored(segment)
+        return SegmentStored(
+            cluster_id=command.cluster_id,
+            backup=command.backup,
+            extent=segment.extent,
+            tail=(self._tail or tail).state(),
+        )
+
+
+class ChangeLogPort(Port):
+    """A CommandPort for the follower's commands."""
+
+    carries_out = (ReadChanges, OpenLog, StoreSegment)
+    harmless = carries_out
+    knows_secrets = True
+
+    def __init__(self, post: Post[Event], following: Following) -> None:
+        super().__init__(post, OrderedWorker("change-log"), {ReadChanges: OrderedWorker("watch")})
+        self._following = following
+
+    def _carry_out(self, command: Command) -> Event:
+        return self._following.carry_out(command)
+
+    def _break_off(self) -> None:
+        self._following.stop_watch()

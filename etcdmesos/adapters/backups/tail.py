@@ -1,0 +1,130 @@
+"""The newest revisions of a cluster, in the scheduler's memory.
+
+They stay after they are stored, so that a reseed needs neither the target nor a private key for
+them.  When there are too many, the oldest are dropped, stored or not.
+"""
+
+from __future__ import annotations
+
+import itertools
+import threading
+from collections import deque
+from collections.abc import Sequence
+
+from etcdmesos.backups.changes import Extent, Revision, Segment, Users
+from etcdmesos.follower.model import SEGMENT_BYTES, TailState
+
+TAIL_BYTES = 64 * 1024 * 1024
+_TICK = 0.001
+"""Segments' times are kept to the millisecond."""
+
+
+class Tail:
+    """May be used from any thread."""
+
+    def __init__(self, cluster_id: str, after: int, now: float, limit: int = TAIL_BYTES) -> None:
+        """It begins above revision `after`, which the cluster has at `now` (Unix time)."""
+        self.cluster_id = cluster_id
+        self._limit = limit
+        self._lock = threading.Lock()
+        self._revisions: deque[Revision] = deque()
+        self._bytes = 0
+        self._after = self._last = after
+        self._since = self._until = now
+        self._stored, self._stored_until = after, now
+        """Where the next segment begins."""
+        self._unstored_bytes = 0
+        self._users: list[tuple[float, Users]] = []
+
+    def add(self, revisions: Sequence[Revision]) -> None:
+        """Append those that continue it."""
+        with self._lock:
+            for revision in revisions:
+                if revision.number != self._last + 1:
+                    continue
+                if revision.at < self._until:  # the clock was set back
+                    revision = revision._replace(at=self._until)  # noqa: PLW2901
+                self._revisions.append(revision)
+                self._last, self._until, size = revision.number, revision.at, revision.size
+                self._bytes += size
+                self._unstored_bytes += size
+            while self._bytes > self._limit and len(self._revisions) > 1:
+                self._drop_oldest()
+
+    def _drop_oldest(self) -> None:
+        oldest = self._revisions.popleft()
+        self._after, self._since, size = oldest.number, oldest.at, oldest.size
+        self._bytes -= size
+        if oldest.number > self._stored:
+            self._stored, self._stored_until = oldest.number, oldest.at
+            self._unstored_bytes -= size
+        self._users = list(self._users_between(self._since, float("inf")))
+
+    def confirm(self, revision: int, users: Users, at: float) -> None:
+        """A member that was asked at `at` had this revision and these users."""
+        with self._lock:
+            if revision <= self._last:
+                self._until = max(self._until, at)
+            if not self._users or self._users[-1][1] != users:
+                self._users.append((self._until, users))
+
+    def state(self) -> TailState:
+        with self._lock:
+            return TailState(
+                after=self._after,
+                last=self._last,
+                stored=self._stored,
+                unstored_bytes=self._unstored_bytes,
+                until=self._until,
+                users=self._users[-1][1] if self._users else None,
+            )
+
+    def next_segment(self, *, closed: bool = False) -> Segment:
+        """The oldest revisions that are not stored; it may be empty.  It is `closed` only if it has
+        all of them."""
+        with self._lock:
+            newest_first = itertools.islice(reversed(self._revisions), self._last - self._stored)
+            taken: list[Revision] = []
+            size = 0
+            for revision in reversed(list(newest_first)):
+                if size >= SEGMENT_BYTES:
+                    break
+                taken.append(revision)
+                size += revision.size
+            complete = self._stored + len(taken) == self._last
+            until = max(self._until if complete else taken[-1].at, self._stored_until + _TICK)
+            return self._segment(
+                taken, self._stored, self._stored_until, until, closed and complete
+            )
+
+    def mark_stored(self, segment: Segment) -> None:
+        with self._lock:
+            new = (one for one in segment.revisions if one.number > self._stored)
+            self._unstored_bytes -= sum(one.size for one in new)
+            if segment.extent.last >= self._stored:
+                self._stored, self._stored_until = segment.extent.last, segment.extent.until
+
+    def whole(self) -> Segment:
+        """All of it, stored or not."""
+        with self._lock:
+            return self._segment(self._revisions, self._after, self._since, self._until, False)
+
+    def _segment(
+        self, revisions: Sequence[Revision], after: int, since: float, until: float, closed: bool
+    ) -> Segment:
+        extent = Extent(
+            after=after,
+            last=after + len(revisions),
+            since=round(since, 3),
+            until=round(until, 3),
+            closed=closed,
+        )
+        users = self._users_between(since, until)
+        return Segment(
+            cluster_id=self.cluster_id, extent=extent, revisions=tuple(revisions), users=users
+        )
+
+    def _users_between(self, since: float, until: float) -> tuple[tuple[float, Users], ...]:
+        """The state at `since`, and later ones."""
+        before = [one for one in self._users if one[0] <= since]
+        return (*before[-1:], *(one for one in self._users if since < one[0] <= until))

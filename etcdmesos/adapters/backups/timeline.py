@@ -1,0 +1,267 @@
+"""Finds a moment in the backups and their change log, and reads the revisions that lead to it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from attrs import evolve, frozen
+
+from etcdmesos.adapters.backups.change_log import ChangeLog, path_of
+from etcdmesos.backups import history
+from etcdmesos.backups.changes import SEGMENT, BadSegment, Extent, Revision, Segment, Users
+from etcdmesos.backups.history import Window, same_cluster
+from etcdmesos.backups.manifest import LOG, Catalogue, Manifest, is_blank, origin_in
+from etcdmesos.backups.moment import END, Moment
+from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, choose
+from etcdmesos.units import iso
+
+
+class LogBroken(Unsound):
+    """A segment is damaged or missing; `last` is the newest revision before it."""
+
+    def __init__(self, name: str, fault: str, last: int, at: float) -> None:
+        offer = f"the last moment before it is {iso(at)}, which -at={last} restores"
+        super().__init__(name, f"{fault}: {offer}")
+        self.last = last
+
+
+@frozen(kw_only=True)
+class Route:
+    """How to get to a moment."""
+
+    base: Manifest
+    revision: int = 0
+    """The revision to move the snapshot to; 0 if it is used as it is."""
+    exact: bool = False
+    """Whether a newer snapshot is moved back to `revision`."""
+    at: float
+    """The Unix time at which the cluster had that revision; 0 if that is not known."""
+    users: Users | None = None
+    """The users at that time; None if they are not known."""
+    closed: bool = False
+    """Whether the cluster was stopped for good at that revision."""
+
+
+_Filed = tuple[Extent, Manifest | None]
+"""A segment, and the backup in whose folder it is; None for the one in memory."""
+
+
+class Timeline:
+    """For one thread and one task: it lists each folder once.  Every call may raise TargetFailed,
+    and those that read segments NoKey."""
+
+    def __init__(self, log: ChangeLog, catalogue: Catalogue, recent: Segment | None = None) -> None:
+        """`recent` is what the scheduler has in memory."""
+        self._log = log
+        self.catalogue = catalogue
+        self._recent = recent
+        self._listed: dict[str, tuple[Extent, ...]] = {}
+
+    # What there is
+
+    def related(self, backup: Manifest) -> list[Manifest]:
+        """The backups that share a log with this one, newest first."""
+        return [one for one in self.catalogue.backups if same_cluster(one, backup)]
+
+    def windows(self, origin: str) -> tuple[Window, ...]:
+        """What can be restored of that framework, oldest first."""
+        ours = [one for one in self.catalogue.backups if origin_in(one.name) == origin]
+        logs = {one.name: [*self._extents(one), *self._in_memory(one)] for one in ours}
+        return history.windows(ours, logs)
+
+    def reach(self, backup: Manifest, after: int) -> int:
+        """How far the log of that backup's cluster extends a snapshot of revision `after`."""
+        return history.reach((extent for extent, _ in self._filed(backup, after)), after)
+
+    def _extents(self, backup: Manifest) -> tuple[Extent, ...]:
+        if backup.survivor or backup.leftover:
+            return ()
+        if backup.name not in self._listed:
+            self._listed[backup.name] = self._log.extents(backup.name)
+        return self._listed[backup.name]
+
+    def _in_memory(self, backup: Manifest) -> list[Extent]:
+        recent = self._recent
+        return [recent.extent] if recent and recent.cluster_id == backup.cluster_id else []
+
+    def _filed(self, backup: Manifest, after: int = 0) -> list[_Filed]:
+        """The cluster's segments: at least all with revisions above `after`."""
+        found: list[_Filed] = [(extent, None) for extent in self._in_memory(backup)]
+        for one in self.related(backup):
+            found += ((extent, one) for extent in self._extents(one))
+            if one.revision < after and one != backup and self._extents(one):
+                break
+        return found
+
+    def _read(self, filed: _Filed) -> Segment:
+        """Raises BadSegment."""
+        extent, backup = filed
+        if backup is None:
+            assert self._recent is not None
+            return self._recent
+        return self._log.read(backup, extent)
+
+    # Reading
+
+    def revisions(self, backup: Manifest, after: int, until: int) -> Iterator[Revision]:
+        """The revisions above `after`, up to `until`, of that backup's cluster.  Where segments
+        overlap, any sound one will do.  Raises LogBroken."""
+        waiting = sorted(self._filed(backup, after), key=lambda one: one[0], reverse=True)
+        begun: list[_Filed] = []
+        at = backup.taken_at
+        while after < until:
+            while waiting and waiting[-1][0].after <= after:
+                begun.append(waiting.pop())
+            begun = [one for one in begun if one[0].last > after]
+            if not begun:
+                following = waiting[-1] if waiting else None
+                folder = (following[1] if following else None) or backup
+                last = following[0].after if following else until
+                name = f"{folder.name}{LOG}/{after}-{last}-*{SEGMENT}"
+                raise LogBroken(name, "is missing", after, at)
+            segment = self._any_sound(begun, after, at)
+            first = segment.extent.after
+            yield from segment.revisions[after - first : until - first]
+            after, at = segment.extent.last, segment.extent.until
+
+    def _any_sound(self, choices: list[_Filed], after: int, at: float) -> Segment:
+        broken = None
+        for extent, backup in sorted(choices, key=lambda one: (one[1] is not None, -one[0].last)):
+            try:
+                return self._read((extent, backup))
+            except BadSegment as error:
+                assert backup is not None
+                broken = broken or LogBroken(path_of(backup.name, extent), str(error), after, at)
+        assert broken is not None
+        raise broken
+
+    # Routes
+
+    def route(self, source: Source, origin: str = "", refused: tuple[str, ...] = ()) -> Route:
+        """The way to what `source` means in this folder; the arguments are those of `choose`.
+
+        If a segment is among `refused`, the end of the log is the last moment before the damage.
+        Raises NoSuchBackup and Unsound.
+        """
+        if source.at in (None, END):
+            base = self._newest(source, origin, refused)
+            if base.leftover or (source.name and source.at is None):
+                return Route(base=base, at=base.taken_at)
+            return self._to_the_end(base, any(name.endswith(SEGMENT) for name in refused))
+        assert source.at is not None
+        return self._to(source.at, *self._usable(source, origin, refused))
+
+    def _newest(self, source: Source, origin: str, refused: tuple[str, ...]) -> Manifest:
+        """A backup without a write of its own ranks by the writes in its log."""
+        backups = {one.name: one for one in self.catalogue.backups}
+        ranked = dict(backups)
+        for one in () if source.name else filter(is_blank, backups.values()):
+            reach = history.reach([*self._extents(one), *self._in_memory(one)], one.revision)
+            if reach > one.revision and not any(
+                m.revision > one.revision for m in self.related(one)
+            ):
+                ranked[one.name] = evolve(one, revision=reach, unchanged_from=0)
+        catalogue = evolve(self.catalogue, backups=tuple(ranked.values()))
+        return backups[choose(catalogue, source, origin, refused).name]
+
+    def _to_the_end(self, base: Manifest, lenient: bool) -> Route:
+        filed = self._filed(base, base.revision)
+        last = max([base.revision, *(extent.last for extent, _ in filed)])
+        if lenient:
+            try:
+                for _ in self.revisions(base, base.revision, last):
+                    pass
+            except LogBroken as broken:
+                last = broken.last
+        ends = [one for one in filed if one[0].last == last]
+        if not ends:
+            return Route(base=base, revision=last if last > base.revision else 0, at=base.taken_at)
+        stored = max((one[0] for one in ends if one[1]), key=lambda one: one.until, default=None)
+        at = max(extent.until for extent, _ in ends)
+        closed = stored is not None and stored.closed
+        if last == base.revision:
+            return Route(base=base, at=max(at, base.taken_at), closed=closed)
+        return Route(base=base, revision=last, at=at, users=self._users(ends, at), closed=closed)
+
+    def _usable(
+        self, source: Source, origin: str, refused: tuple[str, ...]
+    ) -> tuple[list[Manifest], str]:
+        """The backups that may be the base of a moment, newest first, and their framework."""
+        if source.name:
+            return [choose(self.catalogue, source, origin)], origin_in(source.name)
+        failed = tuple(name for name, one in self.catalogue.drills.items() if not one.passed)
+        skipped = (*refused, *failed, *self.catalogue.broken)
+        origin = origin_in(self._newest(Source(), origin, skipped).name)
+        ours = (one for one in self.catalogue.backups if origin_in(one.name) == origin)
+        return [one for one in ours if one.name not in skipped and not one.leftover], origin
+
+    def _to(self, moment: Moment, usable: list[Manifest], origin: str) -> Route:
+        revision, at = moment.revision, moment.time
+        if not revision:
+            # Windows of two clusters overlap only if a clock has jumped; then the newer one wins.
+            clusters = {one.cluster_id: one for one in usable}
+            ours = (one for one in reversed(self.windows(origin)) if one.cluster_id in clusters)
+            window = next((one for one in ours if one.since <= at <= one.until), None)
+            if window is None:
+                raise self.outside(moment, origin)
+            usable = [one for one in usable if one.cluster_id == window.cluster_id]
+            revision, at = self._revision_at(usable[0], window, at)
+        base = self._base_for(revision, usable)
+        if base is None:
+            raise self.outside(moment, origin)
+        around = [one for one in self._filed(base, revision) if one[0].after <= revision]
+        around = [one for one in around if revision <= one[0].last]
+        at = at or self._time_of(around, revision)
+        users = self._users(around, moment.time or at)
+        return Route(base=base, revision=revision, exact=True, at=at, users=users)
+
+    def outside(self, moment: Moment, origin: str) -> NoSuchBackup:
+        """The refusal of a moment that cannot be restored."""
+        window = history.described(self.windows(origin))
+        return NoSuchBackup(f"{moment} cannot be restored: {window}")
+
+    def _base_for(self, revision: int, usable: list[Manifest]) -> Manifest | None:
+        """The nearest backup whose log leads to `revision`; else the nearest newer one, whose
+        history may have it; else one whose log has a gap before it, so that this is named."""
+        older = [one for one in usable if one.revision <= revision]
+        for one in older:
+            if self.reach(one, one.revision) >= revision:
+                return one
+        newer = [one for one in usable if one.revision > revision]
+        for one in older:
+            if any(extent.last >= revision for extent, _ in self._filed(one, one.revision)):
+                newer = [other for other in newer if same_cluster(other, one)] or [one]
+                break
+        return min(newer, key=lambda one: one.revision, default=None)
+
+    def _revision_at(self, backup: Manifest, window: Window, at: float) -> tuple[int, float]:
+        """The newest revision that had arrived by `at`, and until when it is known to have been
+        the newest."""
+        filed = [one for one in self._filed(backup, window.first) if one[0].since <= at]
+        found = max([(0, 0.0), *((one.last, one.until) for one, _ in filed if one.until <= at)])
+        for one in filed:
+            extent = one[0]
+            if extent.until > at and extent.last >= found[0]:
+                segment = self._any_sound([one], extent.after, extent.since)
+                arrived = sum(revision.at <= at for revision in segment.revisions)
+                found = max(found, (extent.after + arrived, at))
+        return found
+
+    def _time_of(self, around: list[_Filed], revision: int) -> float:
+        """When `revision` arrived; 0 if no sound segment has it."""
+        having = (one for one in around if one[0].after < revision)
+        segment = next(self._sound(sorted(having, key=lambda one: one[0].since)), None)
+        return segment.revisions[revision - segment.extent.after - 1].at if segment else 0.0
+
+    def _users(self, around: list[_Filed], at: float) -> Users | None:
+        begun = (one for one in around if one[0].since <= at)
+        segment = next(self._sound(sorted(begun, key=lambda one: -one[0].since)), None)
+        known = [users for since, users in segment.users if since <= at] if segment else []
+        return known[-1] if known else None
+
+    def _sound(self, choices: list[_Filed]) -> Iterator[Segment]:
+        for one in choices:
+            try:
+                yield self._read(one)
+            except BadSegment:
+                continue  # if it is needed, `revisions` names it

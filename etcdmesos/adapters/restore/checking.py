@@ -1,0 +1,113 @@
+"""Finds the backup or moment that is meant, and reads all of it before anything is made of it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import evolve
+
+from etcdmesos.adapters.backups.drill import Tools as Tools
+from etcdmesos.adapters.backups.library import Damaged, Library
+from etcdmesos.adapters.backups.rebuild import Rebuilt
+from etcdmesos.adapters.backups.target import NotThere
+from etcdmesos.adapters.backups.timeline import LogBroken, Route, Timeline
+from etcdmesos.backups.changes import Segment
+from etcdmesos.backups.drill import NotRestorable
+from etcdmesos.backups.manifest import Manifest
+from etcdmesos.backups.moment import END, Moment
+from etcdmesos.backups.source import (
+    NO_WHOLE,
+    NoSuchBackup,
+    Unsound,
+    choose,
+    last_parts,
+)
+from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.state.commands import CheckBackup
+from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
+from etcdmesos.cluster.state.settings import SLOWEST
+
+Tester = Callable[[Manifest, float], bool]
+"""Restores a backup, which is fetched within so many seconds; False if that was not tried."""
+Builder = Callable[[Timeline, Route, float], Rebuilt]
+"""Makes the snapshot of a moment, like `rebuild`, and keeps it."""
+
+
+def checked(
+    command: CheckBackup,
+    library: Library,
+    tried: Tester | None = None,
+    built: Builder | None = None,
+    recent: Segment | None = None,
+) -> BackupChecked | BackupDamaged:
+    """What there is to say of the backup that `command` means.  Without `built`, the change log is
+    not used; `recent` is its part in memory.
+
+    Raises TargetFailed and NoKey when another time may be better.
+    """
+    source = command.source
+    where = f"{source.folder}/" if source.folder else ""
+    try:
+        point = _sound(command, library, tried, built, recent)
+    except Unsound as error:
+        if isinstance(error, LogBroken) and source.at not in (None, END):
+            # No other backup leads to that moment either.
+            return BackupDamaged(source=source, name="", reason=f"{where}{error}")
+        return BackupDamaged(source=source, name=where + error.name, reason=error.reason)
+    except NoSuchBackup as error:
+        return BackupDamaged(source=source, name="", reason=str(error))
+    return BackupChecked(source=source, point=evolve(point, name=where + point.name))
+
+
+def _sound(
+    command: CheckBackup,
+    library: Library,
+    tried: Tester | None,
+    built: Builder | None,
+    recent: Segment | None,
+) -> Point:
+    """Raises Unsound, NoSuchBackup and TargetFailed."""
+    source, refused = command.source.there, last_parts(command.refused)
+    timeline = Timeline(library.log, library.catalogue(), recent)
+    if built is None:
+        route = Route(base=choose(timeline.catalogue, source, command.origin, refused), at=0.0)
+    else:
+        route = timeline.route(source, command.origin, refused)
+    base = route.base
+    seconds = command.seconds + base.size / SLOWEST
+    try:
+        if route.revision and built is not None:
+            return moved(route, built(timeline, route, seconds))
+        if tried is None or not tried(base, seconds):
+            library.check(base, seconds=seconds)
+    except NotThere as error:  # an index may name what somebody has deleted
+        raise Unsound(base.name, NO_WHOLE) from error
+    except (Damaged, NotRestorable) as error:
+        raise Unsound(base.name, str(error).removeprefix(f"{base.name} ")) from error
+    return evolve(point_of(base), closed=route.closed)
+
+
+def moved(route: Route, made: Rebuilt) -> Point:
+    """What a restore goes by, of a snapshot that was made with the change log."""
+    return evolve(
+        point_of(route.base),
+        revision=made.revision,
+        taken_at=route.at or route.base.taken_at,
+        size=made.size,
+        sha256=made.sha256,
+        moment=Moment(time=route.at, revision=made.revision) if made.changed else None,
+        closed=route.closed,
+        caveat=made.caveat,
+    )
+
+
+def point_of(manifest: Manifest) -> Point:
+    """What a restore goes by, of a backup."""
+    return Point(
+        name=manifest.name,
+        revision=manifest.revision,
+        taken_at=manifest.taken_at,
+        size=manifest.size,
+        sha256=manifest.sha256,
+        etcd_version=manifest.etcd_version,
+    )

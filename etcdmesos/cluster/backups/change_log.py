@@ -1,0 +1,98 @@
+"""Runs the follower of the change log: tells it about the cluster, and passes its commands on."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.backups.history import Window, windows
+from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
+from etcdmesos.cluster.backups.schedule import ask_for_backup
+from etcdmesos.cluster.corruption.comparing import suspected
+from etcdmesos.cluster.cutover import revision_of
+from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.safety.copies import backups
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import Member
+from etcdmesos.follower.controller import controller
+from etcdmesos.follower.model import RequestBackup, Situation, Watched
+from etcdmesos.statemachine.context import changed
+from etcdmesos.statemachine.step import Command, CommandDone, Event, TimerFired
+
+
+def plan_change_log(context: Context) -> Context:
+    """Tell the follower how things stand, and let it ask for what is due."""
+    model = context.model
+    if not model.settings.change_log or not model.store.loaded:
+        return context
+    situation, wake_at = _situation(model, context.now), model.follower_wakes_at
+    if situation != model.follower.situation:
+        context = context.update(follower=changed(model.follower, {"situation": situation}))
+    elif wake_at is None or context.now < wake_at:
+        return context if wake_at is None else context.wake_by(wake_at)
+    return _step(context, TimerFired())
+
+
+def tell_follower(context: Context, _command: Command | None = None) -> Context:
+    """Pass on how one of the follower's commands ended."""
+    situation = _situation(context.model, context.now)
+    context = context.update(follower=changed(context.model.follower, {"situation": situation}))
+    return _step(context, context.event)
+
+
+def _step(context: Context, event: Event) -> Context:
+    step = controller().step(context.model.follower, event, context.now)
+    context = context.update(follower=step.model, follower_wakes_at=step.wake_at)
+    context = context.emit(*(one for one in step.commands if not isinstance(one, RequestBackup)))
+    if RequestBackup() in step.commands:
+        return _step(ask_for_backup(context), CommandDone(command=RequestBackup()))
+    return context if step.wake_at is None else context.wake_by(step.wake_at)
+
+
+def _situation(model: Model, now: float) -> Situation:
+    ours, state, view = _ours(model), assess(model, now), model.backups
+    present = (one for one in ours if one.cluster_id == model.record.cluster_id)
+    return Situation(
+        interval=model.settings.change_log,
+        cluster_id=model.record.cluster_id,
+        member=_watched(model, state.leader),
+        serving=state.serving,
+        backups=ours,
+        base=next((one for one in present if not one.survivor), None),
+        backing_up=view.asked or view.run is not None or view.failures > 0,
+    )
+
+
+def _ours(model: Model) -> tuple[Manifest, ...]:
+    origin = origin_of(model.record.framework_id)
+    return tuple(
+        one for one in backups(model) if origin_in(one.name) == origin and not one.leftover
+    )
+
+
+def _watched(model: Model, leader: str) -> Watched | None:
+    """The leader, which has every write first; without one, the member with the newest revision."""
+
+    def answers(member: Member) -> bool:
+        view = model.view(member.name)
+        if view.latest is None or view.failing_since is not None or view.latest.learner:
+            return False
+        return view.latest.cluster_id == model.record.cluster_id and not model.ended(member)
+
+    def merits(member: Member) -> tuple[bool, bool, int]:
+        return not suspected(model, member), member.id == leader, revision_of(model, member)
+
+    best = max(filter(answers, model.record.members), key=merits, default=None)
+    if best is None:
+        return None
+    return Watched(name=best.name, revision=revision_of(model, best), **best.reached)
+
+
+def restorable(model: Model) -> tuple[Window, ...]:
+    """The windows of this framework's backups, oldest first."""
+    follower = model.follower
+    return tuple(
+        evolve(one, until=max(one.until, follower.complete_until))
+        if (one.cluster_id, one.last) == (follower.cluster_id, follower.end)
+        else one
+        for one in windows(_ours(model), follower.logs)
+    )

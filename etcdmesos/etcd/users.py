@@ -1,0 +1,13 @@
+"""etcd's users and roles, as far as they can be seen from outside."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Users(NamedTuple):
+    """Tells one state of etcd's users and roles from another."""
+
+    revision: int
+    """etcd's auth revision; at least 1."""
+    enabled: bool

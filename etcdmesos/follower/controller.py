@@ -1,0 +1,303 @@
+"""The conditions and actions of `statecharts/follower.yaml`."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any
+
+from etcdmesos.backups.history import merged
+from etcdmesos.follower.model import (
+    SEGMENT_BYTES,
+    ChangesMissed,
+    ChangesRead,
+    Follower,
+    FollowerEvent,
+    LogOpened,
+    OpenLog,
+    ReadChanges,
+    ReadingFailed,
+    RequestBackup,
+    SegmentStored,
+    StoreSegment,
+    TailState,
+)
+from etcdmesos.statemachine.asking import doubling
+from etcdmesos.statemachine.context import StepContext, event_of
+from etcdmesos.statemachine.controller import Controller
+from etcdmesos.statemachine.definition import read
+
+Context = StepContext[Follower]
+
+READ_EVERY = 1.0
+STORE_AFTER = 0.6
+"""The part of the interval that a revision waits; the rest is for noticing it and the upload."""
+STORE_AGAIN = 2.0
+IDLE_EVERY = 600.0
+"""Seconds between the empty segments that say that nothing was written."""
+BACKLOG = 10_000
+"""The most revisions that a watch catches up on: etcd's work grows with their square."""
+MOST_SEGMENTS = 2000
+"""Per backup, which bounds a listing and the time to restore."""
+REQUEST_FIRST, REQUEST_MOST = 5.0, 300.0
+"""Seconds between requests for a backup; the wait doubles while there is always a new reason."""
+
+
+def why_backup(follower: Follower) -> str:
+    """Why the log cannot go on from its backup; "" if it can."""
+    tail = follower.tail
+    if tail is None or follower.base is None:
+        return ""
+    if tail.stored > follower.end:
+        return f"the revisions after {follower.end} could not be stored"
+    if follower.base_users not in (None, tail.users) and tail.users is not None:
+        return "users or roles have changed"
+    return "the log is long" if follower.segments >= MOST_SEGMENTS else ""
+
+
+# Conditions
+
+
+def cluster_known(context: Context) -> bool:
+    """The scheduler has a cluster."""
+    return bool(context.model.situation.cluster_id)
+
+
+def other_cluster(context: Context) -> bool:
+    """A reseed or restore has replaced the cluster."""
+    return context.model.situation.cluster_id != context.model.cluster_id
+
+
+def finished(context: Context) -> bool:
+    """The old cluster's revisions are stored, or cannot be."""
+    model = context.model
+    hopeless = model.base is None or bool(model.store_failure)
+    return not model.under_way(StoreSegment) and (hopeless or not _unstored(model))
+
+
+def newer_backup(context: Context) -> bool:
+    """There is another backup than the one whose folder is open."""
+    model = context.model
+    return model.situation.base not in (None, model.base)
+
+
+def opened(context: Context) -> bool:
+    """The newest backup's folder is open."""
+    return context.model.base is not None and not newer_backup(context)
+
+
+def needs_backup(context: Context) -> bool:
+    """The log has a gap, the users have changed, or the log is long."""
+    return bool(why_backup(context.model))
+
+
+def needs_no_backup(context: Context) -> bool:
+    """Not needs_backup."""
+    return not needs_backup(context)
+
+
+def stale(context: Context) -> bool:
+    """The event is about a former cluster."""
+    about = getattr(context.event, "command", context.event)
+    return getattr(about, "cluster_id", "") != context.model.cluster_id
+
+
+def _unstored(model: Follower) -> bool:
+    return model.tail is not None and model.tail.last > model.tail.stored
+
+
+# What is heard
+
+
+def begin(context: Context) -> Context:
+    """Follow the scheduler's cluster, with nothing but the old logs from the one before."""
+    old = context.model
+    fresh = Follower(
+        phase=old.phase,
+        commands_asked=old.commands_asked,
+        situation=old.situation,
+        cluster_id=old.situation.cluster_id,
+        logs=old.logs,
+    )
+    return context.update(**vars(fresh))
+
+
+def take_tail(context: Context) -> Context:
+    """Note how far the watch is."""
+    context = _with_tail(context, event_of(context, ChangesRead).tail)
+    return context.update(read_at=context.now, missed=False, read_failure="", failing_since=None)
+
+
+def take_miss(context: Context) -> Context:
+    """Note that the watch must skip revisions."""
+    context = _with_tail(context, event_of(context, ChangesMissed).tail)
+    return context.update(read_at=context.now, missed=True)
+
+
+def take_read_failure(context: Context) -> Context:
+    """Note why no changes are read."""
+    event, model = context.event, context.model
+    if isinstance(event, ReadingFailed):
+        context = _with_tail(context, event.tail)
+    since = context.now if model.failing_since is None else model.failing_since
+    return context.update(
+        read_at=context.now,
+        read_failure=getattr(event, "reason", ""),
+        failing_since=since if model.situation.serving else None,
+    )
+
+
+def _with_tail(context: Context, tail: TailState) -> Context:
+    model = context.model
+    since = context.now if model.unstored_since is None else model.unstored_since
+    context = context.update(
+        tail=tail,
+        unstored_since=since if tail.last > tail.stored else None,
+        base_users=model.base_users or tail.users,
+    )
+    if model.base is not None and tail.last <= model.end and tail.until > model.complete_until:
+        return context.update(complete_at=context.now, complete_until=tail.until)
+    return context
+
+
+def take_folder(context: Context) -> Context:
+    """Store segments beside this backup from now on."""
+    event, model = event_of(context, LogOpened), context.model
+    assert isinstance(context.ended, OpenLog)
+    base = context.ended.base
+    return context.update(
+        base=base,
+        logs=event.logs,
+        segments=event.segments,
+        base_users=base.users or (model.tail.users if model.tail is not None else None),
+        refilled=False,
+        store_failure="",
+    )
+
+
+def take_segment(context: Context) -> Context:
+    """Note that a segment is stored."""
+    event, model = event_of(context, SegmentStored), context.model
+    runs = merged((*model.logs.get(event.backup, ()), event.extent))
+    context = context.update(
+        logs={**model.logs, event.backup: runs},
+        segments=model.segments + 1,
+        store_failure="",
+        unstored_since=model.store_asked_at,
+        stored_users=event.tail.users,
+    )
+    if event.extent.last <= context.model.end and event.tail.unstored_bytes < SEGMENT_BYTES:
+        until = max(model.complete_until, event.extent.until)
+        context = context.update(complete_at=model.store_asked_at, complete_until=until)
+    return _with_tail(context, event.tail)
+
+
+def take_store_failure(context: Context) -> Context:
+    """Note why nothing is stored."""
+    return context.update(store_failure=getattr(context.event, "reason", ""))
+
+
+# What is asked for
+
+
+def read_changes(context: Context) -> Context:
+    """Keep a watch on the member that the scheduler has chosen."""
+    model, member = context.model, context.model.situation.member
+    if member is None or model.under_way(ReadChanges):
+        return context
+    if context.now < model.read_at + READ_EVERY:
+        return context.wake_by(model.read_at + READ_EVERY)
+    restart_at, refill = _restart_at(model, member.revision), _refill(model, member.revision)
+    if refill and model.under_way(StoreSegment):
+        return context
+    reading = ReadChanges(
+        cluster_id=model.cluster_id,
+        client_url=member.client_url,
+        outside=member.outside,
+        restart_at=model.end if refill else restart_at,
+    )
+    return context.update(refilled=model.refilled or refill).ask(reading)
+
+
+def _restart_at(model: Follower, revision: int) -> int:
+    """Where the watch begins if it cannot go on; else 0."""
+    if model.tail is None:
+        return revision
+    behind = revision - model.tail.last
+    return revision if behind > BACKLOG or (model.missed and behind > 0) else 0
+
+
+def _refill(model: Follower, revision: int) -> bool:
+    """Whether to go back for the revisions that are missing, as after a failover.  Without a quorum
+    a reseed may need those in memory."""
+    gap = model.base is not None and model.tail is not None and model.tail.stored > model.end
+    possible = model.situation.serving and not model.store_failure and not model.missed
+    return gap and possible and not model.refilled and revision - model.end <= BACKLOG
+
+
+def open_log(context: Context) -> Context:
+    """Open the folder of the newest backup."""
+    model, situation = context.model, context.model.situation
+    if situation.base is None or model.under_way(OpenLog, StoreSegment):
+        return context
+    due_at = model.store_asked_at + STORE_AGAIN
+    if model.store_failure and context.now < due_at:
+        return context.wake_by(due_at)
+    opening = OpenLog(cluster_id=model.cluster_id, base=situation.base, backups=situation.backups)
+    return context.update(store_asked_at=context.now).ask(opening)
+
+
+def store_segment(context: Context) -> Context:
+    """Store the next segment when it is due."""
+    model, tail = context.model, context.model.tail
+    if tail is None or model.base is None or model.under_way(OpenLog, StoreSegment):
+        return context
+    member, reading = model.situation.member, model.under_way(ReadChanges)
+    if (member and _refill(model, member.revision)) or (reading and reading.restart_at):
+        return context  # the tail is about to be replaced
+    closed = tail.last == model.situation.closed_at
+    due_at = _store_at(model, tail, closed, context.now)
+    if due_at is None:
+        return context
+    if model.store_failure:
+        due_at = max(due_at, model.store_asked_at + STORE_AGAIN)
+    if context.now < due_at:
+        return context.wake_by(due_at)
+    storing = StoreSegment(cluster_id=model.cluster_id, backup=model.base.name, closed=closed)
+    return context.update(store_asked_at=context.now).ask(storing)
+
+
+def _store_at(model: Follower, tail: TailState, closed: bool, now: float) -> float | None:
+    """None while there is nothing to store."""
+    assert model.base is not None
+    situation, runs = model.situation, model.logs.get(model.base.name, ())
+    if not runs or runs[-1].closed != closed or tail.users != model.stored_users:
+        return now
+    cut_off = situation.member is None or bool(model.read_failure) or model.phase == "finishing"
+    if model.unstored_since is not None:
+        urgent = cut_off or tail.unstored_bytes >= SEGMENT_BYTES
+        return now if urgent else model.unstored_since + STORE_AFTER * situation.interval
+    idle = tail.until - max(run.until for run in runs)
+    return now if idle >= (situation.interval if cut_off else IDLE_EVERY) else None
+
+
+def request_backup(context: Context) -> Context:
+    """Ask for a backup, unless one is under way or the gap may still be filled."""
+    model, member = context.model, context.model.situation.member
+    reading = model.under_way(ReadChanges)
+    if member is None or model.situation.backing_up or _refill(model, member.revision):
+        return context
+    if reading is not None and reading.restart_at:
+        return context
+    lately = context.now < model.requested_at + 2 * REQUEST_MOST
+    requests = model.requests if lately else 0
+    due_at = model.requested_at + doubling(REQUEST_FIRST, REQUEST_MOST, requests)
+    if context.now < due_at:
+        return context.wake_by(due_at)
+    return context.update(requests=requests + 1, requested_at=context.now).ask(RequestBackup())
+
+
+@cache
+def controller() -> Controller[Context, Follower, Any]:
+    """The follower's chart with these functions."""
+    events = FollowerEvent.__subclasses__()
+    return Controller(read("follower"), functions=globals(), events=events)

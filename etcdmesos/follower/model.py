@@ -1,0 +1,212 @@
+"""What the follower knows, hears and asks for."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+
+from attrs import frozen
+
+from etcdmesos.backups.changes import Extent, Users
+from etcdmesos.backups.history import run_from
+from etcdmesos.backups.manifest import Manifest
+from etcdmesos.statemachine.context import Stateful
+from etcdmesos.statemachine.step import Command, Event, Paced
+
+SEGMENT_BYTES = 8 * 1024 * 1024
+"""A segment ends with the revision that takes it above this."""
+
+
+@frozen(kw_only=True)
+class Watched:
+    """The member to read changes from."""
+
+    name: str
+    client_url: str
+    outside: bool = False
+    revision: int
+    """The newest that it has reported."""
+
+
+@frozen(kw_only=True)
+class Situation:
+    """What the scheduler tells the follower."""
+
+    interval: float = 10.0
+    """A write is stored within so many seconds."""
+    cluster_id: str = ""
+    member: Watched | None = None
+    """None if no member answers."""
+    serving: bool = False
+    backups: tuple[Manifest, ...] = ()
+    """All of this framework, newest first."""
+    base: Manifest | None = None
+    """The newest backup of this cluster; new segments follow it."""
+    backing_up: bool = False
+    closed_at: int = 0
+    """The cluster's last revision, if it was stopped for good; else 0."""
+
+
+@frozen(kw_only=True)
+class TailState:
+    """The revisions in the scheduler's memory: those above `after`, up to `last`."""
+
+    after: int
+    last: int
+    stored: int
+    """The next segment begins above this one."""
+    unstored_bytes: int
+    until: float
+    """The last Unix time at which `last` was known to be the cluster's revision."""
+    users: Users | None
+
+
+# Commands
+
+
+@frozen(kw_only=True)
+class FollowerCommand(Command):
+    """Base of the commands that go to the change log's port."""
+
+    cluster_id: str
+
+
+@frozen(kw_only=True)
+class ReadChanges(FollowerCommand, Paced):
+    """Keep a watch on this member, and say how far it is.  Ends in ChangesRead, ChangesMissed or a
+    failure."""
+
+    client_url: str
+    outside: bool
+    restart_at: int = 0
+    """Drop what is in memory, and begin above this revision; 0 to go on."""
+
+
+@frozen(kw_only=True)
+class OpenLog(FollowerCommand, Paced):
+    """List the log, and copy into the folder of `base` the segments that were stored while it was
+    taken.  Ends in LogOpened or a failure."""
+
+    base: Manifest
+    backups: tuple[Manifest, ...]
+
+
+@frozen(kw_only=True)
+class StoreSegment(FollowerCommand, Paced):
+    """Store and verify the next segment.  Ends in SegmentStored or a failure."""
+
+    backup: str
+    closed: bool = False
+
+
+@frozen(kw_only=True)
+class RequestBackup(Command):
+    """Have the scheduler take a backup soon."""
+
+
+# Events
+
+
+@frozen(kw_only=True)
+class FollowerEvent(Event):
+    """Base of what the change log's port says."""
+
+    cluster_id: str
+
+
+@frozen(kw_only=True)
+class ChangesRead(FollowerEvent):
+    """The watch runs."""
+
+    ends = ReadChanges
+    tail: TailState
+
+
+@frozen(kw_only=True)
+class ChangesMissed(FollowerEvent):
+    """The member cannot send the next revision."""
+
+    ends = ReadChanges
+    tail: TailState
+
+
+@frozen(kw_only=True)
+class ReadingFailed(FollowerEvent):
+    """The watch has ended, or the member does not answer."""
+
+    ends = ReadChanges
+    tail: TailState
+    reason: str
+
+
+@frozen(kw_only=True)
+class LogOpened(FollowerEvent):
+    """The folder of `backup` takes segments."""
+
+    ends = OpenLog
+    backup: str
+    logs: Mapping[str, tuple[Extent, ...]]
+    """By backup: the runs of its segments."""
+    segments: int
+    """How many `backup` has."""
+
+
+@frozen(kw_only=True)
+class SegmentStored(FollowerEvent):
+    """A segment was read back, and is sound."""
+
+    ends = StoreSegment
+    backup: str
+    extent: Extent
+    tail: TailState
+
+
+@frozen(kw_only=True, slots=False)
+class Follower(Stateful):
+    """Nothing of it is saved: the next scheduler finds all it needs at the target."""
+
+    phase: str = "waiting"
+    situation: Situation = Situation()
+    cluster_id: str = ""
+    """The cluster that is followed."""
+
+    tail: TailState | None = None
+    read_at: float = -math.inf
+    missed: bool = False
+    """The watch cannot go on from the tail's last revision."""
+    read_failure: str = ""
+    failing_since: float | None = None
+    """Since when no changes could be read, although the cluster serves."""
+
+    base: Manifest | None = None
+    """The backup whose folder is open."""
+    logs: Mapping[str, tuple[Extent, ...]] = {}
+    segments: int = 0
+    base_users: Users | None = None
+    refilled: bool = False
+    """Whether it was tried to read the revisions that are missing after `base`."""
+
+    unstored_since: float | None = None
+    store_asked_at: float = -math.inf
+    stored_users: Users | None = None
+    store_failure: str = ""
+    complete_at: float | None = None
+    """When every revision was last known to be restorable."""
+    complete_until: float = 0.0
+    """The same in Unix time."""
+
+    requests: int = 0
+    """How many backups it has requested in quick succession."""
+    requested_at: float = -math.inf
+
+    @property
+    def run(self) -> Extent | None:
+        """The stored segments that continue `base` without a gap."""
+        base = self.base
+        return None if base is None else run_from(self.logs.get(base.name, ()), base.revision)
+
+    @property
+    def end(self) -> int:
+        """The newest revision that `base` and the stored segments can restore; 0 without one."""
+        run, base = self.run, self.base
+        return run.last if run is not None else base.revision if base is not None else 0
