@@ -32,7 +32,8 @@ from etcdmesos.adapters.admin.v1 import MemberLogs
 from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.drill import DrillPort
 from etcdmesos.adapters.backups.encrypting import EncryptingBackupPort
-from etcdmesos.adapters.backups.following import ChangeLogPort, Following, StartWatch, watcher
+from etcdmesos.adapters.backups.following import Following, StartWatch
+from etcdmesos.adapters.backups.following_port import ChangeLogPort, watcher
 from etcdmesos.adapters.backups.library import BackupPort
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.certificates.identity import Identity, Who

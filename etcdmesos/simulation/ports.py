@@ -16,7 +16,7 @@ from etcdmesos.adapters.backups.library import BackupPort as RealPort
 from etcdmesos.adapters.backups.library import Library, carry_out
 from etcdmesos.adapters.backups.target import SHORT, TargetFailed
 from etcdmesos.adapters.etcd.gateway import GatewayError
-from etcdmesos.adapters.restore.port import checked
+from etcdmesos.adapters.restore.checking import checked
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.state.commands import (
     AddLearner,

@@ -47,18 +47,6 @@ StartWatch = Callable[[ReadChanges, int, Callable[[Sequence[Revision]], None]], 
 """Starts a watch on the command's member that hands over the revisions above this one."""
 
 
-def watcher(*, user: EtcdUser | None, who: Who | None, who_outside: Who | None) -> StartWatch:
-    """Watches real members; the arguments are those of EtcdAdapter."""
-
-    def start(
-        command: ReadChanges, after: int, take: Callable[[Sequence[Revision]], None]
-    ) -> Watching:
-        identity = (who_outside or who) if command.outside else who
-        return Watch(command.client_url, command.cluster_id, after, take, user=user, who=identity)
-
-    return start
-
-
 class Following:
     """One thread may carry out ReadChanges, and another one the other commands."""
 
@@ -170,19 +158,3 @@ class Following:
         )
 
 
-class ChangeLogPort(Port):
-    """A CommandPort for the follower's commands."""
-
-    carries_out = (ReadChanges, OpenLog, StoreSegment)
-    harmless = carries_out
-    knows_secrets = True
-
-    def __init__(self, post: Post[Event], following: Following) -> None:
-        super().__init__(post, OrderedWorker("change-log"), {ReadChanges: OrderedWorker("watch")})
-        self._following = following
-
-    def _carry_out(self, command: Command) -> Event:
-        return self._following.carry_out(command)
-
-    def _break_off(self) -> None:
-        self._following.stop_watch()

@@ -43,7 +43,7 @@ class Tail:
                 if revision.number != self._last + 1:
                     continue
                 if revision.at < self._until:  # the clock was set back
-                    revision = revision._replace(at=self._until)  # noqa: PLW2901
+                    revision = revision._replace(at=self._until)
                 self._revisions.append(revision)
                 self._last, self._until, size = revision.number, revision.at, revision.size
                 self._bytes += size

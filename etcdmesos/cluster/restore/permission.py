@@ -64,7 +64,7 @@ def source_of(model: Model, text: str) -> Source:
 
 
 def room(model: Model) -> int:
-    """How large a snapshot with the change log's history may be, so that members can still write."""
+    """The size up to which a snapshot keeps the change log's history: members must still write."""
     quotas = (quota_of(member, model.settings) for member in model.record.members)
     return int(0.8 * min([model.settings.quota_bytes, *quotas]))
 

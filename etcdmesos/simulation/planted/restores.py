@@ -7,7 +7,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.adapters.restore.port import point_of
+from etcdmesos.adapters.restore.checking import point_of
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, choose
 from etcdmesos.cluster.controller import ACTIONS

@@ -14,7 +14,7 @@ import pytest
 from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
-from etcdmesos.adapters.restore.port import checked
+from etcdmesos.adapters.restore.checking import checked
 from etcdmesos.adapters.sandbox.data_copy import download
 from etcdmesos.adapters.sandbox.files import NotInSandbox
 from etcdmesos.backups.manifest import origin_of
