@@ -28,6 +28,7 @@ from etcdmesos.cluster.reseed.decisions import RESEED
 from etcdmesos.cluster.restore.decisions import RESTORE
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor import controller as executor_core
+from etcdmesos.follower import controller as follower
 from etcdmesos.proxy import controller as proxy
 from etcdmesos.simulation import oracles
 from etcdmesos.simulation.invariants import Invariant
@@ -242,7 +243,12 @@ MACHINES: tuple[Machine[Any], ...] = (MEMBER, MOVE, RESEED, RESTORE)
 WORDS: Mapping[str, Mapping[str, Callable[..., Any]]] = {
     **{
         one.chart.definition.name: {**one.chart.conditions, **one.chart.actions}
-        for one in (cluster.Controller(), executor_core.Controller(), proxy.Controller())
+        for one in (
+            cluster.Controller(),
+            executor_core.Controller(),
+            proxy.Controller(),
+            follower.controller(),
+        )
     },
     **{one.name: {**one.conditions, **one.actions} for one in MACHINES},
 }

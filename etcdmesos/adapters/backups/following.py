@@ -10,9 +10,6 @@ from typing import Protocol
 from etcdmesos.adapters.backups.change_log import ChangeLog
 from etcdmesos.adapters.backups.tail import TAIL_BYTES, Tail
 from etcdmesos.adapters.backups.target import NotThere, Target, TargetFailed
-from etcdmesos.adapters.certificates.identity import Who
-from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.adapters.etcd.watch import Watch
 from etcdmesos.backups.changes import Extent, Missed, Revision, Segment, Users
 from etcdmesos.backups.history import merged, reach, same_cluster
 from etcdmesos.errors import EtcdMesosError
@@ -26,9 +23,7 @@ from etcdmesos.follower.model import (
     SegmentStored,
     StoreSegment,
 )
-from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, Event
-from etcdmesos.statemachine.threads import OrderedWorker, Port
 
 
 class Watching(Protocol):
@@ -156,5 +151,3 @@ class Following:
             extent=segment.extent,
             tail=(self._tail or tail).state(),
         )
-
-

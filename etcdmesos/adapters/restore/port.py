@@ -151,7 +151,8 @@ class RestorePort(Port):
 
     def _check_in(self, library: Library, command: CheckBackup) -> BackupChecked | BackupDamaged:
         self._keep(None)
-        tried, built = (partial(one, command, library) for one in (self._try_backup, self._build))
+        tried = partial(self._try_backup, command, library)
+        built = partial(self._build, command, library)
         return checked(command, library, tried, built, self._recent())
 
     def _call_it(self, answer: BackupChecked | BackupDamaged) -> None:
