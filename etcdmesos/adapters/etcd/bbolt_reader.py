@@ -8,8 +8,28 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from contextlib import suppress
 
 from etcdmesos.etcd import bbolt
+
+_USUAL_PAGE_SIZE = 4096
+
+
+def last_transaction(descriptor: int) -> bbolt.Meta:
+    """Like bbolt, it skips a meta page that is half written.  Raises NotReadable and OSError."""
+
+    def meta_at(offset: int) -> bbolt.Meta:
+        return bbolt.read_meta(os.pread(descriptor, bbolt.META_BYTES, offset))
+
+    try:
+        first = meta_at(0)
+    except bbolt.NotReadable:
+        with suppress(bbolt.NotReadable):
+            return meta_at(_USUAL_PAGE_SIZE)
+        raise
+    with suppress(bbolt.NotReadable):
+        return max(first, meta_at(first.page_size))
+    return first
 
 
 class Reader:
@@ -20,9 +40,7 @@ class Reader:
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
-        first = bbolt.read_meta(os.pread(descriptor, bbolt.META_BYTES, 0))
-        second = bbolt.read_meta(os.pread(descriptor, bbolt.META_BYTES, first.page_size))
-        self.meta = max(first, second)
+        self.meta = last_transaction(descriptor)
         if self.meta.pages * self.meta.page_size > os.fstat(descriptor).st_size:
             raise bbolt.damaged("it ends too early")
         self._buckets = {

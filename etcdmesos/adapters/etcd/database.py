@@ -9,43 +9,16 @@ import sqlite3
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
 from pathlib import Path
-from typing import NamedTuple
 
 from etcdmesos.adapters.etcd.bbolt_reader import Reader
+from etcdmesos.adapters.etcd.facts import facts_in
 from etcdmesos.adapters.etcd.grpc_call import Message, StreamFailed, varint
-from etcdmesos.backups.changes import Users
 from etcdmesos.backups.keys import Entry
 from etcdmesos.etcd import bbolt, buckets
 from etcdmesos.etcd.bbolt import NotReadable as NotReadable
 
 # The fields of etcd's KeyValue.
 _KEY, _CREATE_REVISION, _MOD_REVISION, _VALUE, _LEASE = 1, 2, 3, 5, 6
-
-
-class Facts(NamedTuple):
-    """The state of a database."""
-
-    revision: int
-    compacted: int
-    """0 if it was never compacted.  A compaction counts as soon as it is scheduled."""
-    users: Users
-
-
-def facts_in(reader: Reader) -> Facts:
-    """Reads a few pages.  Raises NotReadable and OSError."""
-    if buckets.KEYS not in reader.buckets:
-        raise NotReadable("the file has no keys of etcd 3")
-    compactions = (buckets.SCHEDULED_COMPACTION, buckets.FINISHED_COMPACTION)
-    meta, auth = dict(reader.entries(buckets.META)), dict(reader.entries(buckets.AUTH))
-    compacted = max(buckets.revision_in(meta[name]) if name in meta else 0 for name in compactions)
-    last = next(reader.leaves(buckets.KEYS, backwards=True), None)
-    newest = buckets.revision_in(bbolt.span(last[1])[1]) if last else 0
-    users = Users(
-        revision=max(1, int.from_bytes(auth.get(buckets.AUTH_REVISION, b"")[:8], "big")),
-        enabled=auth.get(buckets.AUTH_ENABLED) == b"\1",
-    )
-    # A compaction can remove the newest entry if that is a delete, so it counts as well.
-    return Facts(revision=max(1, newest, compacted), compacted=compacted, users=users)
 
 
 class Database(AbstractContextManager["Database"]):

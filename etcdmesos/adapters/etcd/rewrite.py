@@ -19,7 +19,7 @@ from typing import BinaryIO, NamedTuple
 from etcdmesos.adapters.etcd.bbolt_reader import Reader
 from etcdmesos.adapters.etcd.bbolt_writer import Tree, Writer
 from etcdmesos.adapters.etcd.database import Database, entry_in, live_entries, scratch_table
-from etcdmesos.adapters.etcd.database import Facts as Facts
+from etcdmesos.adapters.etcd.facts import Facts as Facts
 from etcdmesos.adapters.etcd.grpc_call import encoded
 from etcdmesos.adapters.etcd.snapshot import HASH_BYTES
 from etcdmesos.backups.changes import Revision
@@ -119,13 +119,10 @@ def _create(path: Path) -> BinaryIO:
 def _verified(path: Path) -> Database:
     """Without this check, a damaged snapshot would get a new and valid hash."""
     with path.open("rb", buffering=0) as file:
-        size = os.fstat(file.fileno()).st_size
-        # As for etcdutl, a file of whole sectors is a member's database, which has no hash.
-        if size % 512 and size > HASH_BYTES:
-            stored = os.pread(file.fileno(), HASH_BYTES, size - HASH_BYTES)
-            if _hash_of(file.fileno(), size - HASH_BYTES).digest() != stored:
-                Reader(file.fileno())  # says so if the file is no snapshot at all
-                raise bbolt.damaged("it does not end in its own hash")
+        Reader(file.fileno())  # says so if the file is no snapshot at all
+        size = os.fstat(file.fileno()).st_size - HASH_BYTES
+        if _hash_of(file.fileno(), size).digest() != os.pread(file.fileno(), HASH_BYTES, size):
+            raise bbolt.damaged("it does not end in its own hash")
     return Database(path)
 
 

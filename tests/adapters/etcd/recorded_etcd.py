@@ -1,0 +1,145 @@
+"""One real etcd whose history is recorded: its revisions by a watch, and its keys and hashes as it
+served them.  It shares no code with the snapshot writer."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from itertools import groupby
+from pathlib import Path
+
+import grpc
+
+from etcdmesos.adapters.etcd.grpc_call import Message, encoded, messages
+from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
+from etcdmesos.backups.changes import Change, Revision
+from tests.real_etcd import PATIENCE, VERSIONS, EtcdProcess, binary
+from tests.waiting import LIMIT, until
+
+ALL_KEYS = {1: b"\0", 2: b"\0"}
+_QUICK_ELECTION = ("--heartbeat-interval=5", "--election-timeout=50")
+_NEVER = 2**64 - 1
+
+
+class Etcd:
+    """Calls by gRPC; fields have their numbers in rpc.proto."""
+
+    def __init__(self, member: EtcdProcess) -> None:
+        self.url = member.client_url
+        options = (("grpc.enable_http_proxy", 0),)
+        self._channel = grpc.insecure_channel(self.url.removeprefix("http://"), options)
+
+    def close(self) -> None:
+        self._channel.close()
+
+    def stream(self, method: str, request: bytes):
+        method = f"/etcdserverpb.{method}"
+        return messages(self.url, method, request, idle_seconds=PATIENCE, seconds=LIMIT)
+
+    def call(self, method: str, fields: dict | bytes = b"") -> Message:
+        request = encoded(fields) if isinstance(fields, dict) else fields
+        return Message(self._channel.unary_unary(f"/etcdserverpb.{method}")(request, PATIENCE))
+
+    def revision(self) -> int:
+        return self.call("KV/Range", {1: b"none"}).parts(1)[0].number(3)
+
+    def keys(self) -> list[tuple]:
+        """Key, value, create revision, mod revision, version and lease of each key."""
+        return [
+            (one.text(1), one.text(5), *map(one.number, (2, 3, 4, 6)))
+            for one in self.call("KV/Range", ALL_KEYS).parts(2)
+        ]
+
+    def hash_at(self, revision: int = 0) -> tuple[int, int]:
+        """The compacted revision and the hash."""
+        answer = self.call("Maintenance/HashKV", {1: revision})
+        return 0 if answer.number(3) == _NEVER else answer.number(3), answer.number(2)
+
+    def lease(self, lease: int) -> int:
+        """Its granted TTL; 0 if it does not exist."""
+        return self.call("Lease/LeaseTimeToLive", {1: lease}).number(4)
+
+    def compact(self, revision: int) -> None:
+        self.call("KV/Compact", {1: revision, 2: 1})
+
+    def save(self, path: Path) -> Path:
+        with LiveSnapshot(self.url, idle_seconds=PATIENCE, seconds=LIMIT) as snapshot:
+            path.write_bytes(b"".join(snapshot))
+        return path
+
+
+@contextmanager
+def running(version: str, folder: Path, snapshot: Path | None = None, bump: int = 0):
+    """A new etcd: empty, or restored from `snapshot` by etcd's own tool."""
+    member = EtcdProcess(version, "m", folder)
+    cluster = f"m={member.peer_url}"
+    if snapshot:
+        old = version.startswith("3.4") and not bump
+        tool = binary(version, "etcdctl") if old else binary(VERSIONS[-1], "etcdutl")
+        command = [
+            *(tool, "snapshot", "restore", snapshot, f"--data-dir={member.folder}/data"),
+            *("--name=m", f"--initial-cluster={cluster}"),
+            f"--initial-advertise-peer-urls={member.peer_url}",
+            *((f"--bump-revision={bump}", "--mark-compacted") if bump else ()),
+        ]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT)
+        assert done.returncode == 0, done.stderr
+    member.start(cluster, options=_QUICK_ELECTION)
+    try:
+        until(lambda: not member.running or member.leader(), "etcd serves")
+        assert member.running, member.log()
+        with closing(Etcd(member)) as etcd:
+            yield etcd
+    except BaseException:
+        print(member.log()[-3000:])
+        raise
+    finally:
+        member.kill()
+
+
+class Record:
+    """What `etcd` has been through since the record began."""
+
+    def __init__(self, etcd: Etcd, watch: Iterator[bytes]) -> None:
+        self._etcd, self._watch = etcd, watch
+        self.revision = etcd.revision()
+        self.compacted = 0
+        self.revisions: list[Revision] = []
+        self.keys: dict[int, list[tuple]] = {}
+        self.hashes: dict[tuple[int, int], int] = {}
+        """By revision and compacted revision."""
+        self.ttls: dict[int, int] = {}
+        """What the revisions say about each lease."""
+        self.note()
+
+    def note(self) -> None:
+        """To be called after each request."""
+        revision = self._etcd.revision()
+        while self.revision < revision:
+            events = Message(next(self._watch)).parts(11)
+            for self.revision, same in groupby(events, lambda one: one.parts(2)[0].number(3)):
+                self.revisions.append(self._revision(list(same)))
+        self.keys[revision] = self._etcd.keys()
+        before = self.compacted
+        self.compacted, self.hashes[revision, self.compacted] = self._etcd.hash_at()
+        if self.compacted != before:
+            for past in range(self.compacted + 1, revision):
+                self.hashes[past, self.compacted] = self._etcd.hash_at(past)[1]
+
+    def _revision(self, events: list[Message]) -> Revision:
+        changes = tuple(
+            Change(True, encoded({1: one.parts(2)[0].text(1)}))
+            if one.number(1)
+            else Change(False, one.text(2))
+            for one in events
+        )
+        leases = {one.parts(2)[0].number(6) for one in events} - {0}
+        return Revision(self.revision, 0.0, changes, tuple((n, self.ttls[n]) for n in leases))
+
+
+@contextmanager
+def recorded(etcd: Etcd) -> Iterator[Record]:
+    with closing(etcd.stream("Watch/Watch", encoded({1: encoded(ALL_KEYS)}))) as watch:
+        assert Message(next(watch)).number(3), "the watch is created"
+        yield Record(etcd, watch)
