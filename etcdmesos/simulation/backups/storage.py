@@ -16,7 +16,7 @@ from typing import Protocol
 from attrs import define, field, frozen
 
 from etcdmesos.adapters.backups.library import taken_at
-from etcdmesos.adapters.backups.target import TargetFailed
+from etcdmesos.adapters.backups.target import NotThere, TargetFailed
 from etcdmesos.backups.manifest import (
     MANIFEST,
     SNAPSHOT,
@@ -111,6 +111,8 @@ class Storage:
     loans: dict[str, Loan] = field(factory=dict)
     """By address: what schedulers lend to executors."""
     _files: dict[str, bytes] = field(factory=dict)
+    folders: dict[str, dict[str, bytes]] = field(factory=dict)
+    """The files of each subfolder.  An empty one does not exist."""
     _taken: dict[str, Taken] = field(factory=dict)
     _removed: set[str] = field(factory=set)
     """Backups that counted once."""
@@ -314,8 +316,43 @@ class TargetFrom:
         self.storage.reach(self.party)
         self.storage.remove(file)
 
-    def below(self, folder: str) -> TargetFrom:
-        return TargetFrom(self.storage, self.party)
+    def below(self, folder: str) -> FolderFrom:
+        return FolderFrom(self.storage, self.party, folder)
 
     def delete_folder(self, folder: str) -> None:
-        pass
+        self.storage.reach(self.party)
+        if self.storage.folders.pop(folder, None):
+            self.storage.answer()
+
+
+@frozen
+class FolderFrom(TargetFrom):
+    """A Target: a subfolder, which takes only what a scheduler writes itself."""
+
+    folder: str
+
+    def files(self) -> tuple[str, ...]:
+        self.storage.reach(self.party)
+        return tuple(self.storage.folders.get(self.folder, ()))
+
+    @contextlib.contextmanager
+    def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
+        self.storage.reach(self.party)
+        content = self.storage.folders.get(self.folder, {}).get(file)
+        if content is None:
+            raise NotThere(f"reading {file}: refused with 404")
+        yield iter((content,))
+
+    def write(self, file: str, content: bytes) -> None:
+        storage = self.storage
+        storage.reach(self.party)
+        if storage.full:
+            raise TargetFailed("refused with 507")
+        kept = content[: len(content) // 2] if storage.truncating else content
+        storage.folders.setdefault(self.folder, {})[file] = kept
+        storage.answer()
+
+    def delete(self, file: str) -> None:
+        self.storage.reach(self.party)
+        self.storage.folders.get(self.folder, {}).pop(file, None)
+        self.storage.answer()
