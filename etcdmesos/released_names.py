@@ -20,7 +20,7 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.adapters.backups.calls": "etcdmesos.adapters.backups.target",
     "etcdmesos.adapters.backups.directory": "etcdmesos.adapters.backups.target",
     "etcdmesos.adapters.backups.download": "etcdmesos.adapters.restore.port",
-    "etcdmesos.adapters.backups.http_put": "etcdmesos.adapters.backups.webhdfs",
+    "etcdmesos.adapters.backups.http_put": "etcdmesos.adapters.backups.plain_http",
     "etcdmesos.adapters.backups.port": "etcdmesos.adapters.backups.library",
     "etcdmesos.adapters.backups.refusals": "etcdmesos.adapters.backups.target",
     "etcdmesos.adapters.backups.rehearsal": "etcdmesos.adapters.backups.drill",

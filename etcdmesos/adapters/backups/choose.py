@@ -9,9 +9,10 @@ from urllib.parse import quote, unquote, urlsplit
 
 from attrs import evolve, field, frozen
 
+from etcdmesos.adapters.backups.plain_http import HttpTarget
 from etcdmesos.adapters.backups.s3 import S3Target, account
 from etcdmesos.adapters.backups.target import DirectoryTarget, Target
-from etcdmesos.adapters.backups.webhdfs import HttpTarget, WebHdfsTarget
+from etcdmesos.adapters.backups.webhdfs import WebHdfsTarget
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import bracketed
 
@@ -145,10 +146,26 @@ class _Reopened:
         self._target = _opened(self._access, cluster)
 
     def __getattr__(self, name: str) -> Any:
+        return getattr(self.present(), name)
+
+    def present(self) -> Target:
         access = _present(self._access)
         if access != self._access:
             self._access, self._target = access, _opened(access, self._cluster)
-        return getattr(self._target, name)
+        return self._target
+
+    def below(self, folder: str) -> Target:
+        return cast(Target, _ReopenedBelow(self, folder))
+
+
+class _ReopenedBelow:
+    """A subfolder that always has the present credentials of its parent."""
+
+    def __init__(self, parent: _Reopened, folder: str) -> None:
+        self._parent, self._folder = parent, folder
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._parent.present().below(self._folder), name)
 
 
 def _present(access: Access) -> Access:

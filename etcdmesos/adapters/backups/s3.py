@@ -1,24 +1,28 @@
 """s3:// — S3 and what speaks like it.
 
 Requests are signed by botocore, which also finds the credentials; its clients are not used, as they
-need 30 MB of descriptions on disk and 20 MB of memory for the eight calls made here.  An executor
+need 30 MB of descriptions on disk and 20 MB of memory for the few calls made here.  An executor
 gets pre-signed URLs: each lets it write one part of one object for a few minutes.
 
 What is large goes in parts: an upload that S3 keeps, and charges for, until it is completed or
 aborted.  Its id is in the parts' URLs, and in a small object beside (`….db.upload`), by which the
 next scheduler ends what a dead one has left.  Listing uploads would take a permission more, and
 MinIO lists them by the object's exact name alone.
+
+Subfolders of `CLUSTER/` are in `CLUSTER.logs/`, because earlier versions list every key that starts
+with `CLUSTER/`.
 """
 
 from __future__ import annotations
 
 import base64
 import contextlib
+import copy
 import hashlib
 import math
 import os
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import parse_qs, quote, urlencode, urlsplit
 from xml.etree import ElementTree
@@ -28,14 +32,18 @@ from attrs import evolve, frozen
 
 from etcdmesos.adapters.backups.target import (
     SHORT,
-    SMALL_BYTES,
+    NotThere,
     TargetBusy,
     TargetFailed,
+    Withheld,
     answered,
     call,
+    delete_each,
     may_pass,
     reading,
     s3_error,
+    subfolder,
+    writing,
 )
 from etcdmesos.adapters.http.client import Limits
 from etcdmesos.backups.manifest import origin_in
@@ -71,6 +79,9 @@ DOMAINS = {
 
 _UPLOAD = ".upload"
 """Ends the name of the object that holds the id of an upload in parts."""
+_SUBFOLDERS = ".logs"
+_DELETED_AT_ONCE = 1000
+"""S3's limit."""
 
 
 @frozen(kw_only=True)
@@ -148,9 +159,11 @@ class S3Target:
         self._bucket = bucket
         self._folder = folder.strip("/")
         self._renew_at = time.monotonic() + RENEW_EVERY
+        self._top = self
+        """The cluster's folder, which holds the credentials for its subfolders, too."""
 
     def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
-        self._renew_for(seconds)
+        self._top._renew_for(seconds)
         self._end_left_uploads(file)
         if size <= ONE_PART_BYTES:
             url = self._presigned("PUT", file, {}, seconds)
@@ -189,12 +202,12 @@ class S3Target:
         self.delete(file)
 
     def files(self) -> tuple[str, ...]:
-        self._renew_for(0.0)
+        self._top._renew_for(0.0)
         return tuple(name for name in self._names() if not name.endswith(_UPLOAD))
 
-    def _names(self) -> tuple[str, ...]:
+    def _names(self, start: str = "") -> tuple[str, ...]:
         found: list[str] = []
-        query = {"list-type": "2", "prefix": self._key("")}
+        query = {"list-type": "2", "prefix": self._key(start)}
         while True:
             answer = self._call("GET", None, "listing the bucket", query)
             page = _parsed(answer, "ListBucketResult")
@@ -207,21 +220,52 @@ class S3Target:
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
-        url = self._url(file, {})
-        with answered(
-            "GET",
-            url,
-            f"reading {file}",
-            headers=self._signed("GET", url, b""),
-            limits=reading(seconds),
-        ) as answer:
+        url, what = self._url(file, {}), f"reading {file}"
+        headers = self._signed("GET", url, b"")
+        with contextlib.ExitStack() as stack:
+            try:
+                asked = answered("GET", url, what, headers=headers, limits=reading(seconds))
+                answer = stack.enter_context(asked)
+            except Withheld as error:
+                # S3 may answer 403 for a missing key if the user may list only some prefixes.
+                if self._is_missing(file):
+                    raise NotThere(f"{what}: there is no such file") from error
+                raise
             yield answer.blocks()
 
+    def _is_missing(self, file: str) -> bool:
+        with contextlib.suppress(TargetFailed):
+            return file not in self._names(file)
+        return False
+
     def write(self, file: str, content: bytes) -> None:
-        self._call("PUT", file, f"writing {file}", {}, content)
+        self._call("PUT", file, f"writing {file}", {}, content, limits=writing(len(content)))
 
     def delete(self, file: str) -> None:
         self._call("DELETE", file, f"deleting {file}", {}, welcome=(200, 204, 404))
+
+    def below(self, folder: str) -> S3Target:
+        below = copy.copy(self)
+        below._folder = f"{self._folder}{_SUBFOLDERS}/{subfolder(folder)}"
+        return below
+
+    def delete_folder(self, folder: str) -> None:
+        below = self.below(folder)
+        files = below._names()
+        for first in range(0, len(files), _DELETED_AT_ONCE):
+            some = files[first : first + _DELETED_AT_ONCE]
+            if not below._deleted_at_once(some):
+                delete_each(some, below.delete)
+
+    def _deleted_at_once(self, files: Sequence[str]) -> bool:
+        """Whether one request deleted them all.  Not every store has that request."""
+        keys = "".join(f"<Object><Key>{escape(self._key(file))}</Key></Object>" for file in files)
+        body = f"<Delete><Quiet>true</Quiet>{keys}</Delete>".encode()
+        try:
+            answer = self._call("POST", None, "deleting files", {"delete": ""}, body)
+            return _parsed(answer, "DeleteResult").find("{*}Error") is None
+        except TargetFailed:
+            return False
 
     # Uploads in parts
 
@@ -288,7 +332,6 @@ class S3Target:
         welcome: tuple[int, ...] = (200, 204),
         limits: Limits = SHORT,
     ) -> bytes:
-        assert len(body) <= SMALL_BYTES
         url = self._url(file, query)
 
         def once() -> bytes:
@@ -313,7 +356,7 @@ class S3Target:
         if body:
             digest = hashlib.md5(body, usedforsecurity=False).digest()
             request.headers["Content-MD5"] = base64.b64encode(digest).decode()
-        S3SigV4Auth(self._frozen(), "s3", self._account.region).add_auth(request)
+        S3SigV4Auth(self._top._frozen(), "s3", self._account.region).add_auth(request)
         return dict(request.headers.items())
 
     def _presigned(self, method: str, file: str, query: Mapping[str, str], seconds: float) -> str:
@@ -321,8 +364,8 @@ class S3Target:
         from botocore.awsrequest import AWSRequest
 
         request = AWSRequest(method, self._url(file, query))
-        region = self._account.region
-        S3SigV4QueryAuth(self._frozen(), "s3", region, expires=math.ceil(seconds)).add_auth(request)
+        keys, region = self._top._frozen(), self._account.region
+        S3SigV4QueryAuth(keys, "s3", region, expires=math.ceil(seconds)).add_auth(request)
         return str(request.url)
 
     def _frozen(self) -> Any:

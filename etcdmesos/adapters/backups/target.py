@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import errno
 import json
 import os
+import re
 import shutil
 import threading
-from collections.abc import Callable, Collection, Iterator, Mapping
-from concurrent.futures import Future
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from concurrent.futures import Future, wait
 from contextlib import AbstractContextManager
+from functools import partial
 from pathlib import Path
 from typing import Protocol, TypeVar
 from urllib.parse import urlsplit
@@ -23,11 +26,16 @@ from etcdmesos.protocol.orders import Means, UploadTarget
 T = TypeVar("T")
 
 SMALL_BYTES = 1024 * 1024
-"""The most that is read into memory at once: manifests, listings of one page."""
+"""The most that is read of an answer at once: manifests, listings of one page."""
 SHORT = Limits(idle=10.0, total=30.0)
 """For everything that carries no snapshot."""
 IDLE_SECONDS = 30.0
 """How long nothing of a snapshot may come when it is read back."""
+SLOWEST_BYTES_PER_SECOND = 256 * 1024
+"""The time limit of a write allows for this speed."""
+_STORED_BYTES_PER_SECOND = 8 * 1024 * 1024
+"""A server that has received a file may be silent while it stores it at this speed."""
+_DELETERS = 8
 
 
 class TargetFailed(EtcdMesosError):
@@ -49,8 +57,8 @@ class Withheld(TargetFailed):
 class Target(Protocol):
     """Files of one cluster, by name.  Every call is bounded in time and raises TargetFailed.
 
-    A file that was not written to its end may or may not be there; that is why a snapshot counts
-    only once its manifest is.  May be used from one thread at a time.
+    A snapshot that was not sent to its end may or may not be there; that is why it counts only
+    once its manifest is.  May be used from one thread at a time.
     """
 
     def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
@@ -69,20 +77,58 @@ class Target(Protocol):
         ...
 
     def files(self) -> tuple[str, ...]:
-        """The names of all files, in no order."""
+        """The names of all files, in no order, without subfolders and their files."""
         ...
 
     def read(self, file: str, *, seconds: float) -> AbstractContextManager[Iterator[bytes]]:
-        """The file's blocks.  The iterator raises TargetFailed when it is cut short."""
+        """The file's blocks.  Raises NotThere if it is missing.  The iterator raises TargetFailed
+        when it is cut short."""
         ...
 
     def write(self, file: str, content: bytes) -> None:
-        """Write a small file; one of that name is replaced."""
+        """Write or replace a file of any size.  It is listed only once it is complete."""
         ...
 
     def delete(self, file: str) -> None:
         """Remove a file; there being none is no failure."""
         ...
+
+    def below(self, folder: str) -> Target:
+        """A subfolder, without any I/O.  It has no files until `write` creates it."""
+        ...
+
+    def delete_folder(self, folder: str) -> None:
+        """Remove a subfolder with all its files.  A missing one is no failure."""
+        ...
+
+
+def subfolder(name: str) -> str:
+    """`name`, checked so that deleting it cannot delete anything else.  Raises ValueError."""
+    if not re.fullmatch(r"\w[\w.-]*", name):
+        raise ValueError(f"not the name of a subfolder: {name!r}")
+    return name
+
+
+def temporary_name(file: str) -> str:
+    """The name of `file` while it is written.  Each writer gets a different one."""
+    return f".{file}.{os.urandom(4).hex()}.tmp"
+
+
+def is_temporary(name: str) -> bool:
+    return name.startswith(".") and name.endswith(".tmp")
+
+
+def delete_each(files: Sequence[str], delete: Callable[[str], None]) -> None:
+    """Call `delete` for every file, from several threads.  Raises what `delete` raises."""
+
+    def delete_share(first: int) -> None:
+        for file in files[first::_DELETERS]:
+            delete(file)
+
+    shares = [_on_a_thread(partial(delete_share, n)) for n in range(min(_DELETERS, len(files)))]
+    wait(shares)
+    for share in shares:
+        share.result()
 
 
 # What the targets that speak HTTP share: one call, and what is wrong when it is refused.
@@ -177,13 +223,15 @@ def answered(
 ) -> Iterator[Response]:
     """The answer to a call, if its status is `welcome`.  Raises TargetFailed; `what` says in it
     what was to be done."""
+    # In blocks, as each must be sent within the idle limit.
+    blocks = (body[at : at + BLOCK_BYTES] for at in range(0, len(body), BLOCK_BYTES))
     try:
         with request(
-            method, url, headers=headers, body=body, limits=limits, proxied=True
+            method, url, headers=headers, body=blocks, length=len(body), limits=limits, proxied=True
         ) as answer:
             if answer.status not in welcome:
-                body = answer.body(SMALL_BYTES)
-                why = explain(body) or _moved_to(answer) or what_to_set(answer.status)
+                refusal = answer.body(SMALL_BYTES)
+                why = explain(refusal) or _moved_to(answer) or what_to_set(answer.status)
                 line = f"{what}: refused with {answer.status}" + (f" ({why})" if why else "")
                 kind = {403: Withheld, 404: NotThere}.get(answer.status, TargetFailed)
                 raise (TargetBusy if may_pass(answer.status, why) else kind)(line)
@@ -243,6 +291,14 @@ def reading(seconds: float) -> Limits:
     return Limits(idle=min(IDLE_SECONDS, seconds), total=seconds)
 
 
+def writing(size: int) -> Limits:
+    """The limits of writing a file of `size` bytes."""
+    return Limits(
+        idle=SHORT.idle + size // _STORED_BYTES_PER_SECOND,
+        total=SHORT.total + size // SLOWEST_BYTES_PER_SECOND,
+    )
+
+
 # file:// — a folder that the scheduler and the agents all see at the same path.
 
 
@@ -258,8 +314,10 @@ class DirectoryTarget:
         """A folder that is made here is given to `members_user`, as far as that is possible."""
         self._folder = folder
         self._members_user = members_user
-        self._listing: Future[tuple[str, ...]] | None = None
-        """The last one."""
+        self._top = folder
+        """The cluster's folder, also in a subfolder."""
+        self._listings: dict[Path, Future[tuple[str, ...]]] = {}
+        """Those that timed out, by folder.  Shared with subfolders."""
 
     def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         with _failures():
@@ -284,26 +342,30 @@ class DirectoryTarget:
     def files(self) -> tuple[str, ...]:
         """Also what an executor has only begun: it may have been killed."""
         # The kernel waits for ever for a server (NFS) that is gone, and whoever asks it with it.
-        if self._listing is None or self._listing.done():
-            self._listing = _on_a_thread(self._names)
+        listing = self._listings.pop(self._folder, None)
+        if listing is None or listing.done():
+            listing = _on_a_thread(self._names)
         try:
-            return self._listing.result(LISTING_SECONDS)
+            return listing.result(LISTING_SECONDS)
         except TimeoutError:
+            self._listings[self._folder] = listing
             raise TargetFailed(
                 f"{self._folder} did not answer within {LISTING_SECONDS:g} s: is its server there?"
             ) from None
 
     def _names(self) -> tuple[str, ...]:
         with _failures():
-            if not self._folder.exists():
+            try:
+                entries = list(os.scandir(self._folder))
+            except FileNotFoundError:
                 return ()
-            names = {entry.name for entry in os.scandir(self._folder)}
+            names = {one.name for one in entries if not (one.is_dir() or is_temporary(one.name))}
         begun = {n[1:].removesuffix(".partial") for n in names if n.endswith(".db.partial")}
         return tuple(sorted(names | begun))
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
-        with _failures():
+        with _failures(missing=NotThere):
             stream = open(self._folder / file, "rb")  # noqa: SIM115
         with stream:
             yield self._blocks(stream.fileno())
@@ -314,15 +376,18 @@ class DirectoryTarget:
                 yield block
 
     def write(self, file: str, content: bytes) -> None:
-        assert len(content) <= SMALL_BYTES
-        partial = self._folder / f".{file}.partial"
+        temporary = self._folder / temporary_name(file)
         with _failures():
             self._make_folder()
-            with partial.open("wb") as stream:
-                stream.write(content)
-                stream.flush()
-                os.fsync(stream.fileno())
-            partial.replace(self._folder / file)
+            try:
+                with temporary.open("xb") as stream:
+                    stream.write(content)
+                    stream.flush()
+                    os.fsync(stream.fileno())
+                temporary.replace(self._folder / file)
+            except OSError:
+                temporary.unlink(missing_ok=True)
+                raise
             _make_durable(self._folder)
 
     def delete(self, file: str) -> None:
@@ -330,15 +395,29 @@ class DirectoryTarget:
             for left in (*self._folder.glob(f".{file}.*"), self._folder / file):
                 left.unlink(missing_ok=True)
 
+    def below(self, folder: str) -> Target:
+        below = copy.copy(self)
+        below._folder = self._folder / subfolder(folder)
+        return below
+
+    def delete_folder(self, folder: str) -> None:
+        path = self._folder / subfolder(folder)
+        with _failures():
+            while path.exists():
+                with contextlib.suppress(FileNotFoundError):  # another scheduler deletes it, too
+                    shutil.rmtree(path)
+
     def _make_folder(self) -> None:
         """For nobody but who writes there, unless it was there: a snapshot holds everything that is
         in etcd.  Who may give folders away may write to those of others, too."""
         missing = [one for one in (self._folder, *self._folder.parents) if not one.exists()]
         for folder in reversed(missing):
-            folder.mkdir(mode=0o700 if folder == self._folder else 0o755, exist_ok=True)
+            folder.mkdir(mode=0o700 if folder.is_relative_to(self._top) else 0o755, exist_ok=True)
             if self._members_user and os.geteuid() == 0:
                 with contextlib.suppress(OSError, LookupError):  # members say whom they run as
                     shutil.chown(folder, self._members_user)
+            if self._top in folder.parents:
+                _make_durable(folder.parent)
 
 
 def _on_a_thread(do: Callable[[], T]) -> Future[T]:
@@ -367,11 +446,11 @@ def _make_durable(folder: Path) -> None:
 
 
 @contextlib.contextmanager
-def _failures() -> Iterator[None]:
+def _failures(missing: type[TargetFailed] = TargetFailed) -> Iterator[None]:
     try:
         yield
     except OSError as error:
         what = os.strerror(error.errno).lower() if error.errno else type(error).__name__
         where = f": {error.filename}" if error.filename else ""
-        withheld = isinstance(error, (PermissionError, IsADirectoryError))
-        raise (Withheld if withheld else TargetFailed)(f"{what}{where}") from error
+        kinds = {PermissionError: Withheld, IsADirectoryError: Withheld, FileNotFoundError: missing}
+        raise kinds.get(type(error), TargetFailed)(f"{what}{where}") from error

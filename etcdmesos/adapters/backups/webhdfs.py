@@ -1,14 +1,23 @@
-"""Targets that are spoken to by plain HTTP: any server that takes PUT, and HDFS over WebHDFS."""
+"""hdfs:// — HDFS over WebHDFS, as NameNodes speak it, and HttpFS.
+
+A file is created in two steps: the NameNode says at which DataNode, and the bytes go there.  So
+an executor gets the DataNode's address alone, and needs no account; no Python client of WebHDFS
+tells it.  HttpFS stands in for both.
+
+Of several NameNodes one is active; the others send us on.  Authentication is the simple one (a
+user's name) or a delegation token; there is no Kerberos in here.
+"""
 
 from __future__ import annotations
 
 import contextlib
+import copy
 import json
 import logging
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import quote, unquote, urlencode
 
 from etcdmesos.adapters.backups.target import (
     ANY_SIZE,
@@ -18,125 +27,16 @@ from etcdmesos.adapters.backups.target import (
     answered,
     call,
     code_of,
+    is_temporary,
     reading,
+    subfolder,
+    temporary_name,
     webhdfs_error,
+    writing,
 )
 from etcdmesos.adapters.http.client import Limits, RequestFailed, Response
 from etcdmesos.mesos.json_text import JsonPieces
 from etcdmesos.protocol.orders import Means, UploadTarget
-
-# http:// and https:// — any server that takes PUT, gives back by GET and removes by DELETE.
-#
-# HTTP cannot list a folder, so a small file, `index.json`, says which names there are.  One
-# scheduler writes it; a name is put into it before anything of that name is sent.  It is written
-# twice, as without it all backups would be lost to us.
-
-INDEX = "index.json"
-COPY = "index.json.copy"
-_GONE = (200, 202, 204, 404, 410)
-
-
-class HttpTarget:
-    """A Target."""
-
-    def __init__(self, base: str, *, authorization: str, upload_authorization: str) -> None:
-        """`base` is the folder's URL.  The two are Authorization headers, "" for none: of the
-        scheduler's own calls, and of what executors send."""
-        self._base = base
-        self._headers = _header(authorization)
-        self._upload_headers = _header(upload_authorization)
-
-    def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
-        self._index_with(file)
-        return UploadTarget(
-            means=Means.PUT,
-            parts=(self._url(file),),
-            part_bytes=ANY_SIZE,
-            headers=self._upload_headers,
-        )
-
-    def finish(self, file: str, way: UploadTarget, tags: tuple[str, ...]) -> None:
-        """A PUT that was answered is finished."""
-
-    def abandon(self, file: str, way: UploadTarget) -> None:
-        """It stays in the index, and is deleted once more with the old ones: an executor that can't
-        be reached may still send it."""
-        self._remove(file)
-
-    def files(self) -> tuple[str, ...]:
-        damaged = False
-        for index in (INDEX, COPY):
-            with answered(
-                "GET",
-                self._url(index),
-                "reading its index",
-                headers=self._headers,
-                welcome=(200, 404),
-            ) as answer:
-                content = answer.body(16 * 1024 * 1024) if answer.status == 200 else None
-            if content is not None:
-                with contextlib.suppress(ValueError, KeyError, TypeError):
-                    return tuple(str(name) for name in json.loads(content)["files"])
-                damaged = True
-        if damaged:
-            # Not the same as none: what it names must not be forgotten.
-            raise TargetFailed(f"reading its index: {INDEX} cannot be understood")
-        return ()
-
-    @contextlib.contextmanager
-    def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
-        with answered(
-            "GET",
-            self._url(file),
-            f"reading {file}",
-            headers=self._headers,
-            limits=reading(seconds),
-        ) as answer:
-            yield answer.blocks()
-
-    def write(self, file: str, content: bytes) -> None:
-        self._put(file, content)
-        self._index_with(file)
-
-    def delete(self, file: str) -> None:
-        self._remove(file)
-        names = self.files()
-        if file in names:
-            self._write_index(tuple(name for name in names if name != file))
-
-    def _remove(self, file: str) -> None:
-        call("DELETE", self._url(file), f"deleting {file}", headers=self._headers, welcome=_GONE)
-
-    def _index_with(self, file: str) -> None:
-        names = self.files()
-        if file not in names:
-            self._write_index((*names, file))
-
-    def _write_index(self, names: tuple[str, ...]) -> None:
-        content = json.dumps({"files": sorted(names)}, indent=0).encode()
-        for index in (INDEX, COPY):
-            self._put(index, content)
-
-    def _put(self, file: str, content: bytes) -> None:
-        call("PUT", self._url(file), f"writing {file}", headers=self._headers, body=content)
-
-    def _url(self, file: str) -> str:
-        return f"{self._base}/{quote(file)}"
-
-
-def _header(authorization: str) -> Mapping[str, str]:
-    return {"Authorization": authorization} if authorization else {}
-
-
-# hdfs:// — HDFS over WebHDFS, as NameNodes speak it, and HttpFS.
-#
-# A file is created in two steps: the NameNode says at which DataNode, and the bytes go there.  So
-# an executor gets the DataNode's address alone, and needs no account; no Python client of WebHDFS
-# tells it.  HttpFS stands in for both.
-#
-# Of several NameNodes one is active; the others send us on.  Authentication is the simple one (a
-# user's name) or a delegation token; there is no Kerberos in here.
-
 
 log = logging.getLogger(__name__)
 
@@ -165,6 +65,9 @@ class WebHdfsTarget:
         if not (user or delegation):
             self._who = {}
         self._renew_at = time.monotonic() if delegation else float("inf")
+        self._top = self
+        """The cluster's folder, which renews the token and knows the active NameNode for its
+        subfolders, too."""
 
     def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         location = self._location(file, f"creating {file}")
@@ -180,7 +83,7 @@ class WebHdfsTarget:
         what, names = "listing the folder", list[str]()
 
         def take(path: tuple[str | int, ...], piece: Any) -> None:
-            if path[:2] == ("FileStatuses", "FileStatus"):
+            if path[:2] == ("FileStatuses", "FileStatus") and _is_complete_file(piece):
                 names.append(piece["pathSuffix"])
 
         asked = self._asked("GET", "", what, (200, 404), LISTING, op="LISTSTATUS")
@@ -195,7 +98,7 @@ class WebHdfsTarget:
                 for block in answer.blocks():
                     pieces.feed(block)
                 pieces.finish()
-            except (ValueError, KeyError, TypeError, RecursionError) as error:
+            except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
                 raise TargetFailed(f"{what}: the answer is not WebHDFS'") from error
         return tuple(names)
 
@@ -219,12 +122,49 @@ class WebHdfsTarget:
 
     def write(self, file: str, content: bytes) -> None:
         what = f"writing {file}"
-        headers = {"Content-Type": "application/octet-stream"}
-        location = self._location(file, what)
-        call("PUT", location, what, headers=headers, body=content, explain=webhdfs_error)
+        temporary = temporary_name(file)  # HDFS lists a file from its first byte on
+        location = self._location(temporary, what)
+        try:
+            call(
+                "PUT",
+                location,
+                what,
+                headers={"Content-Type": "application/octet-stream"},
+                body=content,
+                explain=webhdfs_error,
+                limits=writing(len(content)),
+            )
+            if not self._renamed(temporary, file, what):
+                self.delete(file)  # HttpFS does not overwrite
+                if not self._renamed(temporary, file, what):
+                    raise TargetFailed(f"{what}: the NameNode did not rename {temporary}")
+        except TargetFailed:
+            with contextlib.suppress(TargetFailed):
+                self.delete(temporary)
+            raise
+
+    def _renamed(self, old: str, new: str, what: str) -> bool:
+        destination = f"{unquote(self._folder)}/{new}"
+        query = {"op": "RENAME", "destination": destination, "renameoptions": "OVERWRITE"}
+        with self._asked("PUT", old, what, (200,), SHORT, **query) as answer:
+            body = answer.body(SMALL_BYTES)
+        try:
+            return not body or json.loads(body)["boolean"] is True  # a NameNode sends no body
+        except (ValueError, KeyError, TypeError, RecursionError) as error:
+            raise TargetFailed(f"{what}: the answer is not WebHDFS'") from error
 
     def delete(self, file: str) -> None:
         with self._asked("DELETE", file, f"deleting {file}", (200,), SHORT, op="DELETE"):
+            """Whether it was there does not matter."""
+
+    def below(self, folder: str) -> WebHdfsTarget:
+        below = copy.copy(self)
+        below._folder = f"{self._folder}/{quote(subfolder(folder))}"
+        return below
+
+    def delete_folder(self, folder: str) -> None:
+        query = {"op": "DELETE", "recursive": "true"}
+        with self._asked("DELETE", subfolder(folder), f"deleting {folder}", (200,), SHORT, **query):
             """Whether it was there does not matter."""
 
     def _location(self, file: str, what: str) -> str:
@@ -244,10 +184,10 @@ class WebHdfsTarget:
         **query: str,
     ) -> Iterator[Response]:
         """The answer of the active NameNode, which is asked first the next time."""
-        self._renew()
+        self._top._renew()
         path = f"{self._folder}/{quote(file)}" if file else self._folder
         failures = list[tuple[str, str]]()
-        for namenode in tuple(self._namenodes):
+        for namenode in (namenodes := self._top._namenodes):
             url = f"http://{namenode}/webhdfs/v1{path}?{urlencode({**query, **self._who})}"
             asked = answered(
                 method, url, what, welcome=welcome, explain=_unless_standby, limits=limits
@@ -261,8 +201,7 @@ class WebHdfsTarget:
                         raise
                     failures.append((namenode, str(error).removeprefix(f"{what}: ")))
                     continue
-                self._namenodes.remove(namenode)
-                self._namenodes.insert(0, namenode)
+                self._top._namenodes = [namenode, *(one for one in namenodes if one != namenode)]
                 yield answer
                 return
         several = len(failures) > 1
@@ -283,6 +222,10 @@ class WebHdfsTarget:
                 """Until when it is good does not matter."""
         except TargetFailed as error:
             log.info("the delegation token was not renewed", extra={"reason": str(error)})
+
+
+def _is_complete_file(status: Any) -> bool:
+    return not is_temporary(status["pathSuffix"]) and status.get("type") != "DIRECTORY"
 
 
 def _location_in(answer: Response, what: str) -> str:

@@ -8,6 +8,7 @@ Hadoop.
 from __future__ import annotations
 
 import json
+import re
 import socket
 import ssl
 import threading
@@ -62,7 +63,7 @@ class Faults:
         self.free.set()
 
     def hits(self, path: str) -> bool:
-        return path.endswith(self.suffix)
+        return re.sub(r"\.\w+\.tmp$", "", path).endswith(self.suffix)
 
 
 class Cut(Exception):
@@ -204,9 +205,19 @@ class WebHdfsHandler(Handler):
 
     def take(self) -> None:
         if self.is_data:
+            self.file().touch()  # HDFS lists a file from its first byte on
             super().take()
+        elif self.query["op"] == ["RENAME"]:
+            self.rename()
         else:
             self.redirect()
+
+    def rename(self) -> None:
+        self.file().replace(self.destination())
+        self.say(200)
+
+    def destination(self) -> Path:
+        return self.server.folder / self.query["destination"][0].lstrip("/").replace("/", "__")
 
     def give(self) -> None:
         if self.is_data:
@@ -220,21 +231,32 @@ class WebHdfsHandler(Handler):
 
     def do_DELETE(self) -> None:
         if self.allowed():
-            there = self.file().is_file()
-            self.file().unlink(missing_ok=True)
+            inside = self.inside()
+            if inside and self.query.get("recursive") != ["true"]:
+                self.complain(403, "PathIsNotEmptyDirectoryException")
+                return
+            there = self.file().is_file() or bool(inside)
+            for path in (self.file(), *inside):
+                path.unlink(missing_ok=True)
             self.say(200, json.dumps({"boolean": there}).encode())
 
     def redirect(self) -> None:
         path = urlsplit(self.path).path.removeprefix("/webhdfs/v1")
         self.say(307, Location=f"{self.server.url}/data{path}?op={self.query['op'][0]}")
 
-    def list(self) -> None:
+    def inside(self) -> tuple[Path, ...]:
         folder = self.file().name + "__"
-        names = [p.name for p in self.server.folder.iterdir() if p.name.startswith(folder)]
+        return tuple(p for p in self.server.folder.iterdir() if p.name.startswith(folder))
+
+    def list(self) -> None:
+        names = [p.name.removeprefix(self.file().name + "__") for p in self.inside()]
         if not names:
             self.complain(404, "FileNotFoundException")
             return
-        statuses = [{"pathSuffix": name.removeprefix(folder)} for name in names if name[-1] != "~"]
+        entries = {name.partition("__")[:2] for name in names if name[-1] != "~"}
+        statuses = [
+            {"pathSuffix": name, "type": "DIRECTORY" if more else "FILE"} for name, more in entries
+        ]
         self.say(200, json.dumps({"FileStatuses": {"FileStatus": statuses}}).encode())
 
     def complain(self, status: int, exception: str, message: str = "planted message") -> None:

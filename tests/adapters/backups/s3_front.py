@@ -46,6 +46,10 @@ class Ways:
     """So many more times a snapshot, or a part of one, is read to its end and refused."""
     completing: float = 0.0
     """Seconds that parts take to be put together; nothing is sent meanwhile."""
+    hides_missing: bool = False
+    """A missing key is answered with 403."""
+    deletes_singly: bool = False
+    """There is no request that deletes several objects."""
     asked: list[Asked] = field(factory=list)
 
 
@@ -74,20 +78,24 @@ class Handler(BaseHTTPRequestHandler):
         """Read the request to its end, and answer."""
         ways, query = self.server.ways, parse_qs(urlsplit(self.path).query, keep_blank_values=True)
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        asked = self.asked(query)
+        asked = self.asked(query, body)
         ways.asked.append(asked)
         if self.command == "PUT" and ways.object_lock and not self.has_checksum():
             self.refuse(400, "InvalidRequest", NO_CHECKSUM)
         elif self.command == "PUT" and asked.key.endswith(".db") and ways.busy:
             ways.busy -= 1
             self.refuse(503, "SlowDown", SLOW_DOWN)
+        elif "delete" in query and ways.deletes_singly:
+            self.refuse(501, "NotImplemented", "")
         else:
             if self.command == "POST" and "uploadId" in query:
                 time.sleep(ways.completing)
             self.pass_on(body, query)
 
-    def asked(self, query: dict[str, list[str]]) -> Asked:
+    def asked(self, query: dict[str, list[str]], body: bytes) -> Asked:
         """What permission this needs (AWS, Actions for Amazon S3)."""
+        if "delete" in query:
+            return Asked("s3:DeleteObject", re.findall("<Key>(.*?)</Key>", body.decode())[0])
         _, _, key = unquote(urlsplit(self.path).path).lstrip("/").partition("/")
         listed = "ListBucketMultipartUploads" if "uploads" in query else "ListBucket"
         deleted = "AbortMultipartUpload" if "uploadId" in query else "DeleteObject"
@@ -119,6 +127,9 @@ class Handler(BaseHTTPRequestHandler):
             content = said.read()
         finally:
             connection.close()
+        if said.status == 404 and self.server.ways.hides_missing:
+            self.refuse(403, "AccessDenied", "Access Denied")
+            return
         if self.command == "GET" and "uploads" in query:
             content = only_of(content, query.get("prefix", [""])[0])
         kept = {name: value for name, value in said.getheaders() if name.lower() in KEPT}

@@ -57,7 +57,7 @@ class NameNode(WebHdfsHandler):
 
 
 class HttpFs(WebHdfsHandler):
-    """Gives content itself, and is its own DataNode."""
+    """Gives content itself, is its own DataNode, and does not rename onto a file."""
 
     def give(self) -> None:
         if self.query["op"] == ["OPEN"]:
@@ -66,7 +66,11 @@ class HttpFs(WebHdfsHandler):
             super().give()
 
     def take(self) -> None:
-        if self.query.get("data") != ["true"]:
+        if self.query["op"] == ["RENAME"]:
+            if free := not self.destination().exists():
+                self.file().replace(self.destination())
+            self.say(200, json.dumps({"boolean": free}).encode())
+        elif self.query.get("data") != ["true"]:
             self.say(307, Location=f"{self.server.url}{self.path}&data=true")
         elif self.headers["Content-Type"] != "application/octet-stream":
             self.say(400)

@@ -1,0 +1,167 @@
+"""http:// and https:// — any server that takes PUT, gives back by GET and removes by DELETE.
+
+HTTP cannot list a folder, so a small file, `index.json`, says which names there are.  A snapshot's
+name is put into it before the snapshot is sent.  It is written twice, as without it all backups
+would be lost to us.
+
+A subfolder is a prefix of file names, `FOLDER.FILE`, so the server needs to create no folders.  It
+has its own index, `FOLDER.index.json`.  When two schedulers update that at once, one of them may
+drop the other's newest names.  So each adds the names that it wrote recently again.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import json
+from collections import deque
+from collections.abc import Iterator, Mapping
+from urllib.parse import quote
+
+from etcdmesos.adapters.backups.target import (
+    ANY_SIZE,
+    SHORT,
+    NotThere,
+    TargetFailed,
+    answered,
+    call,
+    delete_each,
+    reading,
+    subfolder,
+    writing,
+)
+from etcdmesos.protocol.orders import Means, UploadTarget
+
+INDEX = "index.json"
+COPY = "index.json.copy"
+_GONE = (200, 202, 204, 404, 410)
+_REMEMBERED = 256
+
+
+class HttpTarget:
+    """A Target."""
+
+    def __init__(self, base: str, *, authorization: str, upload_authorization: str) -> None:
+        """`base` is the folder's URL.  The two are Authorization headers, "" for none: of the
+        scheduler's own calls, and of what executors send."""
+        self._base = base
+        self._headers = _header(authorization)
+        self._upload_headers = _header(upload_authorization)
+        self._prefix = ""
+        """Of the names in this subfolder."""
+        self._recent = deque[tuple[str, str]](maxlen=_REMEMBERED)
+        """Prefix and name of the files last written to subfolders.  Shared with subfolders."""
+
+    def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
+        self._index_with(file)
+        return UploadTarget(
+            means=Means.PUT,
+            parts=(self._url(file),),
+            part_bytes=ANY_SIZE,
+            headers=self._upload_headers,
+        )
+
+    def finish(self, file: str, way: UploadTarget, tags: tuple[str, ...]) -> None:
+        """A PUT that was answered is finished."""
+
+    def abandon(self, file: str, way: UploadTarget) -> None:
+        """It stays in the index, and is deleted once more with the old ones: an executor that can't
+        be reached may still send it."""
+        self._remove(file)
+
+    def files(self) -> tuple[str, ...]:
+        damaged = False
+        for index in (INDEX, COPY):
+            with answered(
+                "GET",
+                self._url(index),
+                "reading its index",
+                headers=self._headers,
+                welcome=(200, 404),
+            ) as answer:
+                content = answer.body(16 * 1024 * 1024) if answer.status == 200 else None
+            if content is not None:
+                with contextlib.suppress(ValueError, KeyError, TypeError):
+                    return tuple(str(name) for name in json.loads(content)["files"])
+                damaged = True
+        if damaged:
+            # Not the same as none: what it names must not be forgotten.
+            raise TargetFailed(f"reading its index: {self._prefix}{INDEX} cannot be understood")
+        return ()
+
+    @contextlib.contextmanager
+    def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
+        with answered(
+            "GET",
+            self._url(file),
+            f"reading {file}",
+            headers=self._headers,
+            limits=reading(seconds),
+        ) as answer:
+            yield answer.blocks()
+
+    def write(self, file: str, content: bytes) -> None:
+        self._put(file, content)
+        if self._prefix:
+            self._recent.append((self._prefix, file))
+        self._index_with(file)
+
+    def delete(self, file: str) -> None:
+        self._remove(file)
+        self._forget(file)
+        names = self.files()
+        if file in names:
+            self._write_index(tuple(name for name in names if name != file))
+
+    def below(self, folder: str) -> HttpTarget:
+        below = copy.copy(self)
+        below._prefix = f"{self._prefix}{subfolder(folder)}."
+        return below
+
+    def delete_folder(self, folder: str) -> None:
+        """The index goes last, so that another attempt finds what is left."""
+        below = self.below(folder)
+        delete_each(sorted({*below.files(), *below._written()}), below._remove)
+        below._forget(*below._written())
+        for index in (COPY, INDEX):
+            below._remove(index)
+
+    def _written(self) -> set[str]:
+        return {file for prefix, file in tuple(self._recent) if prefix == self._prefix}
+
+    def _forget(self, *files: str) -> None:
+        for entry in tuple(self._recent):
+            if entry[0] == self._prefix and entry[1] in files:
+                self._recent.remove(entry)
+
+    def _exists(self, file: str) -> bool:
+        with contextlib.suppress(NotThere), self.read(file, seconds=SHORT.total):
+            return True
+        return False
+
+    def _remove(self, file: str) -> None:
+        call("DELETE", self._url(file), f"deleting {file}", headers=self._headers, welcome=_GONE)
+
+    def _index_with(self, file: str) -> None:
+        names = set(self.files())
+        dropped = self._written() - names - {file}
+        deleted = {name for name in dropped if not self._exists(name)}
+        self._forget(*deleted)
+        if missing := {file, *(dropped - deleted)} - names:
+            self._write_index((*names, *missing))
+
+    def _write_index(self, names: tuple[str, ...]) -> None:
+        content = json.dumps({"files": sorted(names)}, indent=0).encode()
+        for index in (INDEX, COPY):
+            self._put(index, content)
+
+    def _put(self, file: str, content: bytes) -> None:
+        what, limits = f"writing {file}", writing(len(content))
+        call("PUT", self._url(file), what, headers=self._headers, body=content, limits=limits)
+
+    def _url(self, file: str) -> str:
+        return f"{self._base}/{quote(self._prefix + file)}"
+
+
+def _header(authorization: str) -> Mapping[str, str]:
+    return {"Authorization": authorization} if authorization else {}

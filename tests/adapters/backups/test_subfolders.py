@@ -1,0 +1,152 @@
+"""Subfolders at every kind of target, which hold the change log's segments."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.backups import s3
+from etcdmesos.adapters.backups.choose import Access, opener
+from etcdmesos.adapters.backups.target import NotThere, Target, TargetFailed
+from tests.adapters.backups.peers import TOKEN, WebHdfsHandler, file_server
+from tests.adapters.backups.places import CLUSTER, PLACES, access, s3_place, target_of
+from tests.adapters.backups.s3_front import S3Front, s3_front
+from tests.waiting import until
+
+pytestmark = pytest.mark.real
+
+LOG, OTHER = "20261122T204500Z-0123abcd-g1-e1.log", "20261122T204500Z-0123abcd-g1-e12.log"
+
+
+@pytest.fixture(params=sorted(PLACES))
+def place(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Access]:
+    with PLACES[request.param](tmp_path) as found:
+        yield found
+
+
+@pytest.fixture
+def behind_front(tmp_path: Path) -> Iterator[tuple[Target, S3Front]]:
+    with s3_place(tmp_path) as found, s3_front(found.s3_endpoint) as front:
+        yield target_of(evolve(found, s3_endpoint=front.endpoint)), front
+
+
+def content(target: Target, file: str) -> bytes:
+    with target.read(file, seconds=60.0) as blocks:
+        return b"".join(blocks)
+
+
+def test_a_subfolder_keeps_its_files_apart(place: Access) -> None:
+    target = target_of(place)
+    log, large = target.below(LOG), bytes(range(256)) * 12_000
+    assert log.files() == ()
+    log.write("1.seg", b"old")
+    log.write("1.seg", large)
+    log.write("2.seg", b"two")
+    target.below(OTHER).write("1.seg", b"other")
+    target.write("a.json", b"top")
+    log.delete("2.seg")
+
+    reader = target_of(place)
+    assert reader.files() == ("a.json",)
+    assert reader.below(LOG).files() == ("1.seg",)
+    assert content(reader.below(LOG), "1.seg") == large
+    assert content(reader.below(OTHER), "1.seg") == b"other"
+    for folder in (reader, reader.below(LOG), reader.below("missing.log")):
+        with pytest.raises(NotThere):
+            content(folder, "2.seg")
+
+
+def test_deleting_a_subfolder_deletes_nothing_else(place: Access) -> None:
+    target, writer = target_of(place), target_of(place).below(LOG)
+    files = [f"{n}.seg" for n in range(10)]
+    for file in files:
+        writer.write(file, b"segment")
+    target.below(OTHER).write("1.seg", b"other")
+    target.write("a.json", b"top")
+    target.delete_folder(LOG)
+    target.delete_folder(LOG)
+    for name in ("", ".", "..", "a/b"):
+        with pytest.raises(ValueError, match="not the name of a subfolder"):
+            target.delete_folder(name)
+
+    assert writer.files() == ()
+    for file in files:
+        with pytest.raises(NotThere):
+            content(writer, file)
+    assert (target.files(), target.below(OTHER).files()) == (("a.json",), ("1.seg",))
+    writer.write("late.seg", b"segment")
+    assert writer.files() == ("late.seg",)
+
+
+def test_two_schedulers_write_to_one_subfolder(place: Access) -> None:
+    logs = [target_of(place).below(LOG) for _ in range(2)]
+
+    def write(who: int) -> None:
+        for n in range(8):
+            logs[who].write(f"{who}-{n}.seg", b"segment")
+
+    logs[0].write("first.seg", b"segment")
+    with ThreadPoolExecutor(2) as pool:
+        list(pool.map(write, range(2)))
+    for who, log in enumerate(logs):
+        log.write(f"{who}-8.seg", b"segment")
+    expected = {f"{who}-{n}.seg" for who in range(2) for n in range(9)}
+    assert set(target_of(place).below(LOG).files()) == {"first.seg", *expected}
+
+
+def test_hdfs_does_not_list_a_file_that_is_being_written(tmp_path: Path) -> None:
+    with file_server(tmp_path, WebHdfsHandler) as server, ThreadPoolExecutor(1) as pool:
+        place = access(f"hdfs://etcd@{server.url.removeprefix('http://')}/etcd")
+        server.faults.suffix, server.faults.stall_after = ".seg", 0
+        writing = pool.submit(target_of(place).below(LOG).write, "1.seg", b"segment")
+        until(server.stored, "the file is created")
+        listed = target_of(place).below(LOG).files()
+        server.faults.heal()
+        assert listed == ()
+        assert isinstance(writing.exception(), TargetFailed)
+        assert server.stored() == {}
+
+
+def test_a_subfolder_uses_new_credentials(tmp_path: Path) -> None:
+    with file_server(tmp_path) as server:
+        lines = ["Bearer expired"]
+        log = opener(evolve(access(server.url), reread=lambda: tuple(lines)), CLUSTER)().below(LOG)
+        with pytest.raises(TargetFailed, match="401"):
+            log.files()
+        lines[0] = TOKEN
+        assert log.files() == ()
+
+
+def test_s3_keeps_segments_out_of_the_clusters_listing(
+    behind_front: tuple[Target, S3Front], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Released versions list every key with the cluster's prefix."""
+    target, front = behind_front
+    monkeypatch.setattr(s3, "_DELETED_AT_ONCE", 2)
+    target.files()
+    [listing] = front.ways.asked
+    for n in range(3):
+        target.below(LOG).write(f"{n}.seg", b"segment")
+    target.delete_folder(LOG)
+
+    asked = front.ways.asked[1:]
+    assert not any(one.key.startswith(listing.key) for one in asked)
+    assert all(one.key.startswith(listing.key.removesuffix(f"{CLUSTER}/")) for one in asked)
+    actions = [one.action.removeprefix("s3:") for one in asked]
+    assert actions == [*["PutObject"] * 3, "ListBucket", *["DeleteObject"] * 2]
+    assert target.below(LOG).files() == ()
+
+
+def test_s3_that_hides_missing_keys_and_deletes_only_one_at_a_time(
+    behind_front: tuple[Target, S3Front],
+) -> None:
+    target, front = behind_front
+    front.ways.hides_missing = front.ways.deletes_singly = True
+    target.below(LOG).write("1.seg", b"segment")
+    target.delete_folder(LOG)
+    with pytest.raises(NotThere):
+        content(target.below(LOG), "1.seg")
