@@ -95,6 +95,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: backups fail, or old ones cannot be deleted"
           action: "`etcd-mesos-ctl status` says why"
+      - alert: EtcdChangeLogBehind
+        expr: max by (job) (etcd_mesos_change_log_unstored_seconds) > 120
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: the writes of the last two minutes or more cannot be restored"
+          action: "`etcd-mesos-ctl status` says why (docs/change-log.md)"
       - alert: EtcdBackupDoesNotRestore
         expr: max by (job) (etcd_mesos_findings{name="drill"}) > 0
         for: 5m

@@ -88,6 +88,10 @@ _FIRST = int(datetime.min.replace(tzinfo=UTC).timestamp())
 _LAST = int(datetime.max.replace(tzinfo=UTC, microsecond=0).timestamp())
 
 
+YEAR_10000 = 253402300800.0
+"""Unix time.  No date can be shown from here on."""
+
+
 def iso(unix_time: float) -> str:
     """`unix_time` (in seconds) as ISO 8601 in UTC, whole seconds: 2026-11-22T21:00:00Z.
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import math
 import platform
 import re
 import tarfile
@@ -107,6 +108,7 @@ def _lines(status: Mapping[str, Any], width: int | None) -> Iterator[Line]:
         f"framework {status['framework_id'] or 'not known yet'} at "
         f"{status['master'] or 'no Mesos master'}"
     )
+    yield from _restorable((status["backups"] or {}).get("change_log"))
     for told in (*status["reseeds"][-1:], *status["restores"][-1:]):
         yield Line(told["text"])
     for leftover in status.get("leftovers", ()):
@@ -121,6 +123,17 @@ def _lines(status: Mapping[str, Any], width: int | None) -> Iterator[Line]:
     if status["members"]:
         yield Line()
         yield from _table(status, MEMBERS, width)
+
+
+def _restorable(log: Mapping[str, Any] | None) -> Iterator[Line]:
+    """The newest window of the change log."""
+    if log is None or not log["windows"]:
+        return
+    *earlier, newest = log["windows"]
+    more = f" (and {len(earlier)} more: backup list)" if earlier else ""
+    yield Line(f"restorable from {newest['since']} to {newest['until']}{more}")
+    if seconds := math.ceil(log["unstored_seconds"]):
+        yield Line(f"the last {seconds} s of writes are not stored yet")
 
 
 def _outside(told: Mapping[str, Any] | None, width: int | None) -> Iterator[Line]:

@@ -16,9 +16,9 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from etcdmesos.backups.manifest import YEAR_10000
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.users import Users as Users
+from etcdmesos.units import YEAR_10000
 
 
 class Change(NamedTuple):

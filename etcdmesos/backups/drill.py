@@ -9,12 +9,10 @@ import cattrs
 from attrs import asdict, field, frozen, validators
 
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.units import iso
+from etcdmesos.units import YEAR_10000, iso
 
 DRILL = ".drill"
 """The suffix of its file."""
-_LATEST = 253402300800.0
-"""Unix time of the year 10000."""
 
 
 class NotRestorable(EtcdMesosError):
@@ -30,18 +28,27 @@ class Drill:
     """A backup was restored into a scratch etcd."""
 
     backup: str
-    at: float = field(validator=[validators.ge(0.0), validators.lt(_LATEST)])
+    at: float = field(validator=[validators.ge(0.0), validators.lt(YEAR_10000)])
     """When the drill began, in Unix time."""
-    seconds: float = field(validator=[validators.ge(0.0), validators.lt(_LATEST)])
+    seconds: float = field(validator=[validators.ge(0.0), validators.lt(YEAR_10000)])
     """How long it took to fetch the backup, restore it and start etcd, or until that failed."""
     hash_compared: bool = False
     """Whether the restored data had the hash that a majority of the members had reported."""
     failure: str = ""
     """Why it failed, as the rest of a sentence that begins with the backup's name."""
+    log_revision: int = 0
+    """The revision that the change log extended the backup to; 0 if it added none."""
+    log_failure: str = ""
+    """Which segment of the change log is damaged or missing.  The snapshot may still be sound."""
 
     @property
     def passed(self) -> bool:
         return not self.failure
+
+    @property
+    def flawless(self) -> bool:
+        """Whether it passed, and its change log is sound, too."""
+        return self.passed and not self.log_failure
 
     @property
     def result(self) -> str:
@@ -49,7 +56,10 @@ class Drill:
         if not self.passed:
             return f"failed its restore drill, as it {self.failure}"
         hashed = "has the members' hash" if self.hash_compared else "its hash was not compared"
-        return f"passed its restore drill in {self.seconds:.1f} s, and {hashed}"
+        logged = f" with its change log up to revision {self.log_revision}"
+        said = f"passed its restore drill{logged if self.log_revision else ''}"
+        but = f"; but {self.log_failure}" if self.log_failure else ""
+        return f"{said} in {self.seconds:.1f} s, and {hashed}{but}"
 
 
 def described(drill: Drill | None) -> dict[str, Any] | None:

@@ -20,6 +20,7 @@ from etcdmesos.backups.drill import Drill
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.users import Users
+from etcdmesos.units import YEAR_10000
 
 SNAPSHOT = ".db"
 MANIFEST = ".json"
@@ -99,10 +100,6 @@ ENCRYPTED_FORMAT = 2
 backup."""
 NEEDS_KEY = "is encrypted and needs a private key"
 """In every error about a missing or wrong key."""
-
-
-YEAR_10000 = 253402300800.0
-"""Unix time.  No date can be shown from here on."""
 
 
 class BadManifest(EtcdMesosError):

@@ -348,6 +348,7 @@ class Code(enum.Enum):
         "backups are not tested, as the restore drill cannot be run ({said}): repair that, or set "
         "-backup-drill-interval=0"
     )
+    LOG_BEHIND = "writes since {since} may not be in the change log[: {said}]"
     OLD_BACKUPS_KEPT = "old backups cannot be deleted: {said}"
     FINDING = "{said}"
 

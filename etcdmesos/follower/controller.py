@@ -117,6 +117,7 @@ def begin(context: Context) -> Context:
         situation=old.situation,
         cluster_id=old.situation.cluster_id,
         logs=old.logs,
+        complete_at=context.now,
     )
     return context.update(**vars(fresh))
 
@@ -124,7 +125,7 @@ def begin(context: Context) -> Context:
 def take_tail(context: Context) -> Context:
     """Note how far the watch is."""
     context = _with_tail(context, event_of(context, ChangesRead).tail)
-    return context.update(read_at=context.now, missed=False, read_failure="", failing_since=None)
+    return context.update(read_at=context.now, missed=False, read_failure="")
 
 
 def take_miss(context: Context) -> Context:
@@ -135,15 +136,10 @@ def take_miss(context: Context) -> Context:
 
 def take_read_failure(context: Context) -> Context:
     """Note why no changes are read."""
-    event, model = context.event, context.model
+    event = context.event
     if isinstance(event, ReadingFailed):
         context = _with_tail(context, event.tail)
-    since = context.now if model.failing_since is None else model.failing_since
-    return context.update(
-        read_at=context.now,
-        read_failure=getattr(event, "reason", ""),
-        failing_since=since if model.situation.serving else None,
-    )
+    return context.update(read_at=context.now, read_failure=getattr(event, "reason", ""))
 
 
 def _with_tail(context: Context, tail: TailState) -> Context:

@@ -175,8 +175,6 @@ class Follower(Stateful):
     missed: bool = False
     """The watch cannot go on from the tail's last revision."""
     read_failure: str = ""
-    failing_since: float | None = None
-    """Since when no changes could be read, although the cluster serves."""
 
     base: Manifest | None = None
     """The backup whose folder is open."""
@@ -190,8 +188,8 @@ class Follower(Stateful):
     store_asked_at: float = -math.inf
     stored_users: Users | None = None
     store_failure: str = ""
-    complete_at: float | None = None
-    """When every revision was last known to be restorable."""
+    complete_at: float = 0.0
+    """When every revision was last known to be restorable, or following began."""
     complete_until: float = 0.0
     """The same in Unix time."""
 

@@ -167,5 +167,5 @@ def test_the_names_never_change() -> None:
         *("stuck_commit_index", "stuck_applied_index", "nospace", "corrupt", "backup", "no_access"),
         *("principal", "etcd_version", "quota", "record_exposed", "lost_writes", "certificate"),
         *("no_quorum", "role"),
-        *("near_quota", "slow_disk", "drill", "not_compared"),
+        *("near_quota", "slow_disk", "drill", "change_log", "not_compared"),
     }

@@ -12,6 +12,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize
 
+from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.restore.record import Point
@@ -23,6 +24,7 @@ from etcdmesos.cluster.status.why import why
 from etcdmesos.errors import IllegalEvent
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm, FoundCluster
+from etcdmesos.follower.model import TailState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Unavailability
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol.orders import ExecutorState, Report, SavedSnapshot, Sending, encode
@@ -345,6 +347,13 @@ def events_of(model: Model) -> Iterator[Event]:
             report = backed_up.report(name, sending, task_id="etcd-2-1")
             yield e.ExecutorSaid(agent_id="a", executor_id="etcd-2-1", data=encode(report))
     yield e.CatalogueRead(catalogue=backed_up.catalogue())
+    tail = TailState(after=1, last=9, stored=1, unstored_bytes=9, until=1.0, users=None)
+    yield e.ChangesRead(cluster_id="former", tail=tail)
+    yield e.ChangesMissed(cluster_id="former", tail=tail)
+    yield e.ReadingFailed(cluster_id="former", tail=tail, reason="no answer")
+    yield e.LogOpened(cluster_id="former", backup=BACKUP, logs={}, segments=0)
+    extent = Extent(after=1, last=9, since=1.0, until=2.0)
+    yield e.SegmentStored(cluster_id="former", backup=BACKUP, extent=extent, tail=tail)
     for source in (Source(), Source(name=BACKUP), Source(path="/x")):
         yield e.BackupChecked(source=source, point=POINT)
         yield e.BackupDamaged(source=source, name=BACKUP, reason="is damaged")

@@ -18,11 +18,13 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
 from etcdmesos.adapters.admin.event_log import EventLog
+from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.health.space import spaces
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status import backups, disks, report
+from etcdmesos.cluster.status.change_log import unstored_seconds
 from etcdmesos.cluster.status.findings import FindingKind
 from etcdmesos.version import VERSION
 
@@ -66,6 +68,7 @@ class Metrics(Collector):
         yield from _of_the_last_reseed(model, now)
         yield from _of_the_last_restore(model, now)
         yield from _of_backups(model, now)
+        yield from _of_the_change_log(model, now)
         yield from _of_the_last_comparison(model, now)
         yield from _of_the_last_drill(model, now)
         yield from _of_members(model, now)
@@ -184,6 +187,22 @@ def _of_backups(model: Model, now: float) -> Iterator[Metric]:
         figure = told.get(name) if value is None else value
         if figure is not None:
             yield GaugeMetricFamily(f"{PREFIX}backup_{name}", text, value=float(figure))
+
+
+def _of_the_change_log(model: Model, now: float) -> Iterator[Metric]:
+    """Nothing, if there is none; of several windows the newest."""
+    if not model.settings.change_log:
+        return
+    unstored = unstored_seconds(model, now)
+    rows = [("unstored_seconds", "Seconds of writes that cannot be restored yet", unstored)]
+    for window in restorable(model)[-1:]:
+        rows += (
+            ("since_timestamp_seconds", "Start of the restorable window (Unix time)", window.since),
+            ("until_timestamp_seconds", "End of the restorable window (Unix time)", window.until),
+            ("revision", "The newest revision that can be restored", window.last),
+        )
+    for name, text, value in rows:
+        yield GaugeMetricFamily(f"{PREFIX}change_log_{name}", text, value=float(value))
 
 
 def _of_members(model: Model, now: float) -> Iterator[Metric]:

@@ -439,6 +439,7 @@ components:
                 newest:
                   anyOf: [{type: "null"}, {$ref: "#/components/schemas/Backup"}]
                 last_drill: {$ref: "#/components/schemas/Drill"}
+                change_log: {$ref: "#/components/schemas/ChangeLog"}
                 count: {type: [integer, "null"]}
                 next_at: {$ref: "#/components/schemas/Moment"}
                 under_way:
@@ -665,7 +666,32 @@ components:
             seconds: {type: number, description: "To fetch the backup, restore it and start etcd"}
             hash_compared: {type: boolean, description: It has the hash that a majority of the members reported}
             failure: {type: string}
+            log_revision: {type: integer, description: The revision that the change log extended it to; 0 if it added none}
+            log_failure: {type: string, description: Which segment of the change log is damaged or missing}
           required: [backup, at, passed, seconds, hash_compared, failure]
+    ChangeLog:
+      description: null when there is no change log
+      anyOf:
+        - type: "null"
+        - type: object
+          properties:
+            state: {type: string, description: "The follower's: waiting, opening, following, interrupted or finishing"}
+            windows:
+              description: The periods in which every moment can be restored, oldest first
+              type: array
+              items:
+                type: object
+                properties:
+                  since: {$ref: "#/components/schemas/Moment"}
+                  until: {$ref: "#/components/schemas/Moment"}
+                  first_revision: {type: integer}
+                  last_revision: {type: integer}
+                  cluster_id: {type: string}
+                  closed: {type: boolean, description: Writes were stopped at its last revision}
+                required: [since, until, first_revision, last_revision, cluster_id, closed]
+            unstored_seconds: {type: number, description: Seconds of writes that cannot be restored yet}
+            failure: {type: string, description: Why changes cannot be read or stored}
+          required: [state, windows, unstored_seconds, failure]
     Operation:
       type: object
       properties:

@@ -14,8 +14,10 @@ from attrs import frozen
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.library import Damaged, Library
+from etcdmesos.adapters.backups.rebuild import rebuild
 from etcdmesos.adapters.backups.scratch_etcd import Scratch, private_folder, scratch_etcd
 from etcdmesos.adapters.backups.target import Target
+from etcdmesos.adapters.backups.timeline import LogBroken, Route, Timeline
 from etcdmesos.adapters.etcd.hashing import Hasher
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.backups.drill import Drill, NotRestorable, NotTried
@@ -43,6 +45,9 @@ class Rehearsal:
     start_seconds: float
     hash_compared: bool = False
     """Whether it has the hash that a majority of the members reported."""
+    log_revision: int = 0
+    log_failure: str = ""
+    """As in Drill."""
 
     @property
     def seconds(self) -> float:
@@ -68,24 +73,37 @@ class Tools:
 
 
 def rehearse(
-    library: Library, manifest: Manifest, tools: Tools, cancelled: threading.Event, seconds: float
+    library: Library,
+    manifest: Manifest,
+    tools: Tools,
+    cancelled: threading.Event,
+    seconds: float,
+    *,
+    with_log: bool = True,
 ) -> Rehearsal:
-    """Fetch the backup within `seconds`, restore it, and compare its hash.
+    """Fetch the backup within `seconds`, extend it with its change log, restore it, and compare its
+    hash.
 
     Raises NotRestorable if the backup is at fault, and other EtcdMesosErrors if it is not.
     """
     if tools.too_old_for(manifest.etcd_version):
         raise NotTried(f"it is of etcd {manifest.etcd_version}: give -etcd-bin of that version")
 
+    logged, broken = 0, ""
+
     def fetch(path: Path) -> None:
+        nonlocal logged, broken
         try:
-            library.fetch(manifest, path, seconds=seconds)
+            if with_log:
+                logged, broken = _extended(library, manifest, path, seconds)
+            else:
+                library.fetch(manifest, path, seconds=seconds)
         except Damaged as error:
             raise NotRestorable(str(error).removeprefix(f"{manifest.name} ")) from None
 
     with _restored(fetch, manifest.size, tools, cancelled) as (scratch, fetch_seconds):
-        if scratch.revision < manifest.revision:
-            raise NotRestorable(f"has revision {scratch.revision} instead of {manifest.revision}")
+        if scratch.revision < (expected := max(manifest.revision, logged)):
+            raise NotRestorable(f"has revision {scratch.revision} instead of {expected}")
         return Rehearsal(
             hash_compared=_has_hash(scratch.hasher, manifest.data_hash),
             keys=scratch.hasher.count_keys(),
@@ -93,7 +111,24 @@ def rehearse(
             fetch_seconds=fetch_seconds,
             restore_seconds=scratch.restore_seconds,
             start_seconds=scratch.start_seconds,
+            log_revision=logged,
+            log_failure=broken,
         )
+
+
+def _extended(library: Library, manifest: Manifest, path: Path, seconds: float) -> tuple[int, str]:
+    """Write the snapshot with as much of the log as is sound.  Returns the revision that the log
+    has led to or 0, and what is wrong with the rest."""
+    timeline, broken = Timeline(library.log, library.catalogue()), ""
+    last = timeline.end(manifest)
+    while True:
+        route = Route(base=manifest, revision=last if last > manifest.revision else 0, at=0.0)
+        try:
+            made = rebuild(library, timeline, route, path, seconds=seconds)
+        except LogBroken as error:
+            last, broken = min(error.last, last - 1), str(error)
+        else:
+            return made.revision if made.changed else 0, broken
 
 
 def try_snapshot(
@@ -188,6 +223,12 @@ class DrillPort(Port):
             seconds = round(time.monotonic() - began, 2)
             drill = Drill(backup=manifest.name, at=at, seconds=seconds, failure=str(error))
         else:
-            seconds, compared = round(found.seconds, 2), found.hash_compared
-            drill = Drill(backup=manifest.name, at=at, seconds=seconds, hash_compared=compared)
+            drill = Drill(
+                backup=manifest.name,
+                at=at,
+                seconds=round(found.seconds, 2),
+                hash_compared=found.hash_compared,
+                log_revision=found.log_revision,
+                log_failure=found.log_failure,
+            )
         return BackupDrilled(drill=drill)

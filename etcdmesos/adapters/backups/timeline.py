@@ -73,6 +73,11 @@ class Timeline:
         """How far the log of that backup's cluster extends a snapshot of revision `after`."""
         return history.reach((extent for extent, _ in self._filed(backup, after)), after)
 
+    def end(self, backup: Manifest) -> int:
+        """The newest revision in that backup or any later segment, also beyond a gap."""
+        filed = () if backup.leftover else self._filed(backup, backup.revision)
+        return max([backup.revision, *(extent.last for extent, _ in filed)])
+
     def _extents(self, backup: Manifest) -> tuple[Extent, ...]:
         if backup.survivor or backup.leftover:
             return ()
@@ -166,7 +171,7 @@ class Timeline:
 
     def _to_the_end(self, base: Manifest, lenient: bool) -> Route:
         filed = self._filed(base, base.revision)
-        last = max([base.revision, *(extent.last for extent, _ in filed)])
+        last = self.end(base)
         if lenient:
             try:
                 for _ in self.revisions(base, base.revision, last):

@@ -187,7 +187,9 @@ class RestorePort(Port):
         if not command.source.newest:
             # An operator who names a backup may want it although its data differs.
             manifest = evolve(manifest, data_hash=None)
-        trial = partial(rehearse, library, manifest, self._tools, self._cancelled, seconds)
+        trial = partial(
+            rehearse, library, manifest, self._tools, self._cancelled, seconds, with_log=False
+        )
         return self._try(command, manifest.etcd_version, trial)
 
     def _try(self, command: CheckBackup, etcd_version: str, trial: Callable[[], object]) -> bool:

@@ -54,7 +54,7 @@ def _untried(model: Model) -> Manifest | None:
 
 def _due_at(model: Model, interval: float, now: float) -> float:
     last = last_drill(model)
-    if last is None or not last.passed or not _ours(model, last.backup):
+    if last is None or not last.flawless or not _ours(model, last.backup):
         return now
     at = last.at - model.settings.wall_clock
     return now if at > now + interval else at + interval  # a clock was far ahead
@@ -73,7 +73,8 @@ def take_drill(context: Context) -> Context:
     before = last_drill(model)
     context = context.update(drills=DrillView(last=drill))
     if drill.passed:
-        return context
+        first = drill.log_failure and (before is None or before.flawless)
+        return ask_for_backup(context) if first else context
     givers = {
         one.member: context.now + AVOIDED for one in backups(model) if one.name == drill.backup
     }
@@ -109,6 +110,8 @@ def drill_trouble(model: Model) -> Reason | None:
         return Reason(
             Code.DRILL_FAILED, backup=last.backup, said=last.result, passed=next(passed, "")
         )
+    if last is not None and last.log_failure:
+        return Reason(Code.DRILL_FAILED, backup=last.backup, said=last.result, passed="")
     if model.drills.failure:
         return Reason(Code.DRILL_NOT_RUN, said=model.drills.failure)
     return None

@@ -163,6 +163,9 @@ findings:
   drill:
     means: The last restore drill has failed, or drills cannot be run on the scheduler's machine
     do: The text says why; see [restore drills](corruption.md#restore-drills)
+  change_log:
+    means: Recent writes are not in the change log, so a restore would lack them
+    do: The text says why; see [the change log](change-log.md#when-it-cannot-go-on)
 
 # What else `etcd-mesos-ctl status` shows.
 figures:
@@ -184,7 +187,7 @@ events:
   reseed: A new cluster is started from a survivor.
   restore: The cluster is made from a backup.
   leftover: A former member has returned after a reseed or restore, or its data is no longer kept.
-  backup: A backup was completed, failed or was deleted.
+  backup: A backup was completed, failed or was deleted; or the change log needs one, or cannot be stored.
   defrag: Space was freed in etcd.
   task: What Mesos or an executor reports of a member's task.
   launch: A member's task is launched.

@@ -14,6 +14,7 @@ from etcdmesos.cluster.safety.copies import drills
 from etcdmesos.cluster.state.commands import DeleteBackup
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.views import BackupRun, BackupView
+from etcdmesos.cluster.status.change_log import log_news, log_stats
 
 
 def remedy(model: Model) -> Reason | None:
@@ -39,6 +40,7 @@ def backup_stats(model: Model, now: float) -> dict[str, Any] | None:
         "target": settings.target,
         "newest": _described(model, made) if made else None,
         "last_drill": described_drill(last_drill(model)),
+        "change_log": log_stats(model, now),
         "count": len(view.catalogue.backups) if view.catalogue else None,
         "next_in_seconds": round(max(0.0, view.due_at - now), 1),
         "under_way": _progress(view.run) if view.run else None,
@@ -100,9 +102,11 @@ def _progress(run: BackupRun) -> dict[str, Any]:
 
 def backup_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     """What a step changed, and whether somebody should look."""
+    if after.follower is not before.follower:
+        yield from log_news(before, after)
     drill = after.drills.last
     if drill is not None and drill is not before.drills.last:
-        yield f"{drill.backup} {drill.result}", not drill.passed
+        yield f"{drill.backup} {drill.result}", not drill.flawless
     was, view = before.backups, after.backups
     if was is view:
         return

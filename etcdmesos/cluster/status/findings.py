@@ -31,6 +31,7 @@ from etcdmesos.cluster.reason import Code, Reason, of_a_task, of_an_end
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.cluster.state.views import RISES, WINDOW
+from etcdmesos.cluster.status.change_log import log_trouble
 from etcdmesos.cluster.status.corruption import corruption
 from etcdmesos.cluster.status.disks import slow_disks
 from etcdmesos.cluster.status.leftovers import lost_writes
@@ -69,6 +70,7 @@ class FindingKind(enum.Enum):
     NO_ACCESS = "no_access"
     BACKUP = "backup"
     DRILL = "drill"
+    CHANGE_LOG = "change_log"
     PRINCIPAL = "principal"
     ETCD_VERSION = "etcd_version"
     QUOTA = "quota"
@@ -113,7 +115,7 @@ def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
         *_of_access(model),
         *_of_the_list(model),
         *_of_the_term(model, now),
-        *_of_backups(model),
+        *_of_backups(model, now),
         *_of_the_principal(model),
         *_of_the_role(model),
         *_of_newcomers(model, now),
@@ -282,11 +284,13 @@ def _of_the_term(model: Model, now: float) -> Iterator[Finding]:
         yield _finding(FindingKind.TERM_FLAPPING, reason)
 
 
-def _of_backups(model: Model) -> Iterator[Finding]:
+def _of_backups(model: Model, now: float) -> Iterator[Finding]:
     if (reason := trouble(model)) is not None:
         yield _finding(FindingKind.BACKUP, reason)
     if (reason := drill_trouble(model)) is not None:
         yield _finding(FindingKind.DRILL, reason)
+    if (reason := log_trouble(model, now)) is not None:
+        yield _finding(FindingKind.CHANGE_LOG, reason)
 
 
 def _of_the_principal(model: Model) -> Iterator[Finding]:

@@ -39,10 +39,19 @@ function drill({ backup, at, passed, seconds, failure }, now) {
   return h("p", {}, mark, ` ${since(at, now)} ago: ${backup} ${passed ? `was restored in ${seconds.toFixed(1)} s` : failure}`);
 }
 
+function changeLog({ windows, unstored_seconds }, behind, now) {
+  const newest = windows.at(-1);
+  const unstored = unstored_seconds ? `the last ${Math.ceil(unstored_seconds)} s of writes are not stored yet` : "all writes are stored";
+  const mark = h("strong", { class: `mark ${behind || !newest ? "warning" : "good"}` }, newest ? "restorable" : "no change log yet");
+  if (!newest) return h("p", {}, mark);
+  const earlier = windows.length > 1 ? `, and in ${windows.length - 1} earlier ${windows.length > 2 ? "windows" : "window"}` : "";
+  return h("p", {}, mark, ` from ${moment(newest.since, now)} to ${moment(newest.until, now)} UTC${earlier}; ${unstored}`);
+}
+
 export function backups(view, redraw) {
   const { status, now } = view;
   if (status.backups === null) return null;
-  const { newest, target, next_at, under_way, failures_in_a_row, count, last_drill } = status.backups;
+  const { newest, target, next_at, under_way, failures_in_a_row, count, last_drill, change_log } = status.backups;
   const coming = Date.parse(next_at) > now ? `is due at ${moment(next_at, now)} UTC` : "is taken as soon as a member can give it";
   return [
     h("h2", {}, "Backups"),
@@ -50,6 +59,7 @@ export function backups(view, redraw) {
       ? h("p", {}, h("strong", { class: "mark good" }, "verified"), ` ${since(newest.taken_at, now)} ago: `,
         `${newest.name}, revision ${newest.revision}, ${octets(newest.size)}`)
       : h("p", { class: "mark warning" }, "none yet"),
+    change_log ? changeLog(change_log, status.findings.some((one) => one.name === "change_log"), now) : null,
     last_drill ? drill(last_drill, now) : null,
     failures_in_a_row ? h("p", { class: "mark bad" }, `${failures_in_a_row} failed since`) : null,
     h("p", { class: "quiet" },

@@ -1,0 +1,49 @@
+"""The port of the change log: real watches, and a thread each for them and for the target."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from etcdmesos.adapters.backups.following import Following, StartWatch, Watching
+from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.etcd.watch import Watch
+from etcdmesos.backups.changes import Revision
+from etcdmesos.follower.model import (
+    OpenLog,
+    ReadChanges,
+    StoreSegment,
+)
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Command, Event
+from etcdmesos.statemachine.threads import OrderedWorker, Port
+
+
+def watcher(*, user: EtcdUser | None, who: Who | None, who_outside: Who | None) -> StartWatch:
+    """Watches real members; the arguments are those of EtcdAdapter."""
+
+    def start(
+        command: ReadChanges, after: int, take: Callable[[Sequence[Revision]], None]
+    ) -> Watching:
+        identity = (who_outside or who) if command.outside else who
+        return Watch(command.client_url, command.cluster_id, after, take, user=user, who=identity)
+
+    return start
+
+
+class ChangeLogPort(Port):
+    """A CommandPort for the follower's commands."""
+
+    carries_out = (ReadChanges, OpenLog, StoreSegment)
+    harmless = carries_out
+    knows_secrets = True
+
+    def __init__(self, post: Post[Event], following: Following) -> None:
+        super().__init__(post, OrderedWorker("change-log"), {ReadChanges: OrderedWorker("watch")})
+        self._following = following
+
+    def _carry_out(self, command: Command) -> Event:
+        return self._following.carry_out(command)
+
+    def _break_off(self) -> None:
+        self._following.stop_watch()
