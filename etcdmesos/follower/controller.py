@@ -230,6 +230,13 @@ def _refill(model: Follower, revision: int) -> bool:
     return gap and possible and not model.refilled and revision - model.end <= BACKLOG
 
 
+def _restarting(model: Follower) -> bool:
+    """Whether the revisions in memory are about to be replaced."""
+    member, reading = model.situation.member, model.under_way(ReadChanges)
+    begun = reading is not None and bool(reading.restart_at)
+    return begun or (member is not None and _refill(model, member.revision))
+
+
 def open_log(context: Context) -> Context:
     """Open the folder of the newest backup."""
     model, situation = context.model, context.model.situation
@@ -247,9 +254,8 @@ def store_segment(context: Context) -> Context:
     model, tail = context.model, context.model.tail
     if tail is None or model.base is None or model.under_way(OpenLog, StoreSegment):
         return context
-    member, reading = model.situation.member, model.under_way(ReadChanges)
-    if (member and _refill(model, member.revision)) or (reading and reading.restart_at):
-        return context  # the tail is about to be replaced
+    if model.phase != "finishing" and _restarting(model):
+        return context
     closed = tail.last == model.situation.closed_at
     due_at = _store_at(model, tail, closed, context.now)
     if due_at is None:
@@ -277,12 +283,12 @@ def _store_at(model: Follower, tail: TailState, closed: bool, now: float) -> flo
 
 
 def request_backup(context: Context) -> Context:
-    """Ask for a backup, unless one is under way or the gap may still be filled."""
-    model, member = context.model, context.model.situation.member
-    reading = model.under_way(ReadChanges)
-    if member is None or model.situation.backing_up or _refill(model, member.revision):
+    """Ask for a backup, unless one is under way, the gap may still be filled, or the log could not
+    go on from it anyway."""
+    model = context.model
+    if model.situation.member is None or model.situation.backing_up:
         return context
-    if reading is not None and reading.restart_at:
+    if model.store_failure or _restarting(model):
         return context
     lately = context.now < model.requested_at + 2 * REQUEST_MOST
     requests = model.requests if lately else 0

@@ -1,0 +1,111 @@
+"""The format of segments, and what their names say can be restored."""
+
+import pytest
+from attrs import evolve
+from hypothesis import given
+from hypothesis import strategies as st
+
+from etcdmesos.backups.changes import (
+    BadSegment,
+    Change,
+    Extent,
+    Revision,
+    Segment,
+    Users,
+    decode,
+    encode,
+)
+from etcdmesos.backups.history import merged, reach, windows
+from tests.cluster import backed_up
+
+CHANGES = st.lists(st.builds(Change, st.booleans(), st.binary(max_size=20)), max_size=3).map(tuple)
+LEASES = st.lists(st.tuples(st.integers(1, 2**64 - 1), st.integers(0, 9 * 10**9)), max_size=2)
+
+
+@st.composite
+def segments(draw):
+    after, count = draw(st.integers(1, 2**62)), draw(st.integers(0, 4))
+    revisions = tuple(
+        Revision(after + 1 + n, 5.0 + n, draw(CHANGES), tuple(draw(LEASES))) for n in range(count)
+    )
+    extent = Extent(
+        after=after, last=after + count, since=1.001, until=99.999, closed=draw(st.booleans())
+    )
+    users = ((1.0, Users(3, True)),)
+    return Segment(cluster_id="c1", extent=extent, revisions=revisions, users=users)
+
+
+@given(segments())
+def test_a_segment_and_its_name_come_back_as_they_were(segment):
+    assert Extent.of_file(segment.extent.file) == segment.extent
+    assert decode(encode(segment), "c1", segment.extent) == segment
+
+
+@given(segments(), st.data())
+def test_any_changed_or_missing_byte_is_noticed(segment, data):
+    content = encode(segment)
+    at = data.draw(st.integers(0, len(content) - 1))
+    for damaged in (content[:at], content[:at] + bytes([content[at] ^ 1]) + content[at + 1 :]):
+        with pytest.raises(BadSegment, match="is damaged"):
+            decode(damaged, "c1", segment.extent)
+
+
+@given(segments())
+def test_a_segment_under_another_name_or_cluster_is_refused(segment):
+    moved = evolve(segment.extent, after=segment.extent.after + 1, last=segment.extent.last + 1)
+    for cluster_id, extent in (("c2", segment.extent), ("c1", moved)):
+        with pytest.raises(BadSegment, match="another segment"):
+            decode(encode(segment), cluster_id, extent)
+
+
+def test_a_segment_of_the_first_format_is_read():
+    content = bytes.fromhex(
+        "7b22666f726d6174223a20312c2022636c75737465725f6964223a20226331222c202266696c65223a202237"
+        "2d382d313030302d323530302e736567222c20227573657273223a205b5b312e302c20332c20747275655d5d"
+        "7d0a4000000000000000000000020000000100000000037075740100000004676f6e65000000000000000900"
+        "0000000000003c8a475660c039299e93f9fd13f271f6df7b6db429fc5adbcc570e510664529045"
+    )
+    segment = decode(content, "c1", Extent.of_file("7-8-1000-2500.seg"))
+    changes = (Change(False, b"put"), Change(True, b"gone"))
+    assert segment.revisions == (Revision(8, 2.0, changes, ((9, 60),)),)
+    assert segment.users == ((1.0, Users(3, True)),)
+
+
+@pytest.mark.parametrize(
+    "file",
+    [".1-2-3-4.seg.partial", "2-1-3-4.seg", "1-2-4-3.seg", "01-2-3-4.seg", f"1-2-3-{'9' * 15}.seg"],
+)
+def test_other_files_are_no_segments(file):
+    assert Extent.of_file(file) is None
+
+
+def extent(after, last):
+    return Extent(after=after, last=last, since=float(after), until=float(last))
+
+
+@given(st.lists(st.tuples(st.integers(1, 30), st.integers(0, 6))), st.integers(1, 30))
+def test_the_log_reaches_as_far_as_no_revision_is_missing(pieces, revision):
+    extents = [extent(after, after + count) for after, count in pieces]
+    held = {n for one in extents for n in range(one.after + 1, one.last + 1)}
+    expected = revision
+    while expected + 1 in held:
+        expected += 1
+    assert reach(extents, revision) == reach(merged(extents), revision) == expected
+
+
+def test_a_gap_splits_the_window_and_the_next_one_begins_at_a_backup():
+    def backup(number, revision):
+        made = backed_up.manifest(backed_up.name_at(number))
+        return evolve(made, revision=revision, taken_at=float(revision))
+
+    first, second, third = backup(0, 10), backup(1, 25), backup(2, 50)
+    logs = {
+        first.name: [extent(5, 20), extent(20, 30)],
+        second.name: [extent(20, 30), extent(40, 55)],
+        third.name: [extent(40, 55), extent(55, 60)],
+    }
+    found = windows([third, second, first], logs)
+    assert [(one.first, one.last, one.since, one.until) for one in found] == [
+        (10, 30, 10.0, 30.0),
+        (50, 60, 50.0, 60.0),
+    ]

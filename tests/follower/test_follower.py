@@ -1,0 +1,329 @@
+"""The follower with its real port and a real folder, in virtual time.  Only etcd is a stand-in."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+from attrs import evolve
+from pyrage import x25519
+
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.change_log import ChangeLog
+from etcdmesos.adapters.backups.following import Following
+from etcdmesos.adapters.backups.target import DirectoryTarget, TargetFailed
+from etcdmesos.adapters.backups.timeline import Timeline
+from etcdmesos.backups.changes import Change, Missed, Revision, Users
+from etcdmesos.backups.manifest import Catalogue
+from etcdmesos.errors import EtcdMesosError
+from etcdmesos.follower.controller import BACKLOG, MOST_SEGMENTS, controller
+from etcdmesos.follower.model import Follower, RequestBackup, Situation, Watched
+from etcdmesos.statemachine.context import changed
+from etcdmesos.statemachine.step import CommandDone, CommandFailed, TimerFired
+from tests.cluster import backed_up
+
+START = 1_800_000_000.0
+TICK = 0.25
+
+
+class Etcd:
+    def __init__(self, cluster_id):
+        self.cluster_id, self.revisions, self.compacted = cluster_id, [], 0
+        self.users, self.up, self.watches = Users(1, False), True, []
+
+    @property
+    def revision(self):
+        return len(self.revisions) + 1
+
+
+class Watch:
+    def __init__(self, site, after, take):
+        self.site, self.etcd, self.after, self.take = site, site.etcd, after, take
+        self.etcd.watches.append(self)
+
+    def send(self):
+        if self.etcd.up and self.after >= self.etcd.compacted:
+            new = self.etcd.revisions[self.after - 1 :]
+            self.take([one._replace(at=self.site.unix_time()) for one in new])
+            self.after += len(new)
+
+    def look(self):
+        if not self.etcd.up:
+            raise EtcdMesosError("no connection")
+        if self.after < self.etcd.compacted:
+            raise Missed("compacted")
+        self.send()
+        return self.etcd.revision, self.etcd.users
+
+    def close(self):
+        self.etcd.watches.remove(self)
+
+
+class Folder(DirectoryTarget):
+    """One that can be unmounted."""
+
+    gone = False
+
+    def below(self, folder):
+        if self.gone:
+            raise TargetFailed("no connection")
+        return super().below(folder)
+
+
+class Site:
+    def __init__(self, folder: Path, **options):
+        self.folder, self.options, self.target = folder, options, Folder(folder)
+        self.now, self.etcd, self.backups, self.requests = 0.0, Etcd("c1"), (), 0
+        self.closed_at, self.obliges, self.following = 0, True, None
+        self.start_scheduler()
+
+    def unix_time(self):
+        return START + self.now
+
+    def start_scheduler(self):
+        if self.following is not None:
+            self.following.stop_watch()
+        self.follower = Follower()
+        self.following = Following(
+            lambda _, after, take: Watch(self, after, take),
+            lambda: self.target,
+            self.unix_time,
+            **self.options,
+        )
+
+    def write(self, count=1, size=10):
+        for _ in range(count):
+            entry = str(self.etcd.revision).encode().ljust(size)
+            self.etcd.revisions.append(Revision(self.etcd.revision + 1, 0, (Change(False, entry),)))
+        for watch in self.etcd.watches:
+            watch.send()
+
+    def back_up(self):
+        made = evolve(
+            backed_up.manifest(backed_up.name_at(len(self.backups))),
+            cluster_id=self.etcd.cluster_id,
+            revision=self.etcd.revision,
+            taken_at=self.unix_time(),
+            users=self.etcd.users,
+        )
+        self.backups = (made, *self.backups)
+        return made
+
+    def run(self, seconds, writes_per_tick=0):
+        for _ in range(round(seconds / TICK)):
+            self.now += TICK
+            self.write(writes_per_tick)
+            self._hear(TimerFired())
+
+    def _hear(self, event):
+        etcd = self.etcd
+        situation = Situation(
+            cluster_id=etcd.cluster_id,
+            member=Watched(name="m", client_url="u", revision=etcd.revision) if etcd.up else None,
+            serving=etcd.up,
+            backups=self.backups,
+            base=next((one for one in self.backups if one.cluster_id == etcd.cluster_id), None),
+            closed_at=self.closed_at,
+        )
+        told = changed(self.follower, {"situation": situation})
+        step = controller().step(told, event, self.now)
+        self.follower = step.model
+        for command in step.commands:
+            self._hear(self._carry_out(command))
+
+    def _carry_out(self, command):
+        if isinstance(command, RequestBackup):
+            self.requests += 1
+            if self.obliges:
+                self.back_up()
+            return CommandDone(command=command)
+        try:
+            return self.following.carry_out(command)
+        except EtcdMesosError as error:
+            return CommandFailed(command=command, reason=str(error))
+
+    def timeline(self, keys=age.NO_KEYS):
+        log = ChangeLog(DirectoryTarget(self.folder), keys)
+        return Timeline(log, Catalogue(backups=self.backups, read_at=self.unix_time()))
+
+    def restorable(self, backup=None, etcd=None, keys=age.NO_KEYS):
+        """The revision that the target alone restores; what it has must be etcd's history."""
+        backup, timeline = backup or self.backups[0], self.timeline(keys)
+        last = timeline.reach(backup, backup.revision)
+        read = [one.changes for one in timeline.revisions(backup, backup.revision, last)]
+        written = (etcd or self.etcd).revisions[backup.revision - 1 : last - 1]
+        assert read == [one.changes for one in written]
+        return last
+
+    def segments(self):
+        return sorted(self.folder.rglob("*.seg"))
+
+
+@pytest.fixture(autouse=True)
+def _without_fsync(monkeypatch):
+    monkeypatch.setattr(os, "fsync", lambda _: None)
+
+
+@pytest.fixture
+def site(tmp_path):
+    made = Site(tmp_path)
+    made.run(2)
+    made.back_up()
+    made.run(2)
+    return made
+
+
+def test_every_write_is_stored_within_the_interval(site):
+    written = []
+    for _ in range(240):
+        site.run(TICK, writes_per_tick=2)
+        written.append(site.etcd.revision)
+        if len(written) > 32:
+            assert site.restorable() >= written[-33]  # of eight seconds ago
+    assert len(site.segments()) <= 12
+    assert site.requests == 0
+
+
+def test_an_idle_cluster_stores_six_empty_segments_an_hour(site):
+    site.run(3600)
+    assert 6 <= len(site.segments()) <= 7
+    assert sum(one.stat().st_size for one in site.segments()) < 2000
+
+
+def test_what_was_read_is_stored_at_once_when_the_members_are_gone(site):
+    site.run(2, writes_per_tick=1)
+    site.run(1)
+    site.etcd.up = False
+    site.run(TICK)
+    assert site.restorable() == site.etcd.revision
+
+
+def test_a_backup_does_not_need_the_folder_of_the_one_before(site):
+    site.run(10, writes_per_tick=1)
+    first, second = site.backups[0], site.back_up()
+    site.backups = (first,)
+    site.run(30, writes_per_tick=1)  # while the second is sent and verified
+    site.backups = (second, first)
+    site.run(10)
+    shutil.rmtree(site.folder / f"{first.name}.log")
+    site.backups = (second,)
+    assert site.restorable() == site.etcd.revision
+    assert site.requests == 0
+
+
+def test_the_next_scheduler_reads_what_the_last_one_had_not_stored(site):
+    site.run(9, writes_per_tick=1)
+    site.start_scheduler()
+    site.write(500)
+    site.run(10)
+    assert site.restorable() == site.etcd.revision
+    assert site.requests == 0
+
+
+@pytest.mark.parametrize("cause", ["backlog", "compaction"])
+def test_revisions_that_cannot_be_read_lead_to_one_new_backup(site, cause):
+    site.run(9, writes_per_tick=1)
+    site.start_scheduler()
+    site.write(BACKLOG + 1 if cause == "backlog" else 50)
+    site.etcd.compacted = site.etcd.revision - 10 if cause == "compaction" else 0
+    site.run(20, writes_per_tick=1)
+    site.run(10)
+    assert site.requests == 1
+    assert site.restorable() == site.etcd.revision
+    assert site.follower.phase == "following"
+
+
+def test_a_change_of_users_leads_to_one_new_backup(site):
+    site.etcd.users = Users(1, True)
+    site.run(60)
+    assert site.requests == 1
+    assert site.backups[0].users == Users(1, True)
+
+
+def test_users_that_changed_while_no_scheduler_ran_lead_to_a_backup(site):
+    site.start_scheduler()
+    site.etcd.users = Users(7, False)
+    site.run(5)
+    assert site.requests == 1
+
+
+def test_requests_for_a_backup_slow_down(site):
+    site.obliges, site.etcd.users = False, Users(2, False)
+    site.run(1800)
+    assert 5 <= site.requests <= 12
+
+
+def test_a_long_log_leads_to_a_new_backup(site):
+    site.follower = changed(site.follower, {"segments": MOST_SEGMENTS - 1})
+    site.run(30, writes_per_tick=1)
+    assert site.requests == 1
+
+
+def test_a_short_outage_of_the_target_loses_nothing(site):
+    site.target.gone = True
+    site.run(120, writes_per_tick=1)
+    assert site.follower.store_failure == "no connection"
+    site.target.gone = False
+    site.run(10)
+    assert (site.restorable(), site.requests) == (site.etcd.revision, 0)
+
+
+def test_memory_is_bounded_while_the_target_is_down_and_keeps_the_newest(tmp_path):
+    site = Site(tmp_path, tail_bytes=50_000)
+    site.back_up()
+    site.run(2)
+    site.target.gone = True
+    site.run(120, writes_per_tick=5)
+    recent = site.following.recent()
+    assert sum(one.size for one in recent.revisions) <= 50_000
+    assert recent.extent.last == site.etcd.revision
+    site.target.gone = False
+    site.run(30, writes_per_tick=1)
+    site.run(10)
+    assert (site.restorable(), site.requests) == (site.etcd.revision, 1)
+
+
+def test_a_burst_is_cut_into_segments_at_once(site):
+    site.write(40, size=1024 * 1024)
+    site.run(1.5)
+    assert site.restorable() == site.etcd.revision
+    assert max(one.stat().st_size for one in site.segments()) < 10 * 1024 * 1024
+
+
+def test_the_old_cluster_is_stored_to_its_end_after_a_restore(site):
+    site.run(2, writes_per_tick=1)
+    site.run(1)
+    old, backup = site.etcd, site.backups[0]
+    site.etcd = Etcd("c2")
+    site.write(3)
+    site.run(1)
+    assert site.restorable(backup, old) == old.revision
+    site.back_up()
+    site.run(5, writes_per_tick=1)
+    site.run(10)
+    assert site.restorable() == site.etcd.revision
+
+
+def test_the_closed_mark_is_set_and_taken_back(site):
+    def closed():
+        return site.timeline().windows(backed_up.ORIGIN)[-1].closed
+
+    site.write(5)
+    site.closed_at = site.etcd.revision
+    site.run(2)
+    assert closed()
+    site.closed_at = 0
+    site.run(2)
+    assert not closed()
+
+
+def test_segments_are_encrypted_for_the_public_keys(tmp_path):
+    key = x25519.Identity.generate()
+    site = Site(tmp_path, recipients=[str(key.to_public())])
+    site.back_up()
+    site.run(5, writes_per_tick=1)
+    site.run(10)
+    assert all(one.read_bytes().startswith(age.MAGIC) for one in site.segments())
+    assert site.restorable(keys=age.PrivateKeys(read=lambda: [str(key)])) == site.etcd.revision
+    with pytest.raises(age.NoKey):
+        site.restorable()
