@@ -237,7 +237,7 @@ class Watcher(etcd3.watch.Watcher):  # type: ignore[misc]  # python-etcd3 ships 
         super()._handle_response(answer)
 
 
-def _client_of_one(client_url: str, timeout: float, who: Who | None) -> etcd3.Etcd3Client:
+def client_of_one(client_url: str, timeout: float, who: Who | None) -> etcd3.Etcd3Client:
     """A client of this member alone, also by IPv6.  Raises BadUsage."""
     host, port = host_and_port(client_url)
     with secured(client_url, who, CHANNEL_OPTIONS) as told:
@@ -250,7 +250,7 @@ def list_members(client_url: str, timeout: float, who: Who) -> MemberList:
     Raises GatewayError without a quorum.
     """
     rpc = etcd3.etcdrpc
-    with _client_of_one(client_url, timeout, who) as client:
+    with client_of_one(client_url, timeout, who) as client:
         try:
             try:
                 client.kvstub.Range(rpc.RangeRequest(key=b"\0", count_only=True), timeout)
@@ -305,7 +305,7 @@ def prove_progress(
     proposal is applied; key space and revision stay as they are, and space is not needed.
     `token` is a user's, `timeout` in seconds, `who` for https://.  Raises GatewayError or BadUsage.
     """
-    with _client_of_one(client_url, timeout, who) as client:
+    with client_of_one(client_url, timeout, who) as client:
         if token:
             client.metadata = (("token", token),)
         try:

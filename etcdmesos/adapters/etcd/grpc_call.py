@@ -7,8 +7,9 @@ ahead.
 from __future__ import annotations
 
 import socket
+import struct
 import time
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
@@ -20,20 +21,29 @@ from etcdmesos.errors import EtcdMesosError
 if TYPE_CHECKING:
     from mmap import mmap
 
+    from h2.connection import H2Connection
+
 _BLOCK_BYTES = 256 * 1024
 _WINDOW_BYTES = 16 * 1024 * 1024
 """Large, or etcd would wait for us on a busy machine.  What is not read yet waits in the kernel."""
 MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 """gRPC's own default; etcd's messages of a snapshot have 32 KiB."""
-_PREFIX_BYTES = 5
-_STREAM = 1
+_PREFIX = struct.Struct(">BI")
+"""Whether a message is compressed, and its length."""
+STREAM = 1
 UNIX = "unix://"
 REFUSED = "refused: "
 """Begins the text of an error that etcd itself has sent."""
+CUT = "the connection was cut within the stream"
+NOT_GRPC = "the answer is not gRPC"
 
 
 class StreamFailed(EtcdMesosError):
     """The stream did not come to a good end; one line."""
+
+
+class MessageTooLong(StreamFailed):
+    """A message exceeds the limit."""
 
 
 def messages(
@@ -53,16 +63,15 @@ def messages(
     """
     deadline = time.monotonic() + seconds
     try:
-        connection = _connected(client_url, min(idle_seconds, seconds), who)
+        connection = connect(client_url, min(idle_seconds, seconds), who)
     except TimeoutError as error:
         raise StreamFailed("no connection within the time limit") from error
     except OSError as error:
         raise StreamFailed(reason_of(error)) from error
     with connection:
         try:
-            metadata = [("token", user_token)] if user_token else []
-            data = _data(connection, client_url, method, request, deadline, metadata)
-            yield from _split(data)
+            http2 = begin(connection, client_url, method, request, user_token)
+            yield from _messages(connection, http2, deadline)
         except TimeoutError as error:
             if time.monotonic() > deadline:
                 raise StreamFailed(f"not complete within {seconds:g} s") from error
@@ -71,7 +80,7 @@ def messages(
             raise StreamFailed(reason_of(error)) from error
 
 
-def _connected(client_url: str, seconds: float, who: Who | None) -> socket.socket:
+def connect(client_url: str, seconds: float, who: Who | None) -> socket.socket:
     """Raises BadUsage, StreamFailed and OSError."""
     if client_url.startswith(UNIX):
         return unix_socket(client_url, seconds)
@@ -99,20 +108,13 @@ def _secured(connection: socket.socket, host: str, who: Who | None) -> socket.so
     )
 
 
-def _data(
-    connection: socket.socket,
-    client_url: str,
-    method: str,
-    request: bytes,
-    deadline: float,
-    metadata: Sequence[tuple[str, str]],
-) -> Iterator[bytes]:
-    """What is sent in the stream, in pieces as they come; its end is the stream's good one."""
+def begin(
+    connection: socket.socket, client_url: str, method: str, request: bytes, user_token: str
+) -> H2Connection:
+    """Send the request as the connection's only stream.  Raises OSError."""
     # Not at the top: an executor starts without it.
     from h2.config import H2Configuration
     from h2.connection import H2Connection
-    from h2.events import DataReceived, ResponseReceived, StreamEnded, StreamReset, TrailersReceived
-    from h2.exceptions import H2Error
     from h2.settings import SettingCodes, Settings
 
     config = H2Configuration(
@@ -132,34 +134,57 @@ def _data(
         (":authority", authority.rstrip("/")),
         ("content-type", "application/grpc"),
         ("te", "trailers"),
-        *metadata,
+        *([("token", user_token)] if user_token else []),
     ]
-    http2.send_headers(_STREAM, headers)
-    http2.send_data(_STREAM, b"\0" + len(request).to_bytes(4, "big") + request, end_stream=True)
+    http2.send_headers(STREAM, headers)
+    http2.send_data(STREAM, _PREFIX.pack(0, len(request)) + request, end_stream=True)
     connection.sendall(http2.data_to_send())
+    return http2
+
+
+def _messages(connection: socket.socket, http2: H2Connection, deadline: float) -> Iterator[bytes]:
+    """The messages in the stream; their end is the stream's good one."""
+    held = bytearray()
     while block := connection.recv(_BLOCK_BYTES):
         if time.monotonic() > deadline:
             raise TimeoutError
         try:
-            events = http2.receive_data(block)
-        except H2Error as error:
-            raise StreamFailed("the answer is not gRPC") from error
-        taken, ended = 0, False
-        for event in events:
-            if isinstance(event, DataReceived):
-                taken += event.flow_controlled_length or 0
-                yield event.data or b""
-            elif isinstance(event, ResponseReceived | TrailersReceived):
-                _refuse_complaints(dict(event.headers or ()))
-            elif isinstance(event, StreamReset):
-                raise StreamFailed("the stream was cut off")
-            ended = ended or isinstance(event, StreamEnded)
+            ended = received(http2, block, held)
+        except StreamFailed:
+            yield from whole_messages(held, MESSAGE_BYTES_MAX)
+            raise
+        yield from whole_messages(held, MESSAGE_BYTES_MAX)
+        if ended and held:
+            raise StreamFailed("the stream ended within a message")
         if ended:
             return
-        if taken:
-            http2.acknowledge_received_data(taken, _STREAM)
         connection.sendall(http2.data_to_send())
-    raise StreamFailed("the connection was cut within the stream")
+    raise StreamFailed(CUT)
+
+
+def received(http2: H2Connection, block: bytes, data: bytearray) -> bool:
+    """Add the stream's part of `block` to `data`.  Returns whether the stream has ended, and raises
+    StreamFailed."""
+    from h2.events import DataReceived, ResponseReceived, StreamEnded, StreamReset, TrailersReceived
+    from h2.exceptions import H2Error
+
+    try:
+        events = http2.receive_data(block)
+    except H2Error as error:
+        raise StreamFailed(NOT_GRPC) from error
+    taken = 0
+    for event in events:
+        if isinstance(event, DataReceived):
+            taken += event.flow_controlled_length or 0
+            data += event.data or b""
+        elif isinstance(event, ResponseReceived | TrailersReceived):
+            _refuse_complaints(dict(event.headers or ()))
+        elif isinstance(event, StreamReset):
+            raise StreamFailed("the stream was cut off")
+    ended = any(isinstance(event, StreamEnded) for event in events)
+    if taken and not ended:
+        http2.acknowledge_received_data(taken, STREAM)
+    return ended
 
 
 def _refuse_complaints(headers: dict[Any, Any]) -> None:
@@ -172,22 +197,17 @@ def _refuse_complaints(headers: dict[Any, Any]) -> None:
         raise StreamFailed(f"{REFUSED}{' '.join(said.split())}")
 
 
-def _split(data: Iterator[bytes]) -> Iterator[bytes]:
-    """The messages in the stream."""
-    held = bytearray()
-    for piece in data:
-        held += piece
-        while len(held) >= _PREFIX_BYTES:
-            length = int.from_bytes(held[1:_PREFIX_BYTES], "big")
-            if held[0] or length > MESSAGE_BYTES_MAX:
-                raise StreamFailed("the answer is not etcd's")
-            end = _PREFIX_BYTES + length
-            if len(held) < end:
-                break
-            yield bytes(memoryview(held)[_PREFIX_BYTES:end])
-            del held[:end]
-    if held:
-        raise StreamFailed("the stream ended within a message")
+def whole_messages(held: bytearray, longest: int) -> Iterator[bytes]:
+    """Remove the complete messages from the start of `held`.  Raises StreamFailed."""
+    while len(held) >= _PREFIX.size:
+        compressed, length = _PREFIX.unpack_from(held)
+        if compressed or length > longest:
+            raise (StreamFailed if compressed else MessageTooLong)("the answer is not etcd's")
+        end = _PREFIX.size + length
+        if len(held) < end:
+            return
+        yield bytes(memoryview(held)[_PREFIX.size : end])
+        del held[:end]
 
 
 # Protocol buffers, as far as etcd's messages need them: numbers and byte strings.

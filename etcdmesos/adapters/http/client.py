@@ -395,7 +395,7 @@ def _socket_to(host: str | None, port: int, deadline: _Deadline) -> Iterator[soc
                     connection.settimeout(wait if left == 1 else min(wait / left, _NEXT_ADDRESS))
                     connection.connect(address)
                     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                    _notice_who_vanished(connection)
+                    notice_who_vanished(connection)
                 except OSError as error:
                     failure = error
                     continue
@@ -405,7 +405,7 @@ def _socket_to(host: str | None, port: int, deadline: _Deadline) -> Iterator[soc
     raise failure
 
 
-def _notice_who_vanished(connection: socket.socket) -> None:
+def notice_who_vanished(connection: socket.socket) -> None:
     """A machine that lost its power closes no connection, and some answers may take half an
     hour."""
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

@@ -1,0 +1,243 @@
+"""Watches all keys of one member, and hands every revision to the change log.
+
+The watch starts at the last revision that the caller has, and drops it.  etcd 3.4.23 silently
+leaves out the deletes of a compacted revision, so that must never be the first one that counts.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+import time
+from collections.abc import Callable, Generator, Iterator, Sequence
+from functools import partial
+from itertools import groupby
+from typing import TYPE_CHECKING, Any
+
+from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.etcd.grpc_call import REFUSED, MessageTooLong, StreamFailed
+from etcdmesos.adapters.etcd.grpc_stream import batches
+from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within
+from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.http.client import Cancellation
+from etcdmesos.backups.changes import Change, Missed, Revision, Users
+from etcdmesos.errors import EtcdMesosError
+
+if TYPE_CHECKING:
+    from etcdmesos.adapters.etcd.watched_member import WatchedMember
+
+log = logging.getLogger(__name__)
+
+MESSAGE_BYTES_MAX = 64 * 1024 * 1024
+"""One message holds a revision, or up to 1,000 of a backlog.  This is enough for a delete of a
+million keys of 50 bytes.  A longer message raises Missed."""
+LOOK_SECONDS = 3.0
+STALL_SECONDS = 15.0
+"""How long the stream may be silent while the member has newer revisions."""
+_START_SECONDS = 5.0
+_LAST_REVISIONS_SECONDS = 0.5
+"""How long a failed look waits for the revisions that have already arrived."""
+_UNSIGNED = 2**64 - 1
+_DELETE = 1
+"""The type of an event."""
+
+
+class WatchFailed(EtcdMesosError):
+    """The watch has ended or did not start.  A new one may go on from the same revision."""
+
+
+class Watch:
+    """A thread of its own calls `take` with whole, consecutive revisions above `after`."""
+
+    def __init__(
+        self,
+        client_url: str,
+        cluster_id: str,
+        after: int,
+        take: Callable[[Sequence[Revision]], None],
+        *,
+        user: EtcdUser | None = None,
+        who: Who | None = None,
+        wall_clock: Callable[[], float] = time.time,  # noqa: TID251
+    ) -> None:
+        """Returns at once."""
+        self._client_url = client_url
+        self._who = who
+        self._take = take
+        self._wall_clock = wall_clock
+        self._after = max(1, after)
+        """Revision 1 is the empty database, and has no event."""
+        self._last = self._after
+        """The last revision that was taken."""
+        self._member: WatchedMember | None = None
+        """Set once the stream is established."""
+        self._failure: EtcdMesosError | None = None
+        self._started = threading.Event()
+        """The stream is established, or has failed."""
+        self._ended = threading.Event()
+        self._behind: tuple[int, float] | None = None
+        """The revision that the stream has stayed at while the member was ahead, and since when."""
+        self._closing = Cancellation()
+        self._taking = threading.RLock()
+        run = partial(self._run, cluster_id, user)
+        threading.Thread(target=run, name="etcd-watch", daemon=True).start()
+
+    def look(self) -> tuple[int, Users]:
+        """The member's present revision and users, within about LOOK_SECONDS.  Needs no quorum.
+
+        Raises Missed if the next revision cannot be had, and another EtcdMesosError if the stream
+        or the member has failed.  The watch is of no use after either.
+        """
+        within = Within.of(LOOK_SECONDS)
+        if not self._started.wait(LOOK_SECONDS):
+            raise WatchFailed(f"the watch did not start within {LOOK_SECONDS:g} s")
+        self._raise_failure()
+        assert self._member is not None
+        try:
+            revision, users = self._member.look(within)
+        except GatewayError:
+            self._ended.wait(_LAST_REVISIONS_SECONDS)
+            self._raise_failure()
+            raise
+        self._raise_failure()
+        self._check_progress(revision)
+        return revision, users
+
+    def close(self) -> None:
+        """Waits for nothing but a call of `take` in progress.  There is none afterwards."""
+        self._closing.cancel()
+        # With a limit, in case `take` waits for a lock of our caller.
+        if self._taking.acquire(timeout=1.0):
+            self._taking.release()
+
+    def _raise_failure(self) -> None:
+        if self._failure is not None:
+            raise self._failure
+
+    def _check_progress(self, revision: int) -> None:
+        last, now = self._last, time.monotonic()
+        if revision <= last:
+            self._behind = None
+        elif self._behind is None or self._behind[0] != last:
+            self._behind = last, now
+        elif now - self._behind[1] > STALL_SECONDS:
+            raise WatchFailed(
+                f"the member has not sent revision {last + 1} for {STALL_SECONDS:g} s"
+            )
+
+    def _run(self, cluster_id: str, user: EtcdUser | None) -> None:
+        try:
+            # Not at the top: gRPC takes long to import.
+            from etcdmesos.adapters.etcd.watched_member import WatchedMember
+
+            member = WatchedMember(self._client_url, cluster_id, user, self._who)
+            with contextlib.closing(member):
+                self._follow(member)
+        except MessageTooLong:
+            limit = f"{MESSAGE_BYTES_MAX // 2**20} MiB"
+            self._failure = Missed(f"the changes after revision {self._last} exceed {limit}")
+        except EtcdMesosError as error:
+            self._failure = _explained(error, has_user=user is not None)
+        except Exception as error:
+            if not self._closing.cancelled:
+                log.exception("the watch failed")
+            self._failure = WatchFailed(f"the watch failed with {type(error).__name__}")
+        self._started.set()
+        self._ended.set()
+
+    def _follow(self, member: WatchedMember) -> None:
+        """Ends only by raising."""
+        answers, stream = member.with_token(partial(self._open, member), _START_SECONDS)
+        with contextlib.closing(stream):
+            self._member = member
+            self._started.set()
+            while True:
+                self._hand_over(member, answers)
+                answers = next(stream)
+
+    def _open(
+        self, member: WatchedMember, token: str
+    ) -> tuple[list[bytes], Generator[list[bytes], None, None]]:
+        """The first answers and the stream, once etcd has accepted the watch."""
+        stream = batches(
+            self._client_url,
+            "/etcdserverpb.Watch/Watch",
+            member.watch_request(self._after),
+            first_within=_START_SECONDS,
+            longest=MESSAGE_BYTES_MAX,
+            user_token=token,
+            who=self._who,
+            cancellation=self._closing,
+        )
+        with contextlib.ExitStack() as unless_accepted:
+            unless_accepted.callback(stream.close)
+            try:
+                answers = next(stream)
+            except StreamFailed as error:
+                if not str(error).startswith(REFUSED):
+                    raise
+                raise GatewayError(Outcome.REFUSED, str(error).removeprefix(REFUSED)) from error
+            self._events(member, answers[0])
+            unless_accepted.pop_all()
+        return answers, stream
+
+    def _hand_over(self, member: WatchedMember, answers: Sequence[bytes]) -> None:
+        """Pass the revisions in `answers` to `take`, also those before a failure."""
+        at, found = self._wall_clock(), list[tuple[int, tuple[Change, ...], set[int]]]()
+        try:
+            for revision in self._revisions(member, answers):
+                found.append(revision)
+        finally:
+            ttls = member.lease_ttls({lease for *_, leases in found for lease in leases})
+            revisions = [
+                Revision(number, at, changes, tuple([(n & _UNSIGNED, ttls[n]) for n in leases]))
+                for number, changes, leases in found
+            ]
+            with self._taking:
+                if revisions and not self._closing.cancelled:
+                    self._take(revisions)
+                    self._last = revisions[-1].number
+
+    def _revisions(
+        self, member: WatchedMember, answers: Sequence[bytes]
+    ) -> Iterator[tuple[int, tuple[Change, ...], set[int]]]:
+        """Number, changes and leases of each.  etcd never splits a revision between answers."""
+        last = self._last
+        for answer in answers:
+            for number, events in groupby(self._events(member, answer), _revision_of):
+                if number == last == self._after:
+                    continue
+                if number != last + 1:
+                    raise Missed(f"the member sent revision {number} instead of {last + 1}")
+                last, changes, leases = number, list[Change](), set[int]()
+                for event in events:
+                    entry, deleted = event.kv, event.type == _DELETE
+                    if deleted:
+                        entry.mod_revision = 0
+                    elif entry.lease:
+                        leases.add(entry.lease)
+                    changes.append(Change(deleted, entry.SerializeToString()))
+                yield number, tuple(changes), leases
+
+    def _events(self, member: WatchedMember, message: bytes) -> Any:
+        """Raises Missed and GatewayError."""
+        answer = member.watch_answer(message)
+        if answer.compact_revision:
+            raise Missed(f"the member has compacted its history to {answer.compact_revision}")
+        if answer.canceled:
+            reason = answer.cancel_reason.rpartition("desc = ")[2]
+            raise GatewayError(Outcome.REFUSED, reason or "the member cancelled the watch")
+        return answer.events
+
+
+def _revision_of(event: Any) -> int:
+    number: int = event.kv.mod_revision
+    return number
+
+
+def _explained(error: EtcdMesosError, *, has_user: bool) -> EtcdMesosError:
+    if not (isinstance(error, GatewayError) and error.lacks_access):
+        return error
+    remedy = "check its user's password and root role" if has_user else "give it -etcd-credentials-file"
+    return WatchFailed(f"the scheduler may not watch all keys ({error}): {remedy}")

@@ -1,0 +1,293 @@
+"""The watch on real etcds with TLS and users, compared with what their databases hold."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.etcd import etcdrpc, watch, watched_member
+from etcdmesos.adapters.etcd.client import client_of_one
+from etcdmesos.adapters.etcd.database import Database
+from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
+from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.etcd.watch import Watch
+from etcdmesos.backups.changes import Missed, Revision, Users
+from etcdmesos.cli import ctl
+from etcdmesos.errors import EtcdMesosError
+from tests.real_etcd import PATIENCE, VERSIONS, EtcdProcess, etcd_cluster
+from tests.waiting import LIMIT, until
+
+pytestmark = pytest.mark.real
+
+rpc: Any = etcdrpc
+FAST_LOGIN = "--bcrypt-cost=4"
+
+
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """For a loaded machine."""
+    monkeypatch.setattr(watch, "LOOK_SECONDS", PATIENCE)
+    monkeypatch.setattr(watch, "_START_SECONDS", PATIENCE)
+    monkeypatch.setattr(watched_member, "LEASE_SECONDS", PATIENCE)
+
+
+class Etcd:
+    """One member, its client, and the watches on it."""
+
+    def __init__(self, process: EtcdProcess, who: Who | None, stack: ExitStack) -> None:
+        self.process, self.url, self.who, self._stack = process, process.client_url, who, stack
+        self.gateway = Gateway(self.url, PATIENCE, None, who)
+        until(lambda: self.gateway.status().leader, "a leader", ignoring=(GatewayError,))
+        self.cluster_id = self.gateway.status().cluster_id
+        self.client = stack.enter_context(client_of_one(self.url, PATIENCE, who))
+        self.auth = rpc.AuthStub(self.client.channel)
+        self.token = ""
+        self.taken: list[Revision] = []
+
+    def add_user(self, name: str) -> None:
+        request = rpc.AuthUserAddRequest(name=name, password="secret")
+        self.auth.UserAdd(request, PATIENCE, self.client.metadata)
+
+    def add_root(self) -> None:
+        self.add_user("root")
+        self.auth.RoleAdd(rpc.AuthRoleAddRequest(name="root"), PATIENCE)
+        self.auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="root", role="root"), PATIENCE)
+
+    def enable_users(self) -> None:
+        self.auth.AuthEnable(rpc.AuthEnableRequest(), PATIENCE)
+        self.token, _ = self.gateway.authenticate("root", "secret")
+        self.client.metadata = (("token", self.token),)
+
+    def put(self, key: str, value: str = "v", lease: int | None = None) -> int:
+        return int(self.client.put(key, value, lease=lease).header.revision)
+
+    def watch(self, after: int, user: str = "root", cluster_id: str = "") -> Watch:
+        made = Watch(
+            self.url,
+            cluster_id or self.cluster_id,
+            after,
+            self.taken.extend,
+            user=EtcdUser(lambda: (user, "secret")) if user else None,
+            who=self.who,
+        )
+        return self._stack.enter_context(closing(made))
+
+    def wait_for(self, revision: int) -> None:
+        until(lambda: self.taken and self.taken[-1].number >= revision, f"revision {revision}")
+
+    def stored(self, bucket: bytes) -> list[tuple[bytes, bytes]]:
+        """The bucket's entries in a snapshot."""
+        path = self.process.folder / "snapshot.db"
+        options: dict[str, Any] = {"user_token": self.token, "who": self.who}
+        with LiveSnapshot(self.url, idle_seconds=LIMIT, seconds=LIMIT, **options) as snapshot:
+            path.write_bytes(b"".join(snapshot))
+        with Database(path) as database:
+            return [(bytes(name), bytes(value)) for name, value in database.reader.entries(bucket)]
+
+    def stored_users(self) -> Users:
+        auth = dict(self.stored(b"auth"))
+        revision = int.from_bytes(auth.get(b"authRevision", b"\1"))
+        return Users(revision, auth.get(b"authEnabled") == b"\1")
+
+
+@pytest.fixture(scope="module")
+def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("certificates")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(folder)
+        ctl.run(["ca", "init"], {})
+        ctl.run(["client-cert", "m", "-serves=127.0.0.1"], {})
+    return folder
+
+
+@contextmanager
+def secured(version: str, folder: Path, certificates: Path, *options: str) -> Iterator[Etcd]:
+    ca, certificate, key = (str(certificates / name) for name in ("ca.crt", "m.crt", "m.key"))
+    tls = (f"--cert-file={certificate}", f"--key-file={key}", f"--trusted-ca-file={ca}")
+    quick = ("--heartbeat-interval=10", "--election-timeout=100", FAST_LOGIN)
+    with etcd_cluster(version, 0, folder / "etcd") as cluster, ExitStack() as stack:
+        member = EtcdProcess(version, "m", cluster.folder)
+        cluster.members.append(member)
+        member.client_url = member.client_url.replace("http:", "https:")
+        member.start(f"m={member.peer_url}", options=(*tls, "--client-cert-auth", *quick, *options))
+        etcd = Etcd(member, of_files(ca, certificate, key), stack)
+        etcd.add_root()
+        yield etcd
+
+
+@pytest.fixture(params=VERSIONS)
+def etcd(request: pytest.FixtureRequest, tmp_path: Path, certificates: Path) -> Iterator[Etcd]:
+    with secured(request.param, tmp_path, certificates) as found:
+        yield found
+
+
+def failure(of: Watch) -> EtcdMesosError:
+    def look() -> EtcdMesosError | None:
+        try:
+            of.look()
+        except EtcdMesosError as error:
+            return error
+        return None
+
+    error: EtcdMesosError = until(look, "the watch fails")
+    assert "\n" not in str(error)
+    return error
+
+
+def as_stored(revisions: Sequence[Revision]) -> list[tuple[bytes, bytes]]:
+    return [
+        (one.number.to_bytes(8) + b"_" + place.to_bytes(8) + b"t" * deleted, entry)
+        for one in revisions
+        for place, (deleted, entry) in enumerate(one.changes)
+    ]
+
+
+def test_hands_over_exactly_what_etcd_stores(etcd: Etcd) -> None:
+    """A backlog of more than HTTP/2's window in one message, and then live changes."""
+    etcd.enable_users()
+    client, operations = etcd.client, etcd.client.transactions
+    after = etcd.put("before")
+    for n in range(18):
+        etcd.put(f"large/{n}", "x" * 2**20)
+    following = etcd.watch(after)
+    following.look()
+    lease = client.lease(600, lease_id=-5)
+    client.transaction([], [operations.put("a", "", lease=lease), operations.delete("before")], [])
+    client.delete_prefix("large/")
+    last = etcd.put("last")
+    etcd.wait_for(last)
+
+    assert [one.number for one in etcd.taken] == list(range(after + 1, last + 1))
+    assert as_stored(etcd.taken) == etcd.stored(b"key")[1:]
+    assert [one.leases for one in etcd.taken if one.leases] == [((2**64 - 5, 600),)]
+    assert following.look()[0] == last
+
+    following.close()
+    other: list[Revision] = []
+    etcd.taken, closed = other, etcd.taken
+    etcd.watch(last)
+    etcd.wait_for(etcd.put("later"))
+    assert closed[-1].number == last
+
+
+def test_knows_the_ttl_of_each_lease_that_still_exists(
+    etcd: Etcd, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(watched_member, "_LEASES_AT_ONCE", 7)
+    etcd.enable_users()
+    for n in range(1, 21):
+        etcd.put(f"k{n}", lease=etcd.client.lease(600 + n, lease_id=n).id)
+    etcd.client.revoke_lease(20)
+    etcd.watch(1)
+    etcd.wait_for(22)
+    expected = [(n, 600 + n) for n in range(1, 20)]
+    assert [lease for one in etcd.taken for lease in one.leases] == [*expected, (20, 0)]
+
+
+def test_sees_the_users_as_a_snapshot_has_them_and_writes_nothing(etcd: Etcd) -> None:
+    following = etcd.watch(1)
+
+    def disable() -> None:
+        etcd.auth.AuthDisable(rpc.AuthDisableRequest(), PATIENCE, etcd.client.metadata)
+        etcd.token, etcd.client.metadata = "", None
+
+    seen = [following.look()[1]]
+    assert seen == [etcd.stored_users()]
+    for change in (etcd.enable_users, lambda: etcd.add_user("other"), disable):
+        change()
+        status, log = etcd.gateway.status(), etcd.process.log()
+        seen.append(following.look()[1])
+        assert etcd.gateway.status().commit_index == status.commit_index
+        assert "user" not in etcd.process.log().removeprefix(log)
+        assert seen[-1] == etcd.stored_users()
+    assert [users.enabled for users in seen] == [False, True, True, False]
+    assert len(set(seen)) == 4
+    etcd.wait_for(etcd.put("the stream goes on"))
+
+
+def test_reports_a_compacted_revision_as_missed(etcd: Etcd) -> None:
+    """Also when it is the delete that 3.4.23 would leave out."""
+    before = etcd.put("a")
+    etcd.client.delete("a")
+    etcd.client.compact(before + 1, physical=True)
+    assert isinstance(failure(etcd.watch(before)), Missed)
+    assert etcd.taken == []
+    etcd.watch(before + 1)
+    etcd.wait_for(etcd.put("b"))
+    assert [one.number for one in etcd.taken] == [before + 2]
+
+
+def test_reports_too_long_a_message_as_missed(etcd: Etcd, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watch, "MESSAGE_BYTES_MAX", 10_000)
+    following = etcd.watch(1)
+    following.look()
+    etcd.wait_for(small := etcd.put("small"))
+    etcd.put("large", "x" * 10_000)
+    assert isinstance(failure(following), Missed)
+    assert [one.number for one in etcd.taken] == [small]
+
+
+def test_says_why_it_cannot_watch(etcd: Etcd) -> None:
+    etcd.put("a")
+    assert "another cluster answers" in str(failure(etcd.watch(1, cluster_id="1" * 16)))
+    etcd.add_user("other")
+    etcd.enable_users()
+    assert "give it -etcd-credentials-file" in str(failure(etcd.watch(1, user="")))
+    for user in ("other", "unknown"):
+        assert "may not watch all keys (etcdserver: " in str(failure(etcd.watch(1, user=user)))
+    assert etcd.taken == []
+
+
+def test_fails_when_the_member_is_frozen_or_gone(
+    etcd: Etcd, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    following = etcd.watch(1)
+    following.look()
+    etcd.process.signal(signal.SIGSTOP)
+    monkeypatch.setattr(watch, "LOOK_SECONDS", 0.2)
+    assert "no answer within 0.2 s" in str(failure(following))
+    etcd.process.kill()
+    for one in (following, etcd.watch(1)):
+        assert not isinstance(failure(one), Missed)
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_goes_on_when_the_database_is_full(
+    version: str, tmp_path: Path, certificates: Path
+) -> None:
+    with secured(version, tmp_path, certificates, "--quota-backend-bytes=200000") as etcd:
+        etcd.enable_users()
+        following = etcd.watch(1)
+        following.look()
+        last = etcd.put("fits", "x" * 150_000)
+        until(lambda: etcd.gateway.status().db_size > 200_000 or not etcd.put("more", "x" * 9000))
+        with pytest.raises(Exception, match="space exceeded"):
+            etcd.put("does not fit")
+        assert following.look()[0] >= last
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_needs_no_quorum(version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without a leader the TTL is unknown, and the revision is handed over all the same."""
+    monkeypatch.setattr(watched_member, "LEASE_SECONDS", 0.2)
+    with etcd_cluster(version, 2, tmp_path, FAST_LOGIN) as cluster, ExitStack() as stack:
+        leader = cluster.leading()
+        etcd = Etcd(next(one for one in cluster.members if one is not leader), None, stack)
+        etcd.add_root()
+        etcd.enable_users()
+        user = EtcdUser(lambda: ("root", "secret"))
+        Gateway(etcd.url, PATIENCE, user).read_nothing()
+        last = etcd.put("a", lease=etcd.client.lease(600, lease_id=7).id)
+        leader.kill()
+        following = Watch(etcd.url, etcd.cluster_id, 1, etcd.taken.extend, user=user)
+        stack.callback(following.close)
+        etcd.wait_for(last)
+        assert [one.leases for one in etcd.taken] == [((7, 0),)]
+        assert following.look() == (last, Users(4, enabled=True))
