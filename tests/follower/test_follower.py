@@ -198,6 +198,12 @@ def test_what_was_read_is_stored_at_once_when_the_members_are_gone(site):
     assert site.restorable() == site.etcd.revision
 
 
+def test_a_scheduler_that_ends_stores_the_rest(site):
+    site.write(3)
+    site.following.store_rest()
+    assert site.restorable() == site.etcd.revision
+
+
 def test_a_backup_does_not_need_the_folder_of_the_one_before(site):
     site.run(10, writes_per_tick=1)
     first, second = site.backups[0], site.back_up()

@@ -12,6 +12,7 @@ from etcdmesos.adapters.backups.tail import TAIL_BYTES, Tail
 from etcdmesos.adapters.backups.target import NotThere, Target, TargetFailed
 from etcdmesos.backups.changes import Extent, Missed, Revision, Segment, Users
 from etcdmesos.backups.history import merged, reach, same_cluster
+from etcdmesos.backups.manifest import Manifest
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.follower.model import (
     ChangesMissed,
@@ -64,6 +65,7 @@ class Following:
         self._watch: tuple[str, Watching] | None = None
         """With the member's URL."""
         self._log: ChangeLog | None = None
+        self._opened: Manifest | None = None
         self._runs: dict[str, tuple[Extent, ...]] = {}
         """Of the backups whose folders get no more segments."""
 
@@ -81,6 +83,16 @@ class Following:
             return self._open(command, self._log)
         assert isinstance(command, StoreSegment)
         return self._store(command, self._log)
+
+    def store_rest(self) -> None:
+        """Store what is left, as the scheduler ends; the cluster may end with it."""
+        tail, last = self._tail, self._opened
+        if tail is None or last is None:
+            return
+        storing = StoreSegment(cluster_id=last.cluster_id, backup=last.name)
+        with contextlib.suppress(EtcdMesosError):
+            while tail.state().unstored_bytes:
+                self.carry_out(storing)
 
     def stop_watch(self) -> None:
         watch, self._watch = self._watch, None
@@ -123,8 +135,9 @@ class Following:
         if before is not None:
             theirs = log.extents(before.name)
             runs[before.name] = merged(theirs)
+            reached, have = reach(own, base.revision), set(own)
             for extent in theirs:
-                if extent.last > reach(own, base.revision) and extent not in own:
+                if extent.last > reached and extent not in have:
                     with contextlib.suppress(NotThere):
                         log.copy(extent, before.name, base.name)
                         own.append(extent)
@@ -132,7 +145,7 @@ class Following:
             for one in others:
                 if one.name not in runs:
                     runs[one.name] = merged(log.extents(one.name))
-        self._runs = runs
+        self._runs, self._opened = runs, base
         logs = {**runs, base.name: merged(own)}
         return LogOpened(
             cluster_id=command.cluster_id, backup=base.name, logs=logs, segments=len(own)

@@ -45,5 +45,9 @@ class ChangeLogPort(Port):
     def _carry_out(self, command: Command) -> Event:
         return self._following.carry_out(command)
 
-    def _break_off(self) -> None:
+    def close(self) -> None:
+        """Store what is left, for `close_seconds` at most."""
         self._following.stop_watch()
+        if not self._closed:
+            self._worker.do(self._following.store_rest)
+        super().close()

@@ -6,7 +6,7 @@ from attrs import evolve
 
 from etcdmesos.backups.history import Window, windows
 from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
-from etcdmesos.cluster.backups.schedule import ask_for_backup
+from etcdmesos.cluster.backups.schedule import ask_for_backup, plan_look
 from etcdmesos.cluster.corruption.comparing import suspected
 from etcdmesos.cluster.cutover import revision_of
 from etcdmesos.cluster.health.assessment import assess
@@ -20,10 +20,13 @@ from etcdmesos.statemachine.step import Command, CommandDone, Event, TimerFired
 
 
 def plan_change_log(context: Context) -> Context:
-    """Tell the follower how things stand, and let it ask for what is due."""
+    """Tell the follower how things stand, and let it ask for what is due.  It goes on without
+    ZooKeeper and Mesos, as segments that two schedulers store do no harm."""
     model = context.model
-    if not model.settings.change_log or not model.store.loaded:
+    if not model.settings.change_log or not (model.store.loaded or model.follower.cluster_id):
         return context
+    if model.phase == "recovering" and model.record.served:
+        context = plan_look(context)
     situation, wake_at = _situation(model, context.now), model.follower_wakes_at
     if situation != model.follower.situation:
         context = context.update(follower=changed(model.follower, {"situation": situation}))

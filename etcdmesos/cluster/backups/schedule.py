@@ -88,7 +88,7 @@ def plan_backups(context: Context) -> Context:
     settings = context.model.settings.backups
     if settings is None:
         return context
-    context = _plan_calling_off(_plan_look(context, settings))
+    context = _plan_calling_off(plan_look(context))
     if context.model.backups.run is not None:
         return _plan_run(context, settings)
     return _plan_beginning(context, settings)
@@ -101,12 +101,13 @@ def look_at_backups(context: Context) -> Context:
         return context
     if context.model.backups.run is not None:
         context = fail(context, "every member is gone")
-    return _plan_look(context, settings)
+    return plan_look(context)
 
 
-def _plan_look(context: Context, settings: BackupSettings) -> Context:
-    view = context.model.backups
-    if context.model.under_way(ReadCatalogue):
+def plan_look(context: Context) -> Context:
+    """Read the list of backups when that is due."""
+    view, settings = context.model.backups, context.model.settings.backups
+    if settings is None or context.model.under_way(ReadCatalogue):
         return context
     if context.now < view.look_at:
         return context.wake_by(view.look_at)

@@ -19,7 +19,7 @@ PATIENCE = 3
 def unstored_seconds(model: Model, now: float) -> float:
     """For how many of the last seconds writes may not be restorable; 0 if all of them are."""
     follower, record = model.follower, model.record
-    if not record.served or not model.in_charge:
+    if not record.served:
         return 0.0
     known = [revision_of(model, member) for member in record.members]
     known += [follower.tail.last] if follower.tail is not None else []
