@@ -452,5 +452,7 @@ def _failures(missing: type[TargetFailed] = TargetFailed) -> Iterator[None]:
     except OSError as error:
         what = os.strerror(error.errno).lower() if error.errno else type(error).__name__
         where = f": {error.filename}" if error.filename else ""
-        kinds = {PermissionError: Withheld, IsADirectoryError: Withheld, FileNotFoundError: missing}
-        raise kinds.get(type(error), TargetFailed)(f"{what}{where}") from error
+        if isinstance(error, FileNotFoundError):
+            raise missing(f"{what}{where}") from error
+        withheld = isinstance(error, (PermissionError, IsADirectoryError))
+        raise (Withheld if withheld else TargetFailed)(f"{what}{where}") from error

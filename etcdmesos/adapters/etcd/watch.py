@@ -239,5 +239,5 @@ def _revision_of(event: Any) -> int:
 def _explained(error: EtcdMesosError, *, has_user: bool) -> EtcdMesosError:
     if not (isinstance(error, GatewayError) and error.lacks_access):
         return error
-    remedy = "check its user's password and root role" if has_user else "give it -etcd-credentials-file"
+    remedy = "check its password and root role" if has_user else "give it -etcd-credentials-file"
     return WatchFailed(f"the scheduler may not watch all keys ({error}): {remedy}")
