@@ -20,7 +20,6 @@ import hashlib
 import itertools
 import multiprocessing
 import os
-import shutil
 import statistics
 import subprocess
 import tempfile
@@ -241,10 +240,9 @@ def restore_once(etcd: Path, folder: Path, last: int) -> tuple[float, ...]:
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
             took, cpu, memory = process.submit(rebuild_latest, folder, path, last).result()
         os.sync()
-        command, began = (tool, "snapshot", "restore", path), time.monotonic()
+        command, began = (tool, "snapshot", "restore", path, "--data-dir=data"), time.monotonic()
         subprocess.run(command, check=True, capture_output=True, cwd=name, env={"ETCDCTL_API": "3"})
         floor = time.monotonic() - began
-        shutil.rmtree(Path(name) / "default.etcd")
     return memory, cpu, fetch, took - fetch, took + floor, floor
 
 

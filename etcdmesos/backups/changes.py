@@ -122,7 +122,8 @@ def encode(segment: Segment) -> bytes:
         parts.append(_REVISION.pack(at, len(changes), len(leases)))
         for deleted, entry in changes:
             parts += _CHANGE.pack(deleted, len(entry)), entry
-        parts += (_LEASE.pack(*lease) for lease in leases)
+        for lease in leases:
+            parts.append(_LEASE.pack(*lease))
     content = b"".join(parts)
     return content + hashlib.sha256(content).digest()
 
@@ -146,15 +147,23 @@ def decode(data: bytes, cluster_id: str, extent: Extent) -> Segment:
 
 
 def _revisions(data: bytes, at: int, extent: Extent) -> Iterator[Revision]:
+    """A restore spends much of its time here, and a NamedTuple's own constructor is slow."""
+    new, revision_at, change_at = tuple.__new__, _REVISION.unpack_from, _CHANGE.unpack_from
+    revision_size, change_size = _REVISION.size, _CHANGE.size
     for number in range(extent.after + 1, extent.last + 1):
-        time, change_count, lease_count = _REVISION.unpack_from(data, at)
-        at += _REVISION.size
+        time, change_count, lease_count = revision_at(data, at)
+        at += revision_size
         changes = []
-        for _ in range(change_count):
-            deleted, length = _CHANGE.unpack_from(data, at)
-            at += _CHANGE.size + length
-            changes.append(Change(deleted, data[at - length : at]))
-        leases, at = data[at : at + lease_count * _LEASE.size], at + lease_count * _LEASE.size
-        yield Revision(number, time, tuple(changes), tuple(_LEASE.iter_unpack(leases)))
+        while change_count:
+            deleted, length = change_at(data, at)
+            start = at + change_size
+            at = start + length
+            changes.append(new(Change, (deleted, data[start:at])))
+            change_count -= 1
+        leases: tuple[tuple[int, int], ...] = ()
+        if lease_count:
+            start, at = at, at + lease_count * _LEASE.size
+            leases = tuple(_LEASE.iter_unpack(data[start:at]))
+        yield new(Revision, (number, time, tuple(changes), leases))
     if at != len(data) - _HASH_BYTES:
         raise ValueError("its length is wrong")

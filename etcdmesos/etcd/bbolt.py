@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator, Sequence
+from itertools import accumulate
+from operator import sub
 from typing import NamedTuple
 
 from etcdmesos.errors import EtcdMesosError
@@ -102,7 +104,9 @@ def elements(leaf: bytes) -> Iterator[tuple[bytes, bytes, int]]:
 
 def span(leaf: bytes) -> tuple[bytes, bytes]:
     """The first and the last name in a leaf that is not empty.  Raises NotReadable."""
-    last_at = len(_table(leaf))
+    last_at = PAGE.size + (PAGE.unpack_from(leaf)[2] - 1) * LEAF.size
+    if last_at + LEAF.size > len(leaf):
+        raise damaged("a page has too many entries")
     _, first, first_size, _ = LEAF.unpack_from(leaf, PAGE.size)
     _, last, last_size, value_size = LEAF.unpack_from(leaf, last_at)
     first, last = first + PAGE.size, last + last_at
@@ -119,18 +123,15 @@ def _table(page: bytes) -> bytes:
     return page[PAGE.size : end]
 
 
-def leaf_body(entries: Sequence[tuple[bytes, bytes]], flags: int = 0) -> bytes:
-    """What follows the header in a leaf with these names and values."""
-    table: list[bytes] = []
-    data: list[bytes] = []
-    offset = len(entries) * LEAF.size
-    pack, element = LEAF.pack, LEAF.size
-    for entry in entries:
-        name_size, value_size = len(entry[0]), len(entry[1])
-        table.append(pack(flags, offset, name_size, value_size))
-        data += entry
-        offset += name_size + value_size - element
-    return b"".join(table + data)
+def leaf_body(parts: Sequence[bytes], flags: int = 0) -> bytes:
+    """What follows the header in a leaf.  `parts` are names and values in turn."""
+    sizes, table_size = list(map(len, parts)), len(parts) // 2 * LEAF.size
+    starts = list(accumulate(sizes, initial=table_size))[:-1:2]
+    # By columns, as a loop over the elements takes twice as long.
+    table = [flags] * (2 * len(parts))
+    table[1::4] = map(sub, starts, range(0, table_size, LEAF.size))
+    table[2::4], table[3::4] = sizes[::2], sizes[1::2]
+    return struct.pack(f"<{len(table)}I", *table) + b"".join(parts)
 
 
 def branch_body(below: Sequence[tuple[bytes, int]]) -> bytes:

@@ -55,10 +55,7 @@ class Writer:
         """Append a page, with as many overflow pages as it needs, and return its number."""
         number, size = self._pages, bbolt.PAGE.size + len(body)
         overflow, padding = (size - 1) // self.page_size, -size % self.page_size
-        self._file.write(bbolt.PAGE.pack(number, kind, count, overflow))
-        self._file.write(body)
-        if padding:
-            self._file.write(bytes(padding))
+        self._file.write(bbolt.PAGE.pack(number, kind, count, overflow) + body + bytes(padding))
         self._pages += 1 + overflow
         return number
 
@@ -71,7 +68,8 @@ class Tree:
         self._flags = flags
         self._levels: list[list[tuple[bytes, int]]] = []
         """From the leaves up: the first name and the number of each page without a parent yet."""
-        self._longest_name = 0
+        self._fitting = 0
+        """How many children a branch gets.  A branch with longer names than the first overflows."""
 
     def add_leaf(self, first_name: bytes, leaf: bytes) -> None:
         """Copy a leaf of another file."""
@@ -81,7 +79,7 @@ class Tree:
 
     def extend(self, entries: Iterable[tuple[bytes, bytes]]) -> None:
         """Add names and values, in new leaves."""
-        held: list[tuple[bytes, bytes]] = []
+        held: list[bytes] = []
         free = whole = max(_LEAF_BYTES, self._writer.page_size) - bbolt.PAGE.size
         element = bbolt.LEAF.size
         for entry in entries:
@@ -89,7 +87,7 @@ class Tree:
             if size > free and held:
                 self._write_leaf(held)
                 held, free = [], whole
-            held.append(entry)
+            held += entry
             free -= size
         if held:
             self._write_leaf(held)
@@ -104,22 +102,20 @@ class Tree:
             level += 1
         return self._levels[level][0][1]
 
-    def _write_leaf(self, entries: list[tuple[bytes, bytes]]) -> None:
-        body = bbolt.leaf_body(entries, self._flags)
-        self._link(0, entries[0][0], self._writer.add_page(bbolt.IS_LEAF, len(entries), body))
+    def _write_leaf(self, parts: list[bytes]) -> None:
+        body = bbolt.leaf_body(parts, self._flags)
+        self._link(0, parts[0], self._writer.add_page(bbolt.IS_LEAF, len(parts) // 2, body))
 
     def _link(self, level: int, first_name: bytes, page: int) -> None:
         if level == len(self._levels):
             self._levels.append([])
+            space = self._writer.page_size - bbolt.PAGE.size
+            self._fitting = max(_CHILDREN_MIN, space // (bbolt.BRANCH.size + len(first_name) + 1))
         waiting = self._levels[level]
         waiting.append((first_name, page))
-        if len(first_name) > self._longest_name:
-            self._longest_name = len(first_name)
-        space = self._writer.page_size - bbolt.PAGE.size
-        fitting = space // (bbolt.BRANCH.size + self._longest_name)
         # Some children are held back, so that the last branch of the level has enough.
-        if len(waiting) - _CHILDREN_MIN >= fitting and len(waiting) >= 2 * _CHILDREN_MIN:
-            self._write_branch(level, len(waiting) - _CHILDREN_MIN)
+        if len(waiting) >= self._fitting + _CHILDREN_MIN:
+            self._write_branch(level, self._fitting)
 
     def _write_branch(self, level: int, count: int) -> None:
         below = self._levels[level][:count]

@@ -76,12 +76,14 @@ def rewrite(
     until: int = 0,
     users_from: Path | None = None,
     room: int = 0,
+    verified: bool = False,
 ) -> Written:
     """Write `source` and those of `revisions` that are newer as the snapshot `to`.
 
     With `until` the result has exactly that revision, and no later one is taken from `revisions`.
     With `users_from` it has the users and roles of that snapshot.  If it would be larger than
-    `room` bytes, it is compacted at its revision; it may then still be larger.
+    `room` bytes, it is compacted at its revision; it may then still be larger.  `verified`
+    says that the caller has checked the hashes of these files.
 
     `to` is replaced, is not synced to disk, and is removed after an error.  Raises NotReadable,
     Compacted, MissingRevision, OSError, and whatever `revisions` raises.
@@ -90,9 +92,9 @@ def rewrite(
         raise ValueError("a snapshot cannot be rewritten in place")
     try:
         with ExitStack() as stack:
-            database = users = stack.enter_context(_verified(source))
-            if users_from not in (None, source):
-                users = stack.enter_context(_verified(users_from or source))
+            opened = Database if verified else _verified
+            database = stack.enter_context(opened(source))
+            users = stack.enter_context(opened(users_from)) if users_from else database
             if 0 < until < database.facts.compacted:
                 raise Compacted(until, database.facts.compacted)
             file = stack.enter_context(_create(to))
