@@ -11,8 +11,8 @@ import hashlib
 import json
 import re
 import struct
-from collections.abc import Iterator
-from typing import NamedTuple
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple, overload
 
 from attrs import frozen
 
@@ -87,7 +87,7 @@ class Segment:
 
     cluster_id: str
     extent: Extent
-    revisions: tuple[Revision, ...] = ()
+    revisions: Sequence[Revision] = ()
     users: tuple[tuple[float, Users], ...] = ()
     """Since when the users have been in which state, oldest first."""
 
@@ -140,30 +140,70 @@ def decode(data: bytes, cluster_id: str, extent: Extent) -> Segment:
         if (header["cluster_id"], header["file"]) != (cluster_id, extent.file):
             raise BadSegment("is damaged: it holds another segment")
         users = tuple((float(at), Users(int(n), bool(on))) for at, n, on in header["users"])
-        revisions = tuple(_revisions(data, start, extent))
+        offsets = _offsets(data, start, extent.last - extent.after)
     except (ValueError, KeyError, TypeError, RecursionError, struct.error):
         raise BadSegment("is damaged: it cannot be read") from None
+    revisions = _Stored(data, range(extent.after + 1, extent.last + 1), offsets)
     return Segment(cluster_id=cluster_id, extent=extent, revisions=revisions, users=users)
 
 
-def _revisions(data: bytes, at: int, extent: Extent) -> Iterator[Revision]:
-    """A restore spends much of its time here, and a NamedTuple's own constructor is slow."""
-    new, revision_at, change_at = tuple.__new__, _REVISION.unpack_from, _CHANGE.unpack_from
-    revision_size, change_size = _REVISION.size, _CHANGE.size
-    for number in range(extent.after + 1, extent.last + 1):
-        time, change_count, lease_count = revision_at(data, at)
-        at += revision_size
-        changes = []
-        while change_count:
-            deleted, length = change_at(data, at)
-            start = at + change_size
-            at = start + length
-            changes.append(new(Change, (deleted, data[start:at])))
-            change_count -= 1
-        leases: tuple[tuple[int, int], ...] = ()
-        if lease_count:
-            start, at = at, at + lease_count * _LEASE.size
-            leases = tuple(_LEASE.iter_unpack(data[start:at]))
-        yield new(Revision, (number, time, tuple(changes), leases))
+def _offsets(data: bytes, at: int, count: int) -> list[int]:
+    """Where each revision begins.  Raises ValueError and struct.error."""
+    offsets = []
+    for _ in range(count):
+        offsets.append(at)
+        _, changes, leases = _REVISION.unpack_from(data, at)
+        at += _REVISION.size
+        while changes:
+            at += _CHANGE.size + _CHANGE.unpack_from(data, at)[1]
+            changes -= 1
+        at += leases * _LEASE.size
     if at != len(data) - _HASH_BYTES:
         raise ValueError("its length is wrong")
+    return offsets
+
+
+class _Stored(Sequence[Revision]):
+    """Revisions that are decoded when they are used.  As a tuple they would take more memory, and
+    keep the garbage collector busy for an eighth of a restore."""
+
+    def __init__(self, data: bytes, numbers: range, offsets: list[int]) -> None:
+        self._data, self._numbers, self._offsets = data, numbers, offsets
+
+    def __len__(self) -> int:
+        return len(self._numbers)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Sequence) and tuple(self) == tuple(other)
+
+    def __repr__(self) -> str:
+        return repr(tuple(self))
+
+    @overload
+    def __getitem__(self, index: int) -> Revision: ...
+    @overload
+    def __getitem__(self, index: slice) -> _Stored: ...
+    def __getitem__(self, index: int | slice) -> Revision | _Stored:
+        if isinstance(index, slice):
+            return _Stored(self._data, self._numbers[index], self._offsets[index])
+        position = range(len(self))[index]
+        return next(iter(self[position : position + 1]))
+
+    def __iter__(self) -> Iterator[Revision]:
+        data, new = self._data, tuple.__new__  # a NamedTuple's own constructor is much slower
+        revision_at, change_at = _REVISION.unpack_from, _CHANGE.unpack_from
+        revision_size, change_size = _REVISION.size, _CHANGE.size
+        for number, at in zip(self._numbers, self._offsets, strict=True):
+            time, change_count, lease_count = revision_at(data, at)
+            at += revision_size
+            changes = []
+            while change_count:
+                deleted, length = change_at(data, at)
+                start = at + change_size
+                at = start + length
+                changes.append(new(Change, (deleted, data[start:at])))
+                change_count -= 1
+            leases: tuple[tuple[int, int], ...] = ()
+            if lease_count:
+                leases = tuple(_LEASE.iter_unpack(data[at : at + lease_count * _LEASE.size]))
+            yield new(Revision, (number, time, tuple(changes), leases))

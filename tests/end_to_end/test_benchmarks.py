@@ -14,6 +14,7 @@ pytestmark = real_mesos.needed
 BENCH = ROOT / "bench"
 SHORTEST = {
     "backup": ["-mebibytes=8", "-runs=1", "ETCD"],
+    "change_log": ["-mebibytes=1", "-revisions=1000", "-seconds=1", "-runs=1", "ETCD"],
     "corruption": ["-mebibytes=8", "-seconds=4", "ETCD"],
     "heal": ["-runs=1", "ETCD"],
     "proxy": ["-runs=1", "ETCD"],
@@ -26,7 +27,17 @@ SHORTEST = {
     "tls": ["-size=1", "-runs=1", "ETCD"],
 }
 SHARED = {"stand", "state_reading"}
-LONG = {"backup", "corruption", "heal", "proxy", "reseed", "restart", "simulation", "tls"}
+LONG = {
+    "backup",
+    "change_log",
+    "corruption",
+    "heal",
+    "proxy",
+    "reseed",
+    "restart",
+    "simulation",
+    "tls",
+}
 """The others, `start` with a cluster among them, are run every time."""
 
 

@@ -55,7 +55,15 @@ def rebuild(
                 fetched.replace(path)
                 return Rebuilt(revision=revision, size=base.size, sha256=base.sha256, caveat=caveat)
             revisions = timeline.revisions(base, facts.revision, revision)
-            made = rewrite(fetched, result, revisions, until=revision, users_from=donor, room=room)
+            made = rewrite(
+                fetched,
+                result,
+                revisions,
+                until=revision,
+                users_from=donor,
+                room=room,
+                verified=True,
+            )
         except NotReadable as error:
             raise Damaged(f"{base.name} cannot be read: {error}") from None
         except Compacted:
