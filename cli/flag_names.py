@@ -47,6 +47,7 @@ OF_ANY_PROGRAM = (
     "cert-file",
     "certificate-domain",
     "certificate-lifetime",
+    "change-log-interval",
     "cluster-name",
     "cluster-size",
     "compare-interval",
