@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import signal
+import threading
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +13,7 @@ import pytest
 
 from etcdmesos.adapters.certificates.identity import Who, of_files
 from etcdmesos.adapters.etcd import etcdrpc, watch, watched_member
-from etcdmesos.adapters.etcd.client import client_of_one
+from etcdmesos.adapters.etcd.client import client_of_one, grpc
 from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
@@ -258,6 +259,18 @@ def test_fails_when_the_member_is_frozen_or_gone(
         assert not isinstance(failure(one), Missed)
 
 
+def test_fails_when_revisions_stop_arriving(etcd: Etcd, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An idle stream is no failure."""
+    monkeypatch.setattr(watch, "STALL_SECONDS", 0.0)
+    go_on = threading.Event()
+    stuck = Watch(etcd.url, etcd.cluster_id, 1, lambda _: go_on.wait(LIMIT), who=etcd.who)
+    with closing(stuck):
+        assert stuck.look() == stuck.look() == stuck.look()
+        etcd.put("a")
+        assert "has not sent revision 2" in str(failure(stuck))
+        go_on.set()
+
+
 @pytest.mark.parametrize("version", VERSIONS)
 def test_goes_on_when_the_database_is_full(
     version: str, tmp_path: Path, certificates: Path
@@ -267,9 +280,13 @@ def test_goes_on_when_the_database_is_full(
         following = etcd.watch(1)
         following.look()
         last = etcd.put("fits", "x" * 150_000)
-        until(lambda: etcd.gateway.status().db_size > 200_000 or not etcd.put("more", "x" * 9000))
-        with pytest.raises(Exception, match="space exceeded"):
-            etcd.put("does not fit")
+
+        def is_full() -> bool:
+            with suppress(grpc.RpcError):
+                etcd.put("more", "x" * 9000)
+            return bool(etcd.gateway.status().alarms)
+
+        until(is_full, "the alarm NOSPACE")
         assert following.look()[0] >= last
 
 
