@@ -1,7 +1,6 @@
 """etcd's users and roles, as far as they can be seen from outside."""
 
-from __future__ import annotations
-
+# Annotations are evaluated here, or cattrs could not read a named tuple from a manifest.
 from typing import NamedTuple
 
 

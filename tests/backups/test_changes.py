@@ -5,6 +5,7 @@ from attrs import evolve
 from hypothesis import given
 from hypothesis import strategies as st
 
+from etcdmesos.backups import manifest
 from etcdmesos.backups.changes import (
     BadSegment,
     Change,
@@ -109,3 +110,8 @@ def test_a_gap_splits_the_window_and_the_next_one_begins_at_a_backup():
         (10, 30, 10.0, 30.0),
         (50, 60, 50.0, 60.0),
     ]
+
+
+def test_a_manifest_with_users_is_read_back():
+    made = evolve(backed_up.manifest(backed_up.name_at(0)), users=Users(3, True))
+    assert manifest.decode(manifest.encode(made), made.cluster, made.name) == made

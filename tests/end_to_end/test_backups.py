@@ -50,7 +50,7 @@ class Stand:
 
     def manifests(self) -> list[dict[str, Any]]:
         """Of those that count, oldest first."""
-        files = [json.loads(path.read_text()) for path in self.server.folder.glob("*-e*.json")]
+        files = [json.loads(path.read_text()) for path in self.server.folder.glob("*-e*[0-9].json")]
         return sorted(files, key=lambda one: one["taken_at"])
 
     def ctl(self, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -177,7 +177,9 @@ def _refused(here: Stand) -> None:
     assert stats(here.admin)["findings"] == []
     files = here.server.stored()
     assert sum(name.endswith(".db") for name in files) == 3
-    assert sum(name.endswith(".json") for name in files) == 4  # the index, too
+    assert (
+        sum(name.endswith(".json") and ".log." not in name for name in files) == 4
+    )  # the index, too
 
 
 def _nothing_secret(here: Stand) -> None:
@@ -249,5 +251,5 @@ def _begin(here: Stand) -> None:
 
 def _names(here: Stand) -> list[str]:
     """What counts by the target's own word, newest first."""
-    listed = here.ctl_at_the_target("backup", "list").stdout.splitlines()
-    return [line.split()[0] for line in listed[1:]]
+    listed = json.loads(here.ctl_at_the_target("backup", "list", "-output=json").stdout)
+    return [one["name"] for one in listed["backups"]]

@@ -28,7 +28,8 @@ def test_a_life_with_encrypted_backups(tmp_path: Path) -> None:
     with restores(tmp_path, f"file://{tmp_path}/backups", 1, VERSION, *PUBLIC) as here:
         name = here.backed_up()
         stored = tmp_path / "backups" / "mycluster" / f"{name}.db"
-        assert not [one for one in stored.parent.iterdir() if PLAINTEXT in one.read_bytes()]
+        files = filter(Path.is_file, stored.parent.rglob("[!.]*"))
+        assert not [one for one in files if PLAINTEXT in one.read_bytes()]
         snapshot = age("-d", "-i", SPARE.saved(tmp_path / "spare"), stored)
         assert PLAINTEXT in snapshot
         assert hashlib.sha256(snapshot).hexdigest() in stored.with_suffix(".json").read_text()
