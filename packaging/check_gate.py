@@ -13,7 +13,7 @@ DESTRUCTIVE = frozenset(
     (
         # Commands
         *("Defragment", "DeleteBackup", "DeleteRecord", "DestroyVolumes", "Kill", "RemoveMember"),
-        *("Shutdown", "Teardown"),
+        *("Shutdown", "Teardown", "StopWrites", "AllowWrites"),
         # Orders to executors
         *("Discard", "Hold", "Seed"),
         # The note that a task is being killed, which makes the gate repeat the KILL

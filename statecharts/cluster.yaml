@@ -18,6 +18,7 @@ states:
   reseeding: Quorum is lost, and a new cluster is being started from the best surviving member.
   restoring: A cluster is being made from a backup, as all members are dead, it is a new one, or the operator sets it back.
   paused: The operator wants nothing changed; the scheduler only watches the members and takes backups.
+  closed: Writes are stopped for a move to another data centre; members are only restarted on their data.
   lost: All members have ended, and none can be restarted on its data yet; a backup has to be restored.
   uninstalling: The operator is ending the cluster; members are no longer replaced.
 
@@ -50,6 +51,7 @@ events:
   member_probed: A member answered a health check.
   outsiders_found: A living cluster that is to be taken in was looked at.
   member_defragmented: A member has defragmented its database.
+  writes_stopped: A member has applied the alarm that closes the cluster, and reports its revision.
   members_hashed: Members have reported the hashes of their data.
   members_listed: A quorum of etcd confirmed its member list.
   progress_made: A quorum committed a write.
@@ -74,6 +76,8 @@ events:
   resume_asked: The operator wants the pause to end.
   reseed_asked: The operator wants a new cluster started from a surviving member.
   restore_asked: The operator wants the cluster made from a backup.
+  close_asked: The operator wants writes stopped, and all of them stored at the backup target.
+  reopen_asked: The operator wants a closed cluster to take writes again.
   backup_asked: The operator wants a backup now.
   replace_asked: The operator wants a member replaced by a new one.
   restart_asked: The operator wants a member restarted on its data.
@@ -124,6 +128,7 @@ transitions:
   - {trigger: certificate_signed, source: '*', before: take_signed, why: its executor waits for it}
   - {trigger: outsiders_found, source: '*', before: take_found, why: "it is taken in once nothing stands in the way"}
   - {trigger: member_defragmented, source: '*', before: take_defragmented, why: the next member may have its turn}
+  - {trigger: writes_stopped, source: '*', before: take_writes_stopped, why: that revision is the last one}
   - {trigger: members_hashed, source: '*', before: take_hashes, why: a member that differs from the majority is corrupt}
   - {trigger: members_listed, source: '*', before: take_listing, why: etcd's list is a fact in every phase}
   - {trigger: progress_made, source: '*', before: take_progress, why: health is read in every phase}
@@ -139,7 +144,9 @@ transitions:
   - {trigger: release_asked, source: '*', before: take_release, why: "that data may take the room for a restore, or for a new member"}
   - {trigger: pause_asked, source: [recovering, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost], before: take_pause, why: "what is in flight is finished first"}
   - {trigger: resume_asked, source: '*', before: take_resume, why: "a pause may be on record in any phase"}
-  - {trigger: backup_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost], before: take_backup_asked, why: it is taken as soon as a member can give one}
+  - {trigger: backup_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: take_backup_asked, why: it is taken as soon as a member can give one}
+  - {trigger: close_asked, source: [healthy, degraded, reconfiguring, closed], before: take_close, why: "a quorum can prove the last revision"}
+  - {trigger: reopen_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, closed, lost], before: take_reopen, why: "a move can be called off at any stage"}
   - {trigger: replace_asked, source: [healthy, degraded, reconfiguring], before: take_replace, why: "its replacement is added first"}
   - {trigger: restart_asked, source: [healthy, degraded, reconfiguring], before: take_restart, why: "the others serve in the meantime"}
   - {trigger: resize_asked, source: [healthy, degraded, reconfiguring], before: take_resize, why: "members come and go one by one"}
@@ -153,10 +160,12 @@ transitions:
   - {trigger: restore_asked, source: [healthy, degraded, reconfiguring], conditions: over_living, before: take_set_back_asked, why: "the cluster is backed up first, which leads back"}
 
   # When it is refused.
+  - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, pause_asked, defrag_asked, reseed_asked, restore_asked], source: closed, before: refuse, why: "nothing is changed: etcd-mesos-ctl reopen allows writes and repairs again"}
+  - {trigger: close_asked, source: [recovering, bootstrapping, reseeding, restoring, lost], before: refuse, why: "only a quorum that serves can prove the last revision"}
   - {trigger: pause_asked, source: bootstrapping, before: refuse, why: the cluster has not served yet}
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked], source: [bootstrapping, reseeding, restoring, lost], before: refuse, why: "members are changed one by one only while a quorum serves"}
-  - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, defrag_asked, reseed_asked, restore_asked], source: paused, before: refuse, why: "nothing is changed: etcd-mesos-ctl resume ends the pause"}
-  - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, pause_asked, backup_asked, defrag_asked, reseed_asked, restore_asked], source: uninstalling, before: refuse, why: the cluster is being uninstalled}
+  - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, defrag_asked, reseed_asked, restore_asked, close_asked, reopen_asked], source: paused, before: refuse, why: "nothing is changed: etcd-mesos-ctl resume ends the pause"}
+  - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, pause_asked, backup_asked, defrag_asked, reseed_asked, restore_asked, close_asked, reopen_asked], source: uninstalling, before: refuse, why: the cluster is being uninstalled}
   - {trigger: move_leader_asked, source: [recovering, bootstrapping, reseeding, restoring, lost], before: refuse, why: "it is not known whether a quorum follows a leader"}
   - {trigger: defrag_asked, source: [recovering, bootstrapping, reseeding, restoring, lost], before: refuse, why: "all members must serve first, as each stops answering while it is defragmented"}
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, reseed_asked], source: recovering, before: refuse, why: it is not known yet which members are alive}
@@ -166,9 +175,12 @@ transitions:
 
 automatic:
   # The cluster's life.
-  - {source: [bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost, uninstalling], dest: recovering, conditions: links_lost, why: what is known may be out of date}
+  - {source: [bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost, uninstalling], dest: recovering, conditions: links_lost, why: what is known may be out of date}
   - {source: recovering, dest: uninstalling, conditions: uninstalls, why: the operator's request is on record}
-  - {source: [bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost], dest: uninstalling, conditions: to_end, why: the operator asked for it}
+  - {source: [bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], dest: uninstalling, conditions: to_end, why: the operator asked for it}
+  - {source: recovering, dest: closed, conditions: [recovered, closes], why: "a closed cluster stays closed, even if its members are gone"}
+  - {source: [healthy, degraded, reconfiguring], dest: closed, conditions: closes, why: the operator asked for it}
+  - {source: closed, dest: degraded, conditions: reopened, why: "members may have failed while the cluster was closed"}
   - {source: [healthy, degraded, reconfiguring, reseeding, lost], dest: paused, conditions: to_pause, why: the operator asked for it}
   - {source: paused, dest: degraded, conditions: pause_over, before: end_pause, why: "the cluster may have changed during the pause"}
   - {source: recovering, dest: restoring, conditions: [recovered, restores], why: "the restore on record is continued"}
@@ -199,9 +211,10 @@ reconcile:
   # What may be asked of the outside, phase by phase.
   - {source: recovering, actions: [stop_watching, stop_timers, plan_putting_aside, plan_rebuild, note_existing_cluster, keep_links, plan_restarts, plan_probes, plan_offers, plan_change_log], why: "observe, and change nothing; but restart members that ended on their data, as a new master says nothing for minutes about agents that did not return"}
   - {source: bootstrapping, actions: [note_existing_cluster, keep_links, plan_volumes, restore_if_new, adopt_if_new, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
-  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_comparison, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_change_log, plan_backups, plan_drills, plan_backup_retention, plan_defrag, relieve_slow_leader], why: "watch the members, replace lost ones, and kill strays"}
+  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, plan_closing, hold_leftovers, release_leftovers, plan_volumes, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_comparison, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_change_log, plan_backups, plan_drills, plan_backup_retention, plan_defrag, relieve_slow_leader], why: "watch the members, replace lost ones, and kill strays"}
   - {source: reseeding, actions: [keep_links, hold_leftovers, restart_seed, plan_reseed, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups], why: "the attempt alone decides about members"}
   - {source: paused, actions: [keep_links, hold_leftovers, stop_watching, watch_pause, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_backups, plan_drills, plan_backup_retention], why: "watch, and change nothing; but kill strays, as one could serve as a second cluster"}
+  - {source: closed, actions: [keep_links, hold_leftovers, stop_watching, plan_restarts, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_closing, plan_backups], why: "keep the data as it is; a member that restarts on its data still has the alarm"}
   - {source: lost, actions: [keep_links, hold_leftovers, watch, plan_restarts, plan_descriptions, plan_kills, plan_volumes, plan_offers, look_at_backups, plan_change_log, restore_if_lost], why: "restart members on their data, restore a backup, and kill strays"}
   - {source: restoring, actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, look_at_backups, plan_change_log, restart_seed, plan_restore, plan_descriptions, plan_kills, plan_probes, plan_offers], why: one member is made from the backup}
   - {source: uninstalling, actions: [keep_links, plan_uninstall, plan_kills, plan_volumes, plan_offers], why: "end its tasks, its framework and its record"}
@@ -210,4 +223,4 @@ ignored:
   - {trigger: executor_lost, source: '*', why: the status update of its task says the same}
 
 impossible:
-  - {trigger: [record_loaded, record_unavailable, record_put_aside, subscribed], source: [bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost, uninstalling], why: these are asked for only while recovering}
+  - {trigger: [record_loaded, record_unavailable, record_put_aside, subscribed], source: [bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost, uninstalling], why: these are asked for only while recovering}

@@ -61,9 +61,13 @@ FLAGS = (
 KINDS = tuple(kind.value for kind in HistoryKind)
 
 WAIT = f.Flag("wait", f.boolean, False, "show the progress, and return when it is done")
+RETRY_FOR = f.Flag(
+    "retry-for", f.duration, 30.0, "exit with an error once a step has failed for this long"
+)
 
 _BACKUP = "etcdmesos.cli.ctl.backup"
 _CERTIFICATES = "etcdmesos.cli.ctl.certificates"
+_CLOSING = "etcdmesos.cli.ctl.closing"
 _CLUSTERS = "etcdmesos.cli.ctl.clusters"
 _COMPLETION = "etcdmesos.cli.ctl.completion"
 _EXPLAIN = "etcdmesos.cli.ctl.explain"
@@ -173,6 +177,16 @@ COMMANDS = (
             "outside, MEMBER being NAME=PEER_URL; once it has caught up, one here leaves for it",
             ("member?",),
             (f.Flag("dry-run", f.boolean, False, "only print the steps"),)),
+    Command("close", _CLOSING, "before a move to another data centre: stop all writes, store the "
+            "rest of the change log, and mark it as closed; returns when that is done",
+            flags=(f.Flag("dry-run", f.boolean, False, "only print the steps"), RETRY_FOR)),
+    Command("reopen", _CLOSING, "undo close: remove the closed mark, and allow writes again",
+            flags=(
+                f.Flag("dry-run", f.boolean, False, "only print the steps"),
+                f.Flag("force", f.boolean, False, "allow writes even if the mark cannot be "
+                       "removed, so that a restore may wrongly report no missing writes"),
+                RETRY_FOR,
+            )),
     Command("wait", _OPERATIONS, "return as soon as the cluster is healthy, and nothing "
             "is in progress",
             ("state",),

@@ -367,9 +367,9 @@ def wait(client: AdminClient, values: Values, output: Output) -> None:
 
 
 def _well(status: Status) -> bool:
-    """Healthy, without corruption, and with no request left to be carried out."""
+    """Healthy, open, without corruption, and with no request left to be carried out."""
     complete = len(status["members"]) == status["cluster_size"]
-    sound = all(finding["name"] != "corrupt" for finding in status["findings"])
+    sound = all(finding["name"] not in ("corrupt", "closed") for finding in status["findings"])
     return status["phase"] == HEALTHY and complete and sound and status["under_way"] is None
 
 

@@ -13,6 +13,8 @@ from etcdmesos.cluster import certificates, connections, operator_tasks, volumes
 from etcdmesos.cluster.backups import change_log, drills, schedule
 from etcdmesos.cluster.backups import observe as backups
 from etcdmesos.cluster.backups import retention as backup_retention
+from etcdmesos.cluster.closing import requests as closing_requests
+from etcdmesos.cluster.closing import stages as closing
 from etcdmesos.cluster.connections import missing_link, unaccounted
 from etcdmesos.cluster.corruption import alarm, comparing
 from etcdmesos.cluster.defrag import running as defrag
@@ -90,6 +92,16 @@ def to_pause(context: Context) -> bool:
 def pause_over(context: Context) -> bool:
     """The pause was ended, or its time is over."""
     return context.model.pause(context.now) is None
+
+
+def closes(context: Context) -> bool:
+    """The cluster is being closed, is closed, or the closed mark is still being removed."""
+    return in_progress(context.model, Operation.CLOSURE, context.now)
+
+
+def reopened(context: Context) -> bool:
+    """Not closes."""
+    return not closes(context)
 
 
 def never_served(context: Context) -> bool:
@@ -171,6 +183,7 @@ def over_living(context: Context) -> bool:
 
 ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(adoption, moving),
+    *(closing, closing_requests),
     *(assessment, backups, bootstrap, certificates, connections, defrag, etcd, stopping),
     *(backup_retention, change_log, copies, drills, origin, retention),
     *(maintenance, mesos, newcomers, offers, operator, operator_tasks, outcomes),

@@ -435,6 +435,27 @@ class Code(enum.Enum):
     MEMBERSHIP_CHANGING = "a member is being added, promoted or removed"
     NOT_ALL_HEALTHY = "not all {size} members serve and agree on one leader"
 
+    # The cluster is closed for a move
+    STOPPING_WRITES = "closing: stopping all writes[ ({said})]"
+    STORING_LAST_WRITES = (
+        "closing: writes have stopped at revision {revision}; storing the rest of the change log"
+        "[ and a new backup, as {backup}][ ({said})]"
+    )
+    CLUSTER_CLOSED = (
+        "closed at revision {revision} since {since}: the backup target has every write, and "
+        "clients can only read; etcd-mesos-ctl reopen allows writes again[ ({said})]"
+    )
+    REMOVING_CLOSED_MARK = (
+        "reopening: removing the closed mark at the backup target[ ({said}); reopen -force allows "
+        "writes without that]"
+    )
+    ALLOWING_WRITES = "reopening: allowing writes again[ ({said})]"
+    CLOSING_ALARM_LEFT = (
+        "etcd refuses writes, as it has the alarm of a closed cluster[, which cannot be disarmed "
+        "({said}): run etcdctl alarm disarm as root]"
+    )
+    CLOSING_NEEDS_QUORUM = "the cluster has no quorum, so its last revision cannot be proven"
+
     # Quorum is lost, and a new cluster may be started from a survivor
     QUORUM_LOST = "no quorum: writes have stopped since {since}"
     MESOS_TO_REPORT = (

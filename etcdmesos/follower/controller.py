@@ -42,7 +42,7 @@ REQUEST_FIRST, REQUEST_MOST = 5.0, 300.0
 """Seconds between requests for a backup; the wait doubles while there is always a new reason."""
 
 
-def why_backup(follower: Follower) -> str:
+def why_backup(follower: Follower, *, closing: bool = False) -> str:
     """Why the log cannot go on from its backup; "" if it can."""
     tail = follower.tail
     if tail is None or follower.base is None:
@@ -51,7 +51,37 @@ def why_backup(follower: Follower) -> str:
         return f"the revisions after {follower.end} could not be stored"
     if follower.base_users not in (None, tail.users) and tail.users is not None:
         return "users or roles have changed"
+    if (closing or follower.situation.closed_at) and follower.base.users is None:
+        return "the users in the last backup are not known"
     return "the log is long" if follower.segments >= MOST_SEGMENTS else ""
+
+
+def marked(follower: Follower, revision: int) -> bool:
+    """Whether the newest backup and its log restore the cluster that was closed at `revision`, with
+    its users, and say so."""
+    run, tail = follower.run, follower.tail
+    if run is None or tail is None or follower.base != follower.situation.base:
+        return False
+    stored = follower.marked is True and run.closed and run.last == revision
+    return stored and follower.read_closed_at == revision and _closes(follower, tail)
+
+
+def unmarked(follower: Follower) -> bool:
+    """Whether the newest segment at the target has no closed mark, and none is on its way."""
+    base, situation = follower.base, follower.situation
+    if base is None or base != situation.base or situation.closed_at:
+        return False
+    runs = follower.logs.get(base.name, ())
+    return follower.marked is False and bool(runs) and not runs[-1].closed
+
+
+def _closes(model: Follower, tail: TailState) -> bool:
+    """Whether the next segment is marked as closed.  The mark of an earlier scheduler stays, even
+    if no member answers this one."""
+    closed_at, run = model.situation.closed_at, model.run
+    if not closed_at or tail.last != closed_at or why_backup(model):
+        return False
+    return model.read_closed_at == closed_at or (run is not None and run.closed)
 
 
 # Conditions
@@ -125,7 +155,10 @@ def begin(context: Context) -> Context:
 def take_tail(context: Context) -> Context:
     """Note how far the watch is."""
     context = _with_tail(context, event_of(context, ChangesRead).tail)
-    return context.update(read_at=context.now, missed=False, read_failure="")
+    closed_at = context.model.reading_closed_at
+    return context.update(
+        read_at=context.now, missed=False, read_failure="", read_closed_at=closed_at
+    )
 
 
 def take_miss(context: Context) -> Context:
@@ -180,6 +213,7 @@ def take_segment(context: Context) -> Context:
         store_failure="",
         unstored_since=model.store_asked_at,
         stored_users=event.tail.users,
+        marked=event.extent.closed,
     )
     if event.extent.last <= context.model.end and event.tail.unstored_bytes < SEGMENT_BYTES:
         until = max(model.complete_until, event.extent.until)
@@ -211,6 +245,7 @@ def read_changes(context: Context) -> Context:
         outside=member.outside,
         restart_at=model.end if refill else restart_at,
     )
+    context = context.update(reading_closed_at=model.situation.closed_at)
     return context.update(refilled=model.refilled or refill).ask(reading)
 
 
@@ -256,7 +291,7 @@ def store_segment(context: Context) -> Context:
         return context
     if model.phase != "finishing" and _restarting(model):
         return context
-    closed = tail.last == model.situation.closed_at
+    closed = _closes(model, tail)
     due_at = _store_at(model, tail, closed, context.now)
     if due_at is None:
         return context
@@ -265,14 +300,17 @@ def store_segment(context: Context) -> Context:
     if context.now < due_at:
         return context.wake_by(due_at)
     storing = StoreSegment(cluster_id=model.cluster_id, backup=model.base.name, closed=closed)
-    return context.update(store_asked_at=context.now).ask(storing)
+    certain = closed if model.marked is closed else None  # a store that fails may still arrive
+    return context.update(store_asked_at=context.now, marked=certain).ask(storing)
 
 
 def _store_at(model: Follower, tail: TailState, closed: bool, now: float) -> float | None:
     """None while there is nothing to store."""
     assert model.base is not None
     situation, runs = model.situation, model.logs.get(model.base.name, ())
-    if not runs or runs[-1].closed != closed or tail.users != model.stored_users:
+    if not runs or tail.users != model.stored_users:
+        return now
+    if tail.last >= runs[-1].last and {runs[-1].closed, model.marked} != {closed}:
         return now
     cut_off = situation.member is None or bool(model.read_failure) or model.phase == "finishing"
     if model.unstored_since is not None:
@@ -290,7 +328,7 @@ def request_backup(context: Context) -> Context:
         return context
     if model.store_failure or _restarting(model):
         return context
-    lately = context.now < model.requested_at + 2 * REQUEST_MOST
+    lately = context.now < model.requested_at + 2 * REQUEST_MOST and not model.situation.closed_at
     requests = model.requests if lately else 0
     due_at = model.requested_at + doubling(REQUEST_FIRST, REQUEST_MOST, requests)
     if context.now < due_at:

@@ -193,6 +193,13 @@ class Follower(Stateful):
     complete_until: float = 0.0
     """The same in Unix time."""
 
+    marked: bool | None = None
+    """Whether the last segment that it stored is marked as closed; None if that is not certain."""
+    reading_closed_at: int = 0
+    read_closed_at: int = 0
+    """`closed_at` when the last read began, and the last successful one: only such a read shows the
+    closed cluster's users."""
+
     requests: int = 0
     """How many backups it has requested in quick succession."""
     requested_at: float = -math.inf

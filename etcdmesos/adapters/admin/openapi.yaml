@@ -300,6 +300,18 @@ components:
                 until: {type: string, description: "\"\": until it is ended"}
                 reason: {type: string}
               required: [since, until, reason]
+        closure:
+          description: How far closing or reopening is; null while the cluster is open
+          anyOf:
+            - type: "null"
+            - type: object
+              properties:
+                stage: {enum: [stopping, storing, closed, unmarking, resuming]}
+                began: {$ref: "#/components/schemas/Moment"}
+                revision: {type: [integer, "null"], description: "The last one, once writes have stopped"}
+                failure: {type: string, description: Why this stage does not get on; the scheduler keeps trying}
+                text: {type: string}
+              required: [stage, began, revision, failure, text]
         serving: {type: boolean, description: Whether a quorum commits writes}
         role:
           description: The role of this scheduler
@@ -417,6 +429,9 @@ components:
               source: {type: string}
               taken_at: {$ref: "#/components/schemas/Moment"}
               revision: {type: integer, description: Later writes are missing}
+              former:
+                description: Whether the cluster of `-restore-from` was closed, so that no write is missing
+                enum: ["", closed, not closed]
               bump: {type: integer}
               highest_revision: {type: integer}
               why: {type: string}

@@ -15,11 +15,13 @@ from typing import Any
 
 from attrs import NOTHING, Attribute, fields, frozen, resolve_types
 
+from etcdmesos.cluster.closing.requests import dry_run_of_close, dry_run_of_reopen
 from etcdmesos.cluster.membership import departure
 from etcdmesos.cluster.moving.stages import dry_run_of_move_out
 from etcdmesos.cluster.state.commands import AnswerOperator, Command
 from etcdmesos.cluster.state.events import (
     BackupAsked,
+    CloseAsked,
     CommandDone,
     DeclareDeadAsked,
     DefragAsked,
@@ -31,6 +33,7 @@ from etcdmesos.cluster.state.events import (
     OperatorAsked,
     PauseAsked,
     ReleaseAsked,
+    ReopenAsked,
     ReplaceAsked,
     ReseedAsked,
     ResizeAsked,
@@ -171,6 +174,19 @@ OPERATIONS = (
         dry_run=lambda model, now, told: restore_dry_run(
             model, told["source"], over_living=told["over_living"], now=now
         ),
+    ),
+    Operation(
+        name="close",
+        asks=CloseAsked,
+        summary="Stop all writes, store the rest of the change log, and mark it as closed",
+        dry_run=lambda model, now, _told: dry_run_of_close(model, now),
+    ),
+    Operation(
+        name="reopen",
+        asks=ReopenAsked,
+        summary="Remove the closed mark, and allow writes again",
+        about={"force": "allow writes even if the mark cannot be removed"},
+        dry_run=lambda model, _now, told: dry_run_of_reopen(model, force=told["force"]),
     ),
     Operation(
         name="uninstall",

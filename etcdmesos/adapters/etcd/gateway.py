@@ -221,8 +221,15 @@ class Gateway:
 
     def disarm(self, alarm: Alarm) -> None:
         """Have the cluster forget `alarm`.  Raises GatewayError."""
+        self._alarm("DEACTIVATE", alarm)
+
+    def raise_alarm(self, alarm: Alarm) -> None:
+        """Return once this member has applied `alarm`.  Raises GatewayError."""
+        self._alarm("ACTIVATE", alarm)
+
+    def _alarm(self, action: str, alarm: Alarm) -> None:
         named = {"memberID": _decimal(alarm.member_id), "alarm": alarm.kind}
-        self.call("/v3/maintenance/alarm", {"action": "DEACTIVATE", **named})
+        self.call("/v3/maintenance/alarm", {"action": action, **named})
 
     def quota(self) -> int:
         """The size in bytes at which this member refuses writes; 0 if it does not say.  Raises

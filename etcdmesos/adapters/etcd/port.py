@@ -15,6 +15,7 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
 from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
@@ -22,6 +23,7 @@ from etcdmesos.adapters.etcd.http import GatewayError, Within, fsyncs_told_to_al
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.cluster.state.commands import (
     AddLearner,
+    AllowWrites,
     Defragment,
     DisarmAlarm,
     FindOutsiders,
@@ -32,6 +34,7 @@ from etcdmesos.cluster.state.commands import (
     ProbeProgress,
     PromoteLearner,
     RemoveMember,
+    StopWrites,
     ToMember,
 )
 from etcdmesos.cluster.state.events import (
@@ -41,6 +44,7 @@ from etcdmesos.cluster.state.events import (
     MembersListed,
     OutsidersFound,
     ProgressMade,
+    WritesStopped,
 )
 from etcdmesos.cluster.state.views import Defragmented
 from etcdmesos.etcd.members import Fsyncs
@@ -243,7 +247,7 @@ class EtcdMaintenance(_ToMembers):
     etcd goes through with it.  Times in seconds: `patience` is for what etcd has to work for.
     """
 
-    carries_out = (Defragment, DisarmAlarm)
+    carries_out = (Defragment, DisarmAlarm, StopWrites, AllowWrites)
     close_seconds = 0.0
 
     def __init__(
@@ -263,8 +267,15 @@ class EtcdMaintenance(_ToMembers):
     def _carry_out(self, command: Command) -> Event:
         if isinstance(command, Defragment):
             return MemberDefragmented(sizes=self._defragment(command))
-        assert isinstance(command, DisarmAlarm)
-        self._gateway(command, self._timeout).disarm(command.alarm)
+        assert isinstance(command, DisarmAlarm | StopWrites | AllowWrites)
+        gateway = self._gateway(command, self._timeout)
+        if isinstance(command, StopWrites):
+            health = stop_writes(gateway, command.alarm)
+            return WritesStopped(cluster_id=health.cluster_id, revision=health.revision)
+        if isinstance(command, AllowWrites):
+            allow_writes(gateway, command.alarm)
+        else:
+            gateway.disarm(command.alarm)
         return CommandDone(command=command)
 
     def _defragment(self, command: Defragment) -> Defragmented:

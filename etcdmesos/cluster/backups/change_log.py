@@ -62,6 +62,7 @@ def _situation(model: Model, now: float) -> Situation:
         backups=ours,
         base=next((one for one in present if not one.survivor), None),
         backing_up=view.asked or view.run is not None or view.failures > 0,
+        closed_at=0 if model.record.closure is None else model.record.closure.closed_at,
     )
 
 

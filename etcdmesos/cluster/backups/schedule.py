@@ -137,6 +137,8 @@ def _plan_beginning(context: Context, settings: BackupSettings) -> Context:
     model, view = context.model, context.model.backups
     if view.catalogue is None or model.under_way(DeleteBackup):
         return context
+    if model.phase == "closed" and not (view.asked or view.failures):
+        return _wanted_since(context, None)  # nothing changes, and no old backup is deleted
     if view.survivor is None and not view.asked and context.now < view.due_at:
         return _wanted_since(context, None).wake_by(view.due_at)
     if view.opened_at is not None and context.now < view.opened_at + NAMES_APART:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.cluster.closing.alarm import is_closing
 from etcdmesos.cluster.corruption.comparing import comparable, mark_corrupt, request
 from etcdmesos.cluster.health.assessment import CORRUPT, assess, has_quorum, voters
 from etcdmesos.cluster.reason import Code, Reason
@@ -44,7 +45,8 @@ def plan_corrupt_alarm(context: Context) -> Context:
 
 
 def _raised(model: Model, now: float) -> tuple[Alarm, ...]:
-    return tuple(alarm for alarm in assess(model, now).alarms if alarm.kind == CORRUPT)
+    alarms = assess(model, now).alarms
+    return tuple(alarm for alarm in alarms if alarm.kind == CORRUPT and not is_closing(alarm))
 
 
 def _note_change(context: Context, alarms: tuple[Alarm, ...]) -> Context:

@@ -9,6 +9,7 @@ from etcdmesos.cluster.health.assessment import CORRUPT, FRESH_INTERVALS, has_qu
 from etcdmesos.cluster.invariants.orders import check_backups, check_orders, check_restore
 from etcdmesos.cluster.state.commands import (
     AddLearner,
+    AllowWrites,
     Command,
     Defragment,
     DeleteRecord,
@@ -21,6 +22,7 @@ from etcdmesos.cluster.state.commands import (
     RemoveMember,
     SendMessage,
     Shutdown,
+    StopWrites,
     Teardown,
 )
 from etcdmesos.cluster.state.model import Model
@@ -34,7 +36,7 @@ from etcdmesos.statemachine.step import Step
 RECONFIGURES = (AddLearner, PromoteLearner, RemoveMember)
 """Commands that change etcd's membership."""
 
-FENCED = (*RECONFIGURES, Defragment)
+FENCED = (*RECONFIGURES, Defragment, StopWrites, AllowWrites)
 """Commands that go out right after a confirmed write of the record alone."""
 
 CHANGES = (

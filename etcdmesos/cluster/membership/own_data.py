@@ -186,7 +186,7 @@ def _may_restart(model: Model, now: float) -> bool:
     if model.phase == "restoring":
         return under_way(model) is None  # it has just been taken back
     if model.phase != "recovering":
-        return model.phase in ("healthy", "degraded", "reconfiguring", "lost")
+        return model.phase in ("healthy", "degraded", "reconfiguring", "closed", "lost")
     record = model.record
     other = record.uninstalling or record.reseed or under_way(model) or model.pause(now)
     return missing_link(model) is None and model.mesos.subscribed and record.served and not other

@@ -9,6 +9,7 @@ from attrs import evolve
 from etcdmesos.cluster.backups.change_log import tell_follower
 from etcdmesos.cluster.backups.drills import take_drill_outcome
 from etcdmesos.cluster.backups.observe import take_backup_outcome
+from etcdmesos.cluster.closing.stages import take_alarm_outcome
 from etcdmesos.cluster.corruption.comparing import take_comparison_outcome
 from etcdmesos.cluster.defrag.running import take_defrag_outcome as defrag_settled
 from etcdmesos.cluster.health.assessment import NOSPACE, next_probe_at
@@ -313,6 +314,8 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
     c.MoveLeader: handover_settled,
     c.Defragment: defrag_settled,
     c.DisarmAlarm: _disarming_settled,
+    c.StopWrites: take_alarm_outcome,
+    c.AllowWrites: take_alarm_outcome,
     c.HashMembers: take_comparison_outcome,
     c.AnswerOperator: _answer_lost,
     c.FindOutsiders: not_found,

@@ -12,6 +12,8 @@ from etcdmesos.cluster.membership.bootstrap import back_off_from_failed, launch_
 from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.reseed.decisions import RESEED, ClusterRestored
 from etcdmesos.cluster.restore.record import (
+    CLOSED,
+    NOT_CLOSED,
     Point,
     Restore,
     Restored,
@@ -141,7 +143,17 @@ def _told(context: Context, restore: Restore, seed: Member) -> Restored:
         by_operator=restore.by_operator,
         member=seed.name,
         past=left_behind(record.lost_members),
+        former=_former(context.model, point),
     )
+
+
+def _former(model: Model, point: Point) -> str:
+    """Whether the cluster that a new one is restored from was closed."""
+    if model.record.served:
+        return ""
+    if point.closed and not point.caveat:
+        return CLOSED
+    return NOT_CLOSED if model.settings.change_log else ""
 
 
 # What each decision about a restore changes: the conditions and actions of

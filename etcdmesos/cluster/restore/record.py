@@ -103,6 +103,12 @@ class Restored:
     """The members of the former cluster, and where their data is until Mesos deletes it."""
     before: str = ""
     """The backup of the former cluster that leads back, if that was alive; else ""."""
+    former: str = ""
+    """CLOSED or NOT_CLOSED; "" if the cluster was this scheduler's own, or there is no log."""
+
+
+CLOSED, NOT_CLOSED = "closed", "not closed"
+"""A closed cluster had no later write.  One that was not closed may still be taking writes."""
 
 
 SKIPPED = "; skipped: "

@@ -8,7 +8,7 @@ from attrs import frozen
 
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.record import Leftover, LeftVolume, Member, RecordedTask
-from etcdmesos.etcd.members import ListedMember
+from etcdmesos.etcd.members import Alarm, ListedMember
 from etcdmesos.mesos.tasks import TaskStatus
 from etcdmesos.protocol.orders import SavedSnapshot
 
@@ -72,6 +72,23 @@ class RemoveFromCluster(Act):
 @frozen
 class DefragmentMember(Act):
     """Compact the history and defragment a member, which answers no client meanwhile."""
+
+
+@frozen
+class BeginClosing(Act):
+    """Close the cluster, at the operator's request."""
+
+
+@frozen
+class RaiseClosingAlarm(Act):
+    """Make every member reject writes."""
+
+
+@frozen
+class DisarmClosingAlarm(Act):
+    """Allow writes again, which a cluster that was restored from this one will lack."""
+
+    alarm: Alarm
 
 
 @frozen

@@ -45,6 +45,12 @@ When is a copy discarded?
 - A backup is deleted only if -backup-keep does not keep it, and no reseed or restore is in
   progress.  The last one before each reseed or restore stays, and the last one that passed a drill.
 
+When are writes stopped?
+
+- When the operator closes a cluster that has a quorum, and no other operation is in progress.  Then
+  no member is stopped or removed, and nothing is reseeded or restored.  Writes are allowed again
+  only after the closed mark is removed from the backup target, or with `reopen -force`.
+
 `origin.py` says when an empty cluster may be bootstrapped.
 """
 
@@ -57,6 +63,7 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.backups.retention import expired
+from etcdmesos.cluster.closing.alarm import closing_alarm, is_closing
 from etcdmesos.cluster.connections import missing_link
 from etcdmesos.cluster.health.assessment import assess, down, has_quorum, statuses, voters
 from etcdmesos.cluster.leftovers.known import ignores_hold
@@ -71,12 +78,12 @@ from etcdmesos.cluster.rollout.given import differences
 from etcdmesos.cluster.safety import acts, copies, origin, recovery
 from etcdmesos.cluster.safety.acts import Act, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.budget import exhausted, serves_without, serving_ids
-from etcdmesos.cluster.safety.operations import Operation, blocker, in_progress
+from etcdmesos.cluster.safety.operations import Operation, blocker, closed, in_progress
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.model import Context, KillAsked, Model
 from etcdmesos.cluster.state.record import LeftVolume, Member, Step
 from etcdmesos.cluster.tasks.launch import given_now
-from etcdmesos.etcd.members import ListedMember
+from etcdmesos.etcd.members import Alarm, ListedMember
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Claim, Resource, claim_of, volume_id, without_volume
 from etcdmesos.mesos.tasks import TaskState
@@ -88,6 +95,8 @@ def permit(model: Model, act: Act, now: float) -> Verdict:
     """Whether `act` may be carried out at `now`."""
     if (missing := missing_link(model)) is not None:
         return Wait(missing)
+    if closed(model) and isinstance(act, _NOT_WHILE_CLOSED):
+        return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=Operation.CLOSURE.value))
     return _RULES[type(act)](model, act, now)
 
 
@@ -103,6 +112,14 @@ def objection(model: Model, act: Act, now: float) -> Reason | None:
 
 
 # The rules
+
+_NOT_WHILE_CLOSED = (
+    acts.RemoveFromCluster,
+    acts.BeginReseed,
+    acts.RestoreLost,
+    acts.RestoreOverLiving,
+    acts.DisarmClosingAlarm,
+)
 
 
 def _unless(reason: Reason | None) -> Verdict:
@@ -144,7 +161,7 @@ def _stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
 def _stop_failed(model: Model, member: Member, failure: Down, now: float) -> Verdict:
     """A new task may cure an etcd that keeps failing; a full disk is only cured by room."""
     attempt = model.record.reseed or under_way(model)
-    if failure is Down.DISK_FULL or attempt or model.pause(now) is not None:
+    if failure is Down.DISK_FULL or attempt or model.pause(now) is not None or closed(model):
         return _if_saved(False)
     if member.corrupt and failure is not Down.DATA_GONE:
         return _if_saved(False)  # its executor keeps the data
@@ -208,6 +225,22 @@ def _defragment(model: Model, _act: acts.DefragmentMember, now: float) -> Verdic
     if listing is not None and listing.refusal:
         return Wait(Reason(Code.ETCD_ACCESS_DENIED, said=listing.refusal))
     return _unless(exhausted(model, now))
+
+
+def _begin_closing(model: Model, _act: acts.BeginClosing, now: float) -> Verdict:
+    for operation in Operation:
+        if in_progress(model, operation, now):
+            return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=operation.value))
+    return _unless(None if assess(model, now).serving else Reason(Code.CLOSING_NEEDS_QUORUM))
+
+
+def _raise_closing_alarm(model: Model, _act: acts.RaiseClosingAlarm, _now: float) -> Verdict:
+    return _if_saved(model.record.closure is not None and not model.record.closure.reopening)
+
+
+def _disarm_closing_alarm(model: Model, act: acts.DisarmClosingAlarm, _now: float) -> Verdict:
+    inherited = act.alarm != closing_alarm(model.record.cluster_id)
+    return _if_saved(is_closing(act.alarm) and (inherited or model.record.closure is not None))
 
 
 def _begin_reseed(model: Model, act: acts.BeginReseed, now: float) -> Verdict:
@@ -287,6 +320,9 @@ _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
     acts.StopTask: _stop_task,
     acts.RemoveFromCluster: _remove,
     acts.DefragmentMember: _defragment,
+    acts.BeginClosing: _begin_closing,
+    acts.RaiseClosingAlarm: _raise_closing_alarm,
+    acts.DisarmClosingAlarm: _disarm_closing_alarm,
     acts.BeginReseed: _begin_reseed,
     acts.HoldMember: _hold,
     acts.StopOldCluster: lambda model, *_: recovery.may_stop_old_cluster(model),
@@ -338,6 +374,28 @@ def defragment(context: Context, member: Member, revision: int) -> Context:
     if not allows(context.model, acts.DefragmentMember(), context.now):
         return context
     return context.ask(c.Defragment(member=member.name, revision=revision, **member.reached))
+
+
+ALARM_AGAIN = 5.0
+"""Seconds until a request about the closing alarm is repeated; the members' next answers show
+whether it still holds."""
+
+
+def stop_writes(context: Context, through: Member) -> Context:
+    """Ask `through` to raise the closing alarm, and for its revision."""
+    if not allows(context.model, acts.RaiseClosingAlarm(), context.now):
+        return context
+    alarm = closing_alarm(context.model.record.cluster_id)
+    command = c.StopWrites(member=through.name, alarm=alarm, **through.reached)
+    return context.ask(command, every=ALARM_AGAIN)
+
+
+def allow_writes(context: Context, alarm: Alarm, through: Member) -> Context:
+    """Ask `through` to disarm a closing alarm."""
+    if not allows(context.model, acts.DisarmClosingAlarm(alarm), context.now):
+        return context
+    command = c.AllowWrites(member=through.name, alarm=alarm, **through.reached)
+    return context.ask(command, every=ALARM_AGAIN)
 
 
 def hold_order(model: Model, member: Member, now: float) -> orders.Order | None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Mapping
 
+from etcdmesos.cluster.closing.record import ClosureStage
 from etcdmesos.cluster.health.assessment import learner
 from etcdmesos.cluster.membership.failures import reason_to_replace
 from etcdmesos.cluster.reason import Code, Reason
@@ -22,6 +23,7 @@ class Operation(enum.Enum):
     """All operations, the most urgent first; each with its name for people."""
 
     UNINSTALL = "the uninstall"
+    CLOSURE = "the closure of the cluster"
     RESTORE = "the restore"
     RESEED = "the reseed"
     MEMBERSHIP = "the change of membership"
@@ -48,6 +50,12 @@ def blocker(model: Model, operation: Operation, now: float) -> Reason | None:
     return None
 
 
+def closed(model: Model) -> bool:
+    """Whether the cluster is being closed, or the target may still have the closed mark."""
+    closure = model.record.closure
+    return closure is not None and closure.stage is not ClosureStage.RESUMING
+
+
 def _restoring(model: Model, _now: float) -> bool:
     reseed = model.record.reseed
     return under_way(model) is not None or (reseed is not None and reseed.sets_back)
@@ -70,6 +78,7 @@ def _restarting(model: Model, now: float) -> bool:
 
 _IN_PROGRESS: Mapping[Operation, Callable[[Model, float], bool]] = {
     Operation.UNINSTALL: lambda model, _: model.record.uninstalling,
+    Operation.CLOSURE: lambda model, _: closed(model),
     Operation.RESTORE: _restoring,
     Operation.RESEED: lambda model, _: pending(model),
     Operation.MEMBERSHIP: lambda model, _: changing(model),

@@ -277,6 +277,23 @@ class DisarmAlarm(ToMember):
 
 
 @frozen(kw_only=True)
+class StopWrites(ToMember):
+    """Raise the alarm that closes the cluster, then ask this member for its revision.  Ends in
+    WritesStopped or a failure."""
+
+    member: str
+    alarm: Alarm
+
+
+@frozen(kw_only=True)
+class AllowWrites(ToMember):
+    """Disarm the alarm that closed this cluster or an earlier one."""
+
+    member: str
+    alarm: Alarm
+
+
+@frozen(kw_only=True)
 class HashData(ToMember):
     """One member's part of HashMembers."""
 

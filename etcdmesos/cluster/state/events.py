@@ -251,6 +251,15 @@ class MemberDefragmented(Event):
 
 
 @frozen(kw_only=True)
+class WritesStopped(Event):
+    """The answer to StopWrites: a member that has applied the alarm has this revision."""
+
+    ends = c.StopWrites
+    cluster_id: str
+    revision: int
+
+
+@frozen(kw_only=True)
 class MembersHashed(Event):
     """The answer to HashMembers, by member name."""
 
@@ -465,6 +474,18 @@ class ForgetAsked(OperatorAsked):
     """Put aside the record of the cluster of this name, whose framework Mesos has removed."""
 
     cluster: str
+
+
+@frozen(kw_only=True)
+class CloseAsked(OperatorAsked):
+    """Stop all writes, store the rest of the change log, and mark it as closed."""
+
+
+@frozen(kw_only=True)
+class ReopenAsked(OperatorAsked):
+    """Remove the closed mark and allow writes; with `force`, even if the mark stays."""
+
+    force: bool = False
 
 
 @frozen(kw_only=True)

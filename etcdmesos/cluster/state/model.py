@@ -22,6 +22,7 @@ from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.views import (
     AdoptionView,
     BackupView,
+    ClosingView,
     ComparisonView,
     DefragRun,
     DrillView,
@@ -422,6 +423,7 @@ class Model(Stateful):
     drills: DrillView = field(factory=DrillView)
     follower: Follower = field(factory=Follower)
     follower_wakes_at: float | None = None
+    closing: ClosingView = field(factory=ClosingView)
     comparison: ComparisonView = field(factory=ComparisonView)
     defrag: DefragRun | None = None
     """The last or present run that frees space in etcd."""

@@ -16,6 +16,7 @@ from attrs import evolve, frozen
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
 from etcdmesos.backups.source import Source
+from etcdmesos.cluster.closing.record import Closure
 from etcdmesos.cluster.moving.record import LeftOutside, Move, MoveStage, Outside
 from etcdmesos.cluster.reseed.record import Reseed, Reseeded
 from etcdmesos.cluster.restore.record import Point, Restore, Restored
@@ -432,6 +433,8 @@ class Record:
     corrupt_removed: str = ""
     """The corrupt member that was removed last, until the cluster is healthy and without alarm."""
     pause: Pause | None = None
+    closure: Closure | None = None
+    """Earlier schedulers refuse a record that has one; they would take its alarm for corruption."""
     rollout: Rollout | None = None
     move: Move | None = None
     """The cluster is on its way in or out."""
@@ -580,25 +583,29 @@ _converter.register_unstructure_hook(
 )
 
 
-_restored_as_text = make_dict_unstructure_fn(Restored, _converter, before=_later)
+_restored_as_text = make_dict_unstructure_fn(Restored, _converter, before=_later, former=_later)
 _restored_of_text = make_dict_structure_fn(Restored, _converter)
 _BACKUP = "backup "
 """Before the name of a backup among the places where a former cluster is."""
+_FORMER = "the former cluster was "
+"""Before the value of `former`, in the same list."""
 
 
 def _write_restored(one: Restored) -> Stored:
-    """`before` is put into `past`: the record tells of a cluster that was set back for years, and
-    earlier schedulers show what is in `past`, but refuse a field that they do not know."""
+    """`before` and `former` are put into `past`: the record keeps a restore for years, and earlier
+    schedulers show what is in `past`, but refuse a field that they do not know."""
     past = (*one.past, f"{_BACKUP}{one.before}") if one.before else one.past
-    return _restored_as_text(evolve(one, past=past, before=""))
+    past = (*past, f"{_FORMER}{one.former}") if one.former else past
+    return _restored_as_text(evolve(one, past=past, before="", former=""))
 
 
 def _read_restored(stored: Stored, kind: type[Restored]) -> Restored:
     one = _restored_of_text(stored, kind)
-    *places, last = one.past or ("",)
-    if not last.startswith(_BACKUP):
-        return one
-    return evolve(one, past=tuple(places), before=last.removeprefix(_BACKUP))
+    if one.past and one.past[-1].startswith(_FORMER):
+        one = evolve(one, past=one.past[:-1], former=one.past[-1].removeprefix(_FORMER))
+    if one.past and one.past[-1].startswith(_BACKUP):
+        one = evolve(one, past=one.past[:-1], before=one.past[-1].removeprefix(_BACKUP))
+    return one
 
 
 _converter.register_unstructure_hook(Restored, _write_restored)
@@ -613,6 +620,7 @@ _converter.register_unstructure_hook(
         starts_from=_later,
         leftovers=_later,
         corrupt_removed=_later,
+        closure=_later,
     ),
 )
 

@@ -313,3 +313,15 @@ class AdoptionView:
     found_at: float = 0.0
     failure: str = ""
     """Why nothing was found."""
+
+
+@frozen(kw_only=True)
+class ClosingView:
+    """How etcd answered about the alarm that closes the cluster."""
+
+    failure: str = ""
+    """Why the last request failed."""
+    refusal: str = ""
+    """Why closing was given up."""
+    disarm_answered: bool = False
+    """Whether etcd has answered the request to disarm it, since reopening began."""

@@ -28,6 +28,7 @@ class HistoryKind(enum.Enum):
     CHANGE = "change"
     RESEED = "reseed"
     RESTORE = "restore"
+    CLOSURE = "closure"
     LEFTOVER = "leftover"
     BACKUP = "backup"
     DEFRAG = "defrag"

@@ -12,6 +12,7 @@ from attrs import Factory, field, frozen
 
 from etcdmesos.cluster.backups.drills import drill_trouble
 from etcdmesos.cluster.backups.schedule import trouble
+from etcdmesos.cluster.closing.alarm import is_closing
 from etcdmesos.cluster.corruption.alarm import next_step
 from etcdmesos.cluster.corruption.comparing import not_compared
 from etcdmesos.cluster.health import assessment
@@ -32,6 +33,7 @@ from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.cluster.state.views import RISES, WINDOW
 from etcdmesos.cluster.status.change_log import log_trouble
+from etcdmesos.cluster.status.closing import of_the_closure
 from etcdmesos.cluster.status.corruption import corruption
 from etcdmesos.cluster.status.disks import slow_disks
 from etcdmesos.cluster.status.leftovers import lost_writes
@@ -66,6 +68,7 @@ class FindingKind(enum.Enum):
     NEAR_QUOTA = "near_quota"
     NOSPACE = "nospace"
     CORRUPT = "corrupt"
+    CLOSED = "closed"
     NOT_COMPARED = "not_compared"
     NO_ACCESS = "no_access"
     BACKUP = "backup"
@@ -107,6 +110,7 @@ def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
         *_of_those_that_do_not_serve(model, state, now),
         *_of_those_out_of_sight(model, state),
         *_of_the_learner(model, now),
+        *(_finding(FindingKind.CLOSED, r) for r in filter(None, [of_the_closure(model, now)])),
         *_of_corruption(model),
         *_of_alarms(model, state),
         *(_finding(FindingKind.NEAR_QUOTA, r, name) for name, r in nearly_full(model, state, now)),
@@ -222,7 +226,11 @@ _ALARMS = {
 def _of_alarms(model: Model, state: Assessment) -> Iterator[Finding]:
     by_id = {member.id: member.name for member in model.record.members if member.id}
     named = {alarm.kind for alarm in state.alarms if alarm.member_id != UNKNOWN}
+    if model.record.closure is not None:
+        named.add(assessment.CORRUPT)
     for alarm in state.alarms:
+        if is_closing(alarm):
+            continue
         unknown = alarm.member_id == UNKNOWN
         # A member that does not know our token yet tells no more than that there is one.
         if alarm.kind in _ALARMS and not (unknown and alarm.kind in named):

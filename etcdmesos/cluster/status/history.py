@@ -34,6 +34,7 @@ from etcdmesos.cluster.state.events import (
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Change, Member, Record, Step
 from etcdmesos.cluster.status.backups import backup_news
+from etcdmesos.cluster.status.closing import closure_news
 from etcdmesos.cluster.status.corruption import corruption_news
 from etcdmesos.cluster.status.disks import slow_leader_news
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
@@ -48,7 +49,7 @@ from etcdmesos.statemachine.step import Step as Taken
 _LEADERSHIP = (LeadershipGained, LeadershipSuspended, LeadershipLost, LeaderSeen)
 _MASTER = (Subscribed, Disconnected, FrameworkRefused)
 _RECORD = (RecordUnavailable, RecordPutAside, SaveFailed)
-_WITH_OR_WITHOUT_QUORUM = ("degraded", "reconfiguring", "paused")
+_WITH_OR_WITHOUT_QUORUM = ("degraded", "reconfiguring", "paused", "closed")
 _STEPS = {
     Step.ADDING: "being added",
     Step.LAUNCHING: "being launched",
@@ -71,6 +72,7 @@ def history_of(
         *_asked(step),
         *_backed_up(before, step.model),
         *_restored(event, before, step.model),
+        *closure_news(before, step.model, now),
         *_of_newcomers(before, step.model),
         *_defragmented(before, step.model),
         *slow_leader_news(before, step.model),

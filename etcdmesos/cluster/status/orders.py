@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from attrs import fields, frozen
 
 from etcdmesos.backups.source import shown
+from etcdmesos.cluster.closing.record import ClosureStage
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.rollout.running import UNDONE, outdated
 from etcdmesos.cluster.safety.operations import Operation, in_progress
@@ -218,6 +219,21 @@ def _restored(order: Order, _before: Model, after: Model, now: float) -> End | N
     return f"it was given up: {given_up.failure}" if given_up else "it was given up", True
 
 
+def _closed(_order: Order, _before: Model, after: Model, _now: float) -> End | None:
+    closure = after.record.closure
+    if closure is None or closure.reopening:
+        return f"it was given up: {after.closing.refusal or 'the cluster is reopened'}", True
+    done = closure.stage is ClosureStage.CLOSED
+    return (f"closed at revision {closure.revision}", False) if done else None
+
+
+def _reopened(_order: Order, _before: Model, after: Model, _now: float) -> End | None:
+    closure = after.record.closure
+    if closure is None:
+        return "the cluster is open", False
+    return None if closure.reopening else ("the cluster is closed again", True)
+
+
 def _uninstalled(_order: Order, _before: Model, after: Model, _now: float) -> End | None:
     return ("Mesos has removed the framework", False) if after.framework_is_over else None
 
@@ -231,9 +247,11 @@ _NOT_KNOWN = ("its scheduler ended before it did", True)
 
 _ENDS: Mapping[str, Callable[[Order, Model, Model, float], End | None]] = {
     "backup": _backed_up,
+    "close": _closed,
     "defrag": _defragmented,
     "move-leader": _led,
     "pause": _paused,
+    "reopen": _reopened,
     "replace": _replaced,
     "reseed": _reseeded,
     "resize": _resized,

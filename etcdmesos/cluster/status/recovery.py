@@ -24,7 +24,15 @@ from etcdmesos.cluster.reseed.safety import watched
 from etcdmesos.cluster.reseed.seed import unverified
 from etcdmesos.cluster.reseed.stages import next_in_hold, overdue
 from etcdmesos.cluster.restore.permission import awaits_answer, unable
-from etcdmesos.cluster.restore.record import SKIPPED, Point, Restore, Restored, RestoreStage
+from etcdmesos.cluster.restore.record import (
+    CLOSED,
+    NOT_CLOSED,
+    SKIPPED,
+    Point,
+    Restore,
+    Restored,
+    RestoreStage,
+)
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import (
     BeginReseed,
@@ -318,9 +326,16 @@ def of_a_restore(one: Restored) -> str:
     lost = f"; the highest revision ever seen was {seen}" if seen else ""
     back = f"; `restore {one.before} -over-living` leads back" if one.before else ""
     twice = "" if one.bump else "; clients may see some revisions twice"
+    missing = f"writes after revision {one.revision} are missing"
+    if one.former == CLOSED:
+        missing = (
+            f"it has every write of the old cluster, which was closed at revision {one.revision}"
+        )
+    elif one.former == NOT_CLOSED:
+        missing += ", and the old cluster may still be taking writes: make sure that it is down"
     return (
-        f"{iso(one.at)}: restored from {one.source} of {iso(one.taken_at)}, {by}; writes after "
-        f"revision {one.revision} are missing{lost}{twice}{back}{mark}{skipped}"
+        f"{iso(one.at)}: restored from {one.source} of {iso(one.taken_at)}, {by}; "
+        f"{missing}{lost}{twice}{back}{mark}{skipped}"
     )
 
 
@@ -425,4 +440,4 @@ def _unused(after: Model) -> Iterator[tuple[str, bool]]:
 def _succeeded(before: Record, after: Record) -> Iterator[tuple[str, bool]]:
     for one in after.restores[-1:]:
         if before.restores[-1:] != (one,):
-            yield of_a_restore(one), True
+            yield of_a_restore(one), one.former != CLOSED

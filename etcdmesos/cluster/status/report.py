@@ -21,6 +21,7 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.status import backups, leftovers, progress
 from etcdmesos.cluster.status import recovery as restoring
 from etcdmesos.cluster.status import recovery as telling
+from etcdmesos.cluster.status.closing import closure_stats
 from etcdmesos.cluster.status.corruption import comparison_stats
 from etcdmesos.cluster.status.findings import Finding, findings
 from etcdmesos.cluster.status.moving import outside
@@ -64,6 +65,7 @@ def stats(model: Model, now: float) -> dict[str, Any]:
         "highest_revision": highest_revision(model),
         **telling.reseed_stats(model, now),
         **restoring.restore_stats(model),
+        "closure": closure_stats(model, now),
         "backups": backups.backup_stats(model, now),
         "comparison": comparison_stats(model),
         "defrag": progress.defrag_stats(model),

@@ -39,6 +39,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.backups import remedy
+from etcdmesos.cluster.status.closing import of_the_closure
 from etcdmesos.cluster.status.findings import FindingKind, findings
 from etcdmesos.cluster.status.leftovers import of_the_room
 from etcdmesos.cluster.status.moving import of_the_adoption, of_the_move
@@ -295,6 +296,15 @@ def _paused(model: Model, now: float) -> Iterator[Reason]:
     yield from _found(model, state, now)
 
 
+def _closed(model: Model, now: float) -> Iterator[Reason]:
+    state, closure = assess(model, now), of_the_closure(model, now)
+    yield from filter(None, [closure])
+    if not state.healthy:
+        yield _counted(model, state, now)
+    yield from _of_rooms(model)
+    yield from (reason for reason in _found(model, state, now) if reason != closure)
+
+
 def _lost(model: Model, now: float) -> Iterator[Reason]:
     if (lacking := out_of_use(model, now)) is not None:
         yield lacking
@@ -318,6 +328,7 @@ _REASONS: Mapping[str, Callable[[Model, float], Iterable[Reason]]] = {
     "reseeding": of_the_attempt,
     "restoring": of_the_restore,
     "paused": _paused,
+    "closed": _closed,
     "lost": _lost,
     "uninstalling": _uninstalling,
 }

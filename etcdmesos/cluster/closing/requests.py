@@ -1,0 +1,140 @@
+"""The operator's commands `close` and `reopen`: when they are refused, and what they would do."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from etcdmesos.cluster.backups.drills import last_drill
+from etcdmesos.cluster.closing.alarm import is_closing
+from etcdmesos.cluster.closing.decisions import CLOSURE, CloseOrdered, ReopenForced, ReopenOrdered
+from etcdmesos.cluster.corruption.comparing import disagree, suspected
+from etcdmesos.cluster.cutover import revision_of
+from etcdmesos.cluster.decisions import decide, refused_in
+from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.observe.operator import accepted, not_now, refused
+from etcdmesos.cluster.reason import mebibytes
+from etcdmesos.cluster.rollout.given import quota_of
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import BeginClosing
+from etcdmesos.cluster.safety.operations import closed
+from etcdmesos.cluster.state.events import CloseAsked, ReopenAsked
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.follower.controller import why_backup
+from etcdmesos.statemachine.context import event_of
+
+NO_LOG = "there is no change log: that needs -backup-url, and a -change-log-interval above 0"
+TWO_CLUSTERS = (
+    "if a cluster was restored from this one, two clusters take writes from now on, and their "
+    "data cannot be merged: shut one of them down"
+)
+MARK_STAYS = "until the target takes a segment again, a restore wrongly reports no missing writes"
+ROOM = 10 * 1024 * 1024
+"""Free bytes of quota, for the largest request.  One that exceeds the quota raises NOSPACE, and
+that alarm replaces the closing one and allows deletes again."""
+
+
+def take_close(context: Context) -> Context:
+    """Save that the cluster is to be closed."""
+    if objection := not_now(context) or objection_to_closing(context.model, context.now):
+        return refused(context, objection)
+    said = "stops all writes, stores the rest of the change log, and marks it as closed"
+    return accepted(decide(CLOSURE, context, CloseOrdered()), said)
+
+
+def take_reopen(context: Context) -> Context:
+    """Save that the cluster is to take writes again."""
+    force, model = event_of(context, ReopenAsked).force, context.model
+    if objection := not_now(context) or objection_to_reopening(model, force=force):
+        return refused(context, objection)
+    if model.record.closure is None:
+        return accepted(context, "nothing to do: the cluster is not closed")
+    if force:
+        said = f"allows writes at once; warning: {MARK_STAYS}; {TWO_CLUSTERS}"
+        return accepted(decide(CLOSURE, context, ReopenForced()), said)
+    said = f"removes the closed mark at the target, then allows writes; warning: {TWO_CLUSTERS}"
+    return accepted(decide(CLOSURE, context, ReopenOrdered()), said)
+
+
+def objection_to_closing(model: Model, now: float) -> str:
+    """Why the cluster cannot be closed; "" if it can be, or is closed already."""
+    if closed(model):
+        return ""
+    if not model.settings.change_log:
+        return NO_LOG
+    objection = gate.objection(model, BeginClosing(), now)
+    problem = str(objection or "") or _of_the_data(model, now) or _of_the_target(model)
+    return f"the cluster cannot be closed now: {problem}" if problem else ""
+
+
+def objection_to_reopening(model: Model, *, force: bool) -> str:
+    """Why the cluster cannot be reopened; "" if it can be."""
+    if force or model.settings.change_log or not closed(model):
+        return ""
+    return f"the closed mark cannot be removed, as {NO_LOG}; reopen -force leaves it"
+
+
+def _of_the_data(model: Model, now: float) -> str:
+    members = model.record.members
+    for alarm in assess(model, now).alarms:
+        if not is_closing(alarm):
+            return f"etcd has raised {alarm.kind}; repair that first"
+    if disagree(model) or any(suspected(model, member) for member in members):
+        return "the members' data differs; wait until the corrupt member is replaced"
+    for member in members:
+        latest = model.view(member.name).latest
+        if latest is not None and latest.db_size + ROOM > quota_of(member, model.settings):
+            room = mebibytes(ROOM)
+            return f"{member.name} is within {room} of its quota; run etcd-mesos-ctl defrag"
+    return ""
+
+
+def _of_the_target(model: Model) -> str:
+    follower, drill = model.follower, last_drill(model)
+    if follower.store_failure or model.backups.failures:
+        return f"the backup target is failing: {follower.store_failure or model.backups.failure}"
+    if follower.read_failure:
+        return f"the changes cannot be read: {follower.read_failure}"
+    if follower.base is None or follower.cluster_id != model.record.cluster_id:
+        return "the change log has not started yet; try again after the first backup"
+    if drill is not None and drill.backup == follower.base.name and not drill.flawless:
+        return f"{drill.backup} failed its drill; run etcd-mesos-ctl backup now"
+    return ""
+
+
+def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
+    """What `close` would do now."""
+    why_not = refused_in(model.phase, CloseAsked) or objection_to_closing(model, now)
+    closure, follower = model.record.closure, model.follower
+    if why_not:
+        return _nothing(why_not)
+    if closure is not None and closure.closed_at:
+        return {"refused": "", "lines": [f"writes have stopped at revision {closure.revision}"]}
+    revision = max(revision_of(model, member) for member in model.record.members)
+    need = why_backup(follower, closing=True)
+    backup = f", and a new backup is taken, as {need}" if need else ""
+    lines = [
+        f"the cluster has revision {revision}, and the target has revision {follower.end}",
+        "1. an alarm makes every member reject writes, and leases no longer expire; reads go on",
+        f"2. the rest of the change log is stored{backup}",
+        "3. the log is marked as closed, so that -restore-from can tell that it has every write",
+        "no member is replaced and nothing is reseeded or restored until etcd-mesos-ctl reopen",
+    ]
+    return {"refused": "", "lines": lines}
+
+
+def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
+    """What `reopen` would do now."""
+    why_not = refused_in(model.phase, ReopenAsked) or objection_to_reopening(model, force=force)
+    if why_not or model.record.closure is None:
+        return _nothing(why_not or "the cluster is not closed")
+    mark = f"may stay: {MARK_STAYS}" if force else "is removed"
+    lines = [
+        f"1. the closed mark at the target {mark}",
+        "2. the alarm is disarmed: clients can write, and leases expire again",
+        f"warning: {TWO_CLUSTERS}",
+    ]
+    return {"refused": "", "lines": lines}
+
+
+def _nothing(why: str) -> dict[str, Any]:
+    return {"refused": why, "lines": [f"nothing would be done: {why}"]}
