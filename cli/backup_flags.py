@@ -13,6 +13,7 @@ from urllib.parse import unquote, urlsplit
 
 from attrs import evolve
 
+from etcdmesos.adapters import moments
 from etcdmesos.adapters.backups.choose import Access, TargetUrl
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source, shown
@@ -72,6 +73,9 @@ RESTORE_FLAGS = (
            "a restore; needs room for twice the database", unset="the temporary folder"),
     f.Flag("restore-from", f.address, "", "start a new cluster from a backup: latest, the address "
            "of any cluster's backup, or file:///path of a snapshot or data directory on this host"),
+    f.Flag("restore-at", f.text, "", f"the moment that -restore-from restores: {moments.FORMS}",
+           needs="restore-from", takes="MOMENT",
+           unset="for latest, the end of the change log; else the snapshot"),
     f.Flag(RESTORE_CREDENTIALS, f.text, "", "like -backup-credentials-file, if -restore-from is "
            "not at -backup-url"),
     f.Flag("restore-policy", f.OneOf(("auto", "manual")), "manual", "when all members are dead: "
@@ -186,11 +190,27 @@ def restore_settings(values: Mapping[str, Any]) -> RestoreSettings:
             elsewhere(values, source.folder)
     except BadUsage as error:
         raise BadUsage(f"-restore-from={shown(text)}: {error}") from None
-    return RestoreSettings(
+    restore = RestoreSettings(
         source=source,
         automatic=values["restore_policy"] == "auto",
         older=values["restore_older"],
     )
+    return _at_moment(restore, values["restore_at"])
+
+
+def _at_moment(restore: RestoreSettings, text: str) -> RestoreSettings:
+    """`restore` with the moment of -restore-at, which is resolved now.  Raises BadUsage."""
+    if not text or restore.source is None:
+        return restore
+    try:
+        typed = moments.moment(text)
+    except moments.ClockChange as error:
+        # That depends on the day, and must not keep an existing cluster's scheduler from starting.
+        source = evolve(restore.source, at=error.near)
+        return evolve(restore, source=source, refusal=f"-restore-at: {error}")
+    except ValueError as error:
+        raise BadUsage(f"-restore-at: {error}") from None
+    return evolve(restore, source=evolve(restore.source, at=typed.moment), meaning=typed.meaning)
 
 
 def _check_endpoint(text: str) -> None:

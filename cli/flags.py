@@ -119,6 +119,8 @@ class Flag:
     """The heading under which -help shows it."""
     short: str = ""
     """One letter that stands for the name."""
+    takes: str = ""
+    """What -help calls the value, if its kind does not say that."""
 
     @property
     def key(self) -> str:
@@ -185,6 +187,7 @@ def parse(
     for word in words:
         count = "?" if word.endswith("?") else "+" if word.endswith("...") else None
         parser.add_argument(named(word), metavar=named(word).upper(), nargs=count)
+    arguments = _with_negative_values(flags, arguments)
     if words:
         arguments = _apart_from_words(flags, arguments)
     given = vars(parser.parse_intermixed_args(list(arguments)))
@@ -215,6 +218,18 @@ def variables(environment: Mapping[str, str]) -> dict[str, str]:
             quoted = len(value) > 1 and value[0] == value[-1] and value[0] in "\"'"
             settings[name] = value[1:-1] if quoted else value
     return settings
+
+
+def _with_negative_values(flags: Iterable[Flag], arguments: Sequence[str]) -> list[str]:
+    """`arguments` with `-at -10m` as `-at=-10m`: argparse would take the value for a flag."""
+    takers = {name for flag in flags if flag.kind is not boolean for name in flag.written}
+    joined: list[str] = []
+    for argument in arguments:
+        if joined and joined[-1] in takers and re.match(r"-\.?\d", argument):
+            joined[-1] += f"={argument}"
+        else:
+            joined.append(argument)
+    return joined
 
 
 def _apart_from_words(flags: Iterable[Flag], arguments: Sequence[str]) -> list[str]:
@@ -410,7 +425,8 @@ def _described(flag: Flag) -> list[str]:
 
 def wanted(flag: Flag) -> str:
     """The kind of value that a flag takes."""
-    return "|".join(getattr(flag.kind, "words", ())) or _WANTED.get(flag.kind, "VALUE")
+    words = "|".join(getattr(flag.kind, "words", ()))
+    return flag.takes or words or _WANTED.get(flag.kind, "VALUE")
 
 
 def default(flag: Flag) -> str:

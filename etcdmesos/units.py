@@ -100,3 +100,9 @@ def iso(unix_time: float) -> str:
     """
     moment = datetime.fromtimestamp(min(max(int(unix_time), _FIRST), _LAST), UTC)
     return moment.isoformat().replace("+00:00", "Z")
+
+
+def iso_ms(unix_time: float) -> str:
+    """Like `iso`, but with milliseconds unless they are zero: 2026-11-22T21:00:00.250Z."""
+    seconds, milliseconds = divmod(round(unix_time * 1e6) // 1000, 1000)
+    return f"{iso(seconds)[:-1]}.{milliseconds:03}Z" if milliseconds else iso(seconds)

@@ -250,6 +250,7 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
         environment,
         command.words,
     )
+    values["arguments"] = tuple(arguments)  # for advice that repeats the command
     from .connection import admin_client
     from .output import Output
 

@@ -11,38 +11,32 @@ import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
-from urllib.parse import unquote
 
 from attrs import asdict
 
-from etcdmesos.adapters.backups.choose import opener
+from etcdmesos.adapters import moments
 from etcdmesos.adapters.backups.drill import Rehearsal, Tools, rehearse
 from etcdmesos.adapters.backups.library import Library
 from etcdmesos.backups.drill import Drill, NotRestorable, described
-from etcdmesos.backups.manifest import Manifest, is_name
-from etcdmesos.backups.source import LATEST
-from etcdmesos.cli import backup_flags, encryption_flags, programs
+from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cli import flags as f
+from etcdmesos.cli import programs
 from etcdmesos.cli.logs import BOLD, RED, complain
-from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.units import iso
+from etcdmesos.errors import BadUsage
+from etcdmesos.units import iso, iso_ms
 
-from .client import AdminClient, NoAnswer
+from . import target
+from .client import AdminClient
 from .operations import backup_now
 from .output import Line, Output, table
+from .target import NO_TARGET, NoBackup, opened
 
 Values = Mapping[str, Any]
 
-PLACE_FLAGS = (
-    *backup_flags.TARGET_FLAGS,
-    encryption_flags.PRIVATE,
-    f.Flag("cluster-name", f.text, "default", "the cluster's name, with -backup-url"),
-    f.Flag("seconds", f.duration, 3600.0, "how long it may take to read a backup"),
-    f.Flag("work-dir", f.text, "", "folder to restore in, by default a temporary one"),
-)  # fmt: skip
-"""For commands that read a backup on this machine."""
 FLAGS = (
-    *PLACE_FLAGS,
+    f.Flag("at", moments.moment, None, f"fetch, verify: the moment, which is {moments.FORMS}",
+           takes="MOMENT"),
+    *target.READING_FLAGS,
     f.Flag("backup", f.text, "", "the same as NAME"),
     f.Flag("wait", f.boolean, False, "now: show the progress, and return when it is complete"),
     f.Flag("to", f.text, "", "fetch: the file to write"),
@@ -64,13 +58,6 @@ COLUMNS = {
 """A backup's name contains its time and generation."""
 
 
-NO_TARGET = "this scheduler takes no backups: start it with -backup-url"
-
-
-class NoBackup(EtcdMesosError):
-    """There is nothing to be verified."""
-
-
 def backup(client: AdminClient, values: Values, output: Output) -> None:
     """What `values["action"]` says.  Raises EtcdMesosError."""
     action = ACTIONS.get(values["action"])
@@ -80,7 +67,10 @@ def backup(client: AdminClient, values: Values, output: Output) -> None:
         if action not in (_verify, _fetch):
             raise BadUsage(f"backup {values['action']} {values['name']:.80}: takes no name")
         values = {**values, "backup": values["name"]}
-    action(client, values, output)
+    if values["at"] and action not in (_verify, _fetch):
+        raise BadUsage(f"backup {values['action']} takes no -at")
+    with target.with_advice(values):
+        action(client, values, output)
 
 
 def _list(client: AdminClient, values: Values, output: Output) -> None:
@@ -158,10 +148,8 @@ def _whose(backup: Mapping[str, Any]) -> str:
 
 def _verify(client: AdminClient, values: Values, output: Output) -> None:
     """Read it back, and with -restore, restore it on this machine."""
-    values = located(client, values)
-    library = opened(values)
-    manifest = wanted(library, values)
-    output.note(f"{manifest.name}: revision {manifest.revision}, {manifest.size} bytes")
+    folder, route = target.find(client, values, output, values["backup"], snapshot_alone=True)
+    library, manifest = folder.library, route.base
     if values["restore"]:
         found = _tried_out(library, manifest, values)
         told = {"name": manifest.name, **asdict(found)}
@@ -184,15 +172,20 @@ def _fetch(client: AdminClient, values: Values, output: Output) -> None:
     path = Path(values["to"])
     if not values["to"] or path.exists():
         raise BadUsage("-to=FILE: give the name of a file that does not exist yet")
-    values = located(client, values)
-    library = opened(values)
-    manifest = wanted(library, values)
+    folder, route = target.find(client, values, output, values["backup"])
     try:
-        library.fetch(manifest, path, seconds=values["seconds"])
+        made = target.write(folder, route, path, values, output)
     except OSError as error:
         raise NoBackup(f"-to={path}: {error.strerror or error}") from None
-    said = f"{manifest.name}: {manifest.size} bytes at revision {manifest.revision} in {path}"
-    output.show({"name": manifest.name, "file": str(path)}, [Line(said)])
+    name = route.base.name
+    told = {
+        "name": name,
+        "file": str(path),
+        "revision": made.revision,
+        "as_of": iso_ms(route.at) if route.at else None,
+        "caveat": made.caveat,
+    }
+    output.show(told, [Line(f"{name}: {made.size} bytes at revision {made.revision} in {path}")])
 
 
 def _tried_out(library: Library, manifest: Manifest, values: Values) -> Rehearsal:
@@ -216,59 +209,6 @@ def _good(found: Rehearsal) -> str:
         f"{found.fetch_seconds:.1f} s, restored in {found.restore_seconds:.1f} s, served after "
         f"another {found.start_seconds:.1f} s; its hash {hashed}"
     )
-
-
-def wanted(library: Library, values: Values) -> Manifest:
-    """The backup that `values` name, or the newest.  Raises BadUsage and NoBackup."""
-    name = "" if values["backup"] == LATEST else values["backup"]
-    if name and not is_name(name):
-        raise BadUsage(f"{name}: is not the name of a backup; `backup list` shows them")
-    catalogue = library.catalogue()
-    found = [m for m in catalogue.backups if m.name == name or not (name or m.leftover)]
-    if not found:
-        raise NoBackup(f"there is no backup {name}".rstrip() + f" of {values['cluster_name']}")
-    drill = catalogue.drills.get(found[0].name)
-    if drill is not None and not drill.passed and not name:
-        raise NoBackup(f"{drill.backup} {drill.result}: name the backup that you want")
-    return found[0]
-
-
-def located(client: AdminClient, values: Values) -> Values:
-    """`values` with the place of the backups, by the scheduler unless it is given."""
-    if values["backup_url"]:
-        return values
-    try:
-        told = client.get("backups")
-        cluster = client.get("status")["cluster_name"]
-    except NoAnswer as error:
-        instead = "without a scheduler, give -backup-url and -cluster-name"
-        raise NoAnswer(f"{error}; {instead}") from None
-    if told["target"] is None:
-        raise NoBackup(NO_TARGET)
-    place = {"backup_url": told["target"], "cluster_name": cluster}
-    return {**_as_the_scheduler(told, values), **place}
-
-
-def elsewhere(client: AdminClient, values: Values, folder: str) -> Values:
-    """`values` with the place of the backups in `folder`, the address of any cluster's.  S3 is
-    where the scheduler has it, which finds the same address there."""
-    target, _, cluster = folder.rpartition("/")
-    if target.startswith("s3://"):
-        values = _as_the_scheduler(client.get("backups"), values)
-    return {**values, "backup_url": target, "cluster_name": unquote(cluster)}
-
-
-def _as_the_scheduler(told: Mapping[str, Any], values: Values) -> Values:
-    names = {f"backup_{name}": told.get(name, "") for name in ("s3_endpoint", "s3_region")}
-    return {**values, **{name: values[name] or theirs for name, theirs in names.items()}}
-
-
-def opened(values: Values) -> Library:
-    """The backups at the place that `values` name.  Raises BadUsage."""
-    access = backup_flags.access(values)
-    assert access is not None
-    cluster, keys = values["cluster_name"], encryption_flags.private_keys(values)
-    return Library(opener(access, cluster)(), cluster, time.time, keys)  # noqa: TID251
 
 
 ACTIONS: Mapping[str, Callable[[AdminClient, Values, Output], None]] = {

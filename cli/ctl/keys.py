@@ -15,20 +15,22 @@ from typing import Any
 from etcdmesos.adapters.backups.age import NotDecrypted
 from etcdmesos.adapters.backups.decrypted_file import in_plaintext
 from etcdmesos.adapters.backups.library import named
+from etcdmesos.adapters.backups.rebuild import NotInSnapshot, move_back
 from etcdmesos.adapters.certificates.identity import Who, of_files
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.backups.keys import Names, Progress
-from etcdmesos.backups.manifest import is_name
-from etcdmesos.backups.source import LATEST
+from etcdmesos.backups.manifest import MANIFEST, is_name
+from etcdmesos.backups.moment import END
+from etcdmesos.backups.source import LATEST, SNAPSHOT_ALONE
 from etcdmesos.cli import encryption_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import YELLOW
 from etcdmesos.cli.secret_file import read_user
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
-from .backup import PLACE_FLAGS, elsewhere, located, opened, wanted
+from . import target
 from .client import AdminClient
 from .output import Line, Output
 from .status import serving_urls
@@ -36,7 +38,7 @@ from .status import serving_urls
 Values = Mapping[str, Any]
 
 ACCESS_FLAGS = (
-    *PLACE_FLAGS,
+    *target.READING_FLAGS,
     f.Flag("etcd-credentials-file", f.text, "", "file with user:password, if etcd has users"),
     f.Flag("ca-cert-file", f.text, "", "for members with TLS: certificate of their authority"),
     f.Flag("cert-file", f.text, "", "a certificate made by client-cert"),
@@ -76,29 +78,59 @@ class Teller:
 
 @contextmanager
 def snapshot_file(client: AdminClient, values: Values, output: Output) -> Iterator[Path]:
-    """The file to read: the one that was named, or a backup that is fetched."""
+    """The file to read: the one that was named, or a backup that is fetched; at the moment of -at,
+    if there is one."""
     text = values["source"] or LATEST
-    path, last = named(text.removeprefix("file://")), text.rpartition("/")[2]
-    if text.startswith("file://") and (path.exists() or not (last == LATEST or is_name(last))):
-        with local_snapshot(path, values) as plain:
-            yield plain
+    if (file := snapshot_named(text, values)) is not None:
+        with local_snapshot(file, values) as plain, _moved_back(plain, values, output) as path:
+            yield path
         return
-    if "://" in text:
-        folder, _, text = text.rpartition("/")
-        values = elsewhere(client, values, folder)
-    values = {**located(client, values), "backup": "" if text == LATEST else text}
-    found = opened(values)
-    manifest = wanted(found, values)
-    output.note(f"{manifest.name}: revision {manifest.revision}, {manifest.size} bytes")
+    values, name = target.of_source(client, values, text)
+    with target.with_advice(values):
+        folder, route = target.find(client, values, output, name, snapshot_alone=True)
+        by_default = name == LATEST and not values.get("at")
+        if by_default and folder.timeline.end(route.base) > route.base.revision:
+            output.note(SNAPSHOT_ALONE)
+        with _scratch_file(values) as path:
+            target.write(folder, route, path, values, output)
+            yield path
+
+
+def snapshot_named(text: str, values: Values) -> Path | None:
+    """The file that `text` names; None if it means a backup in a cluster's folder."""
+    if not text.startswith("file://"):
+        return None
+    path, last = named(text.removeprefix("file://")), text.rpartition("/")[2]
+    if values.get("at") and is_name(path.stem) and path.with_suffix(MANIFEST).exists():
+        return None
+    return path if path.exists() or not (last == LATEST or is_name(last)) else None
+
+
+@contextmanager
+def _scratch_file(values: Values) -> Iterator[Path]:
     try:
         with tempfile.TemporaryDirectory(
             prefix="etcd-mesos-restore-", dir=values["work_dir"] or None
         ) as folder:
-            path = Path(folder) / "snapshot.db"
-            found.fetch(manifest, path, seconds=values["seconds"])
-            yield path
+            yield Path(folder) / "snapshot.db"
     except OSError as error:
         raise NotPutBack(f"fetching the backup: {error.strerror or error}") from None
+
+
+@contextmanager
+def _moved_back(snapshot: Path, values: Values, output: Output) -> Iterator[Path]:
+    """`snapshot` at the revision of -at."""
+    at = target.at_of(values, output)
+    if at is None or at == END:
+        yield snapshot
+        return
+    with _scratch_file(values) as path:
+        try:
+            made = move_back(snapshot, path, at)
+        except NotInSnapshot as error:
+            raise NotPutBack(f"{values['source']} {error}") from None
+        output.note(f"revision {made.revision}, from {values['source']}")
+        yield path
 
 
 @contextmanager

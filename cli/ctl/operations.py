@@ -101,14 +101,53 @@ def release(client: AdminClient, values: Values, output: Output) -> None:
     _ask(client, values, output, Asked("release", {"members": list(values["name"])}))
 
 
-def restore(client: AdminClient, values: Values, output: Output) -> None:
+def restore(client: AdminClient, values: Values, output: Output, told: Mapping[str, Any]) -> None:
     """Restore a cluster from a backup, or show what that would do."""
-    from etcdmesos.backups.source import LATEST  # slow to import for the other commands here
-
-    told = {"source": values["source"] or LATEST, "older": values["older"]}
-    if values["over_living"]:
-        told["over_living"] = True  # schedulers of earlier versions do not know the field
     _ask(client, values, output, Asked("restore", told, outcome=_restored, steps=_doing))
+
+
+def restore_to_moment(
+    client: AdminClient, values: Values, output: Output, told: Mapping[str, Any]
+) -> None:
+    """Restore a cluster to the moment in `told`.  Even without -wait it returns only once the
+    scheduler has chosen a revision."""
+    before = client.get("status")
+    said = client.ask_for("restore", told)
+    output.note(said)
+    restored, choice = _restored(before), dict[str, Any]()
+
+    def chosen(status: Status) -> str | None:
+        now = status["restore"] or {}
+        if now.get("stage") == "failed" and now["source"].endswith(f" at {values['at'].moment}"):
+            raise CutShort(now["failure"])
+        if restored(status) is not None:
+            last = status["restores"][-1]
+            now = {
+                "revision": last["revision"],
+                "backup": last["source"],
+                "as_of": last["taken_at"],
+            }
+        elif not now.get("revision") or now == before["restore"]:
+            return None
+        choice.update(
+            {name: now.get(name, "") for name in ("revision", "backup", "as_of", "caveat")}
+        )
+        return "revision {revision} as of {as_of}, from backup {backup}".format_map(choice)
+
+    text = _wait(client, output, chosen, _failed_attempts)
+    lines = [text, *([f"warning: {choice['caveat']}"] if choice["caveat"] else [])]
+    if values["wait"]:
+        for line in lines:
+            output.note(line)
+        said = _wait(client, output, restored, _doing)
+        lines = [said]
+    output.show({"text": said, **choice}, map(Line, lines))
+
+
+def _failed_attempts(status: Status) -> list[str]:
+    now = status["restore"] or {}
+    retried = now.get("stage") == "choosing" and now.get("failure")
+    return [f"the scheduler will try again: {now['failure']}"] if retried else []
 
 
 def pause(client: AdminClient, values: Values, output: Output) -> None:
@@ -319,11 +358,16 @@ def backup_now(client: AdminClient, values: Values, output: Output) -> None:
     _ask(client, values, output, Asked("backup", {}, outcome=_backed_up, steps=_sent))
 
 
+def dry_run(client: AdminClient, operation: str, told: Mapping[str, Any]) -> dict[str, Any]:
+    """What the scheduler would do."""
+    # A file's name may hold bytes that are not UTF-8.
+    query = urlencode(_in_a_query(told), doseq=True, errors="surrogateescape")
+    return dict(client.get(f"operations/{operation}/dry-run?{query}"))
+
+
 def _ask(client: AdminClient, values: Values, output: Output, asked: Asked) -> None:
     if values.get("dry_run"):
-        # A file's name may hold bytes that are not UTF-8.
-        query = urlencode(_in_a_query(asked.told), doseq=True, errors="surrogateescape")
-        found = client.get(f"operations/{asked.operation}/dry-run?{query}")
+        found = dry_run(client, asked.operation, asked.told)
         output.show(found, map(Line, found["lines"]))
         return
     waits = asked.outcome is not None and values.get("wait")

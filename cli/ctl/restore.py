@@ -9,18 +9,28 @@ import os
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from etcdmesos.adapters import moments
 from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.adapters.etcd.keys import Keys, put_back
 from etcdmesos.backups.keys import Kind, Progress, Wanted
-from etcdmesos.backups.source import LATEST
+from etcdmesos.backups.source import LATEST, NoSuchBackup, Unsound
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import complain
-from etcdmesos.errors import BadUsage
+from etcdmesos.errors import BadUsage, EtcdMesosError
 
-from .client import AdminClient
-from .keys import ACCESS_FLAGS, NotPutBack, Teller, gateways, named_keys, names_of, snapshot_file
-from .operations import restore as restore_cluster
+from . import operations, target
+from .client import AdminClient, Refused
+from .keys import (
+    ACCESS_FLAGS,
+    NotPutBack,
+    Teller,
+    gateways,
+    named_keys,
+    names_of,
+    snapshot_file,
+    snapshot_named,
+)
 from .output import Line, Output
 
 Values = Mapping[str, Any]
@@ -28,6 +38,9 @@ Values = Mapping[str, Any]
 SOURCES = (LATEST,)
 """What the shell offers as the first word."""
 FLAGS = (
+    f.Flag("at", moments.moment, None, f"the moment to restore, which is {moments.FORMS}",
+           unset="for latest after a loss, the end of the change log; else the snapshot",
+           takes="MOMENT"),
     f.Flag("over-living", f.boolean, False, "set a living cluster back, after a backup of it; "
            "nothing is served for some seconds"),
     f.Flag("prefix", f.text, "", "only put back the keys that begin with this, while the cluster "
@@ -48,12 +61,60 @@ def restore(client: AdminClient, values: Values, output: Output) -> None:
     for name in ("delete_newer", "skip_leased"):
         if values[name]:
             raise BadUsage(f"-{name.replace('_', '-')} is for some keys: give their -prefix")
-    if values["backup_private_key_file"]:
+    if values["backup_private_key_file"] and not (values["at"] and values["dry_run"]):
         complain(
             "-backup-private-key-file has no effect without -prefix: the scheduler restores a "
             "whole cluster with its own keys"
         )
-    restore_cluster(client, values, output)
+    told = {"source": values["source"] or LATEST, "older": values["older"]}
+    if values["over_living"]:
+        told["over_living"] = True  # schedulers of earlier versions do not know the field
+    if values["at"] is None:
+        operations.restore(client, values, output, told)
+        return
+    _require_moments(client)
+    at = target.at_of(values, output)
+    told["at"] = values["at"].exact
+    if values["dry_run"]:
+        _dry_run(client, values, output, told)
+        return
+    if at is not None and at.time and "://" not in told["source"]:
+        target.await_log(client, at, output)
+    operations.restore_to_moment(client, values, output, told)
+
+
+def _require_moments(client: AdminClient) -> None:
+    """An earlier scheduler would ignore `at` in a dry run, and describe another restore."""
+    offered = client.get("operations")["operations"]
+    fields = (one["parameters"]["properties"] for one in offered if one["name"] == "restore")
+    if "at" not in next(fields, ()):
+        raise Refused(
+            "this scheduler is too old for -at: upgrade it, or write a snapshot with `backup fetch "
+            "-at` and restore that file"
+        )
+
+
+def _dry_run(client: AdminClient, values: Values, output: Output, told: Mapping[str, Any]) -> None:
+    """The scheduler's dry run, and the revision, for which the target has to be read."""
+    found = operations.dry_run(client, "restore", told)
+    at, revision, lines = values["at"].moment, None, found["lines"]
+    if not found["refused"] and snapshot_named(told["source"], values) is None:
+        try:
+            place, name = target.of_source(client, values, told["source"])
+            folder = target.open_folder(client, place, output, at)
+            source = target.source_named(name, at)
+            route = folder.timeline.route(source, "" if source.name else folder.origin)
+        except (NoSuchBackup, Unsound):
+            with target.with_advice(values):
+                raise
+        except EtcdMesosError as error:
+            lines = [f"the revision is not known, as this machine cannot tell: {error}", *lines]
+        else:
+            revision = route.revision or route.base.revision
+            found["backup"], lines = route.base.name, [target.chosen(route, at), *lines]
+    output.show({**found, "revision": revision, "lines": lines}, map(Line, lines))
+    if found["refused"]:
+        raise Refused(f"{at} would not be restored")
 
 
 def _put_back(client: AdminClient, values: Values, output: Output) -> None:

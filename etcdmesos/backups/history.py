@@ -8,7 +8,7 @@ from attrs import evolve, frozen
 
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.manifest import Manifest, origin_in
-from etcdmesos.units import iso
+from etcdmesos.units import iso_ms
 
 
 def merged(extents: Iterable[Extent]) -> tuple[Extent, ...]:
@@ -54,7 +54,8 @@ class Window:
     closed: bool = False
 
     def __str__(self) -> str:
-        return f"{iso(self.since)} to {iso(self.until)} (revisions {self.first} to {self.last})"
+        times = f"{iso_ms(self.since)} to {iso_ms(self.until)}"
+        return f"{times} (revisions {self.first} to {self.last})"
 
 
 def windows(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from etcdmesos.units import iso
+from etcdmesos.units import iso_ms
 
 
 @frozen(kw_only=True)
@@ -19,7 +19,7 @@ class Moment:
     def __str__(self) -> str:
         if self.revision:
             return f"revision {self.revision}"
-        return iso(self.time) if self.time else "the end of the change log"
+        return iso_ms(self.time) if self.time else "the end of the change log"
 
 
 END = Moment()

@@ -23,6 +23,8 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
 LATEST = "latest"
+SNAPSHOT_ALONE = "without -at, the newest snapshot is used, and not the change log after it"
+"""For a living cluster the end of the log is the present, which would undo nothing."""
 _FILE = "file://"
 _ELSEWHERE = ("s3", "hdfs", "http", "https")
 

@@ -409,6 +409,8 @@ components:
                 by_operator: {type: boolean}
                 backup: {type: string}
                 revision: {type: [integer, "null"]}
+                as_of: {$ref: "#/components/schemas/Moment", description: When the cluster had that revision}
+                caveat: {type: string, description: How the result will differ from the cluster at that moment}
                 generation: {type: integer}
                 attempts: {type: integer}
                 failure: {type: string}

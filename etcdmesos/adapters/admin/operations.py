@@ -11,10 +11,13 @@ import pkgutil
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
+from datetime import UTC
 from typing import Any
 
 from attrs import NOTHING, Attribute, fields, frozen, resolve_types
 
+from etcdmesos.adapters import moments
+from etcdmesos.backups.moment import Moment
 from etcdmesos.cluster.closing.requests import dry_run_of_close, dry_run_of_reopen
 from etcdmesos.cluster.membership import departure
 from etcdmesos.cluster.moving.stages import dry_run_of_move_out
@@ -76,7 +79,7 @@ class Operation:
             "type": "object",
             "properties": {
                 name: {**_SCHEMAS[str(field.type)], "description": self.about[name]}
-                | ({} if field.default is NOTHING else {"default": field.default})
+                | ({} if field.default is NOTHING else {"default": _as_text(field.default)})
                 for name, field in told.items()
             },
             "required": [name for name, field in told.items() if field.default is NOTHING],
@@ -90,7 +93,23 @@ def told_fields(kind: type[OperatorAsked]) -> dict[str, Attribute[Any]]:
     return {one.name: one for one in fields(resolve_types(kind)) if not hasattr(ours, one.name)}
 
 
+def _as_text(default: object) -> object:
+    """No moment is an empty string in the API."""
+    return "" if default is None else default
+
+
+def moment_in(text: str) -> Moment | None:
+    """The field `at`.  A caller does not know this host's time zone, so the default is UTC.  Raises
+    BadUsage."""
+    try:
+        return moments.moment(text, zone=UTC).moment if text else None
+    except ValueError as error:
+        raise BadUsage(f"'at': {error}") from None
+
+
+_MOMENT = Moment | None
 _SCHEMAS: Mapping[str, Mapping[str, Any]] = {
+    str(_MOMENT): {"type": "string"},
     str(str): {"type": "string"},
     str(bool): {"type": "boolean"},
     str(int): {"type": "integer"},
@@ -170,9 +189,14 @@ OPERATIONS = (
             "source": "latest, a backup's name or address, or file:///path on the scheduler's host",
             "older": "if the newest is damaged, use the one before it",
             "over_living": "set a living cluster back, after a backup of it",
+            "at": f"the moment to restore: {moments.FORMS}; a time without a zone is in UTC",
         },
         dry_run=lambda model, now, told: restore_dry_run(
-            model, told["source"], over_living=told["over_living"], now=now
+            model,
+            told["source"],
+            over_living=told["over_living"],
+            now=now,
+            at=moment_in(told["at"]),
         ),
     ),
     Operation(
@@ -399,16 +423,18 @@ def _event(
         if name in told and not _fits(told[name], field.type):
             raise BadUsage(f"{name!r} must be {_IN_JSON[str(field.type)]}")
     values = {name: tuple(v) if type(v) is list else v for name, v in told.items()}
+    values |= {name: moment_in(told[name]) for name in told if wanted[name].type == _MOMENT}
     return kind(number=number, by=by, **values)
 
 
 def _fits(value: object, wanted: object) -> bool:
     if wanted == tuple[str, ...]:
         return isinstance(value, list) and all(type(one) is str for one in value)
-    return type(value) is wanted
+    return type(value) is (str if wanted == _MOMENT else wanted)
 
 
 _IN_JSON = {
+    str(_MOMENT): "a string",
     str(str): "a string",
     str(bool): "true or false",
     str(int): "a whole number",

@@ -22,7 +22,7 @@ from starlette.routing import Mount, Route
 
 from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.metrics import Metrics
-from etcdmesos.adapters.admin.operations import Operator
+from etcdmesos.adapters.admin.operations import Operator, moment_in
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, posts, refusal
 from etcdmesos.adapters.admin.v1 import MemberLogs, v1_app
 from etcdmesos.adapters.certificates.identity import Who
@@ -35,6 +35,7 @@ from etcdmesos.cluster.status.backups import listed
 from etcdmesos.cluster.status.dry_runs import dry_run_of_reseed
 from etcdmesos.cluster.status.dry_runs import dry_run_of_restore as restore_dry_run
 from etcdmesos.cluster.status.progress import dry_run_of_defrag as defrag_dry_run
+from etcdmesos.errors import BadUsage
 from etcdmesos.finding.holder import admin_of
 from etcdmesos.statemachine.definition import AUTOMATIC, read
 
@@ -287,9 +288,13 @@ def _dry_runs(snapshot: Snapshot) -> list[Route]:
         return Json(dry_run_of_reseed(*snapshot(), request.query_params.get("member", "")))
 
     def restore(request: Request) -> Response:
-        model, _now = snapshot()
+        model, now = snapshot()
         source = request.query_params.get("source", LATEST)
-        return Json(restore_dry_run(model, source))
+        try:
+            at = moment_in(request.query_params.get("at", ""))
+        except BadUsage as error:
+            raise Refused(400, str(error)) from None
+        return Json(restore_dry_run(model, source, now=now, at=at))
 
     def declare_dead(request: Request) -> Response:
         names = request.query_params.getlist("member")

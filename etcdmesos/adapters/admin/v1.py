@@ -32,6 +32,7 @@ from etcdmesos.adapters.mesos.master_reading import Missing, Sandboxes, Unreadab
 from etcdmesos.cluster.moving.members import outsiders
 from etcdmesos.cluster.status import v1
 from etcdmesos.cluster.status.v1 import written_by
+from etcdmesos.errors import BadUsage
 from etcdmesos.mesos.master_state import sandbox_of
 
 # What members wrote, for those who ask the admin interface: read from sandboxes at that moment.
@@ -203,7 +204,10 @@ def v1_app(
     def trying(operation: Operation) -> Callable[[Request], Response]:
         def tried(request: Request) -> Response:
             assert operation.dry_run is not None
-            return Json(operation.dry_run(*snapshot(), _told(request, operation)))
+            try:
+                return Json(operation.dry_run(*snapshot(), _told(request, operation)))
+            except BadUsage as error:
+                raise HTTPException(400, str(error)) from None
 
         return tried
 

@@ -10,9 +10,17 @@ from attrs import frozen
 from etcdmesos.adapters.backups.library import Damaged, Library
 from etcdmesos.adapters.backups.timeline import Route, Timeline
 from etcdmesos.adapters.etcd.database import NotReadable
-from etcdmesos.adapters.etcd.rewrite import Compacted, Facts, facts_of, rewrite
+from etcdmesos.adapters.etcd.rewrite import (
+    Compacted,
+    Facts,
+    MissingRevision,
+    Written,
+    facts_of,
+    rewrite,
+)
 from etcdmesos.backups.manifest import origin_in
 from etcdmesos.backups.moment import Moment
+from etcdmesos.errors import EtcdMesosError
 
 OTHER_USERS = "users or roles had changed since the backup, and are restored as they were in it"
 
@@ -66,7 +74,7 @@ def rebuild(
             )
         except NotReadable as error:
             raise Damaged(f"{base.name} cannot be read: {error}") from None
-        except Compacted:
+        except (Compacted, MissingRevision):
             raise timeline.outside(Moment(revision=route.revision), origin_in(base.name)) from None
         result.replace(path)
     return Rebuilt(
@@ -97,3 +105,22 @@ def _donor(
             except (Damaged, NotReadable):
                 continue
     return None
+
+
+class NotInSnapshot(EtcdMesosError):
+    """A snapshot does not have that moment; the rest of a sentence that begins with its name."""
+
+
+def move_back(snapshot: Path, to: Path, at: Moment) -> Written:
+    """Write a snapshot that has no change log at an earlier revision of its history.  Raises
+    NotInSnapshot and OSError."""
+    if not at.revision:
+        raise NotInSnapshot("has no change log to find a time in: give a revision")
+    try:
+        facts = facts_of(snapshot)
+        if not facts.compacted <= at.revision <= facts.revision:
+            held = f"{max(1, facts.compacted)} to {facts.revision}"
+            raise NotInSnapshot(f"has revisions {held}, and not {at.revision}")
+        return rewrite(snapshot, to, until=at.revision)
+    except (NotReadable, MissingRevision) as error:
+        raise NotInSnapshot(f"cannot be read: {error}") from None

@@ -13,15 +13,16 @@ from etcdmesos.backups.history import Window, same_cluster
 from etcdmesos.backups.manifest import LOG, Catalogue, Manifest, is_blank, origin_in
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, choose
-from etcdmesos.units import iso
+from etcdmesos.units import iso_ms
 
 
 class LogBroken(Unsound):
     """A segment is damaged or missing; `last` is the newest revision before it."""
 
     def __init__(self, name: str, fault: str, last: int, at: float) -> None:
-        offer = f"the last moment before it is {iso(at)}, which -at={last} restores"
-        super().__init__(name, f"{fault}: {offer}")
+        offer = f"the last moment before it is revision {last}, as of {iso_ms(at)}"
+        super().__init__(name, f"{fault}; {offer}")
+        self.fault = fault
         self.last = last
 
 
@@ -56,6 +57,15 @@ class Timeline:
         self.catalogue = catalogue
         self._recent = recent
         self._listed: dict[str, tuple[Extent, ...]] = {}
+
+    def note_idle(self, cluster_id: str, revision: int, until: float) -> None:
+        """That cluster still had `revision` at `until`, which no stored segment may say yet."""
+        backup = next((one for one in self.catalogue.backups if one.cluster_id == cluster_id), None)
+        filed = self._filed(backup, revision) if backup else []
+        since = max((one.until for one, _ in filed if one.last == revision), default=until)
+        if since < until:
+            extent = Extent(after=revision, last=revision, since=since, until=until)
+            self._recent = Segment(cluster_id=cluster_id, extent=extent)
 
     # What there is
 
@@ -155,6 +165,11 @@ class Timeline:
             return self._to_the_end(base, any(name.endswith(SEGMENT) for name in refused))
         assert source.at is not None
         return self._to(source.at, *self._usable(source, origin, refused))
+
+    def snapshot(self, source: Source, origin: str = "", refused: tuple[str, ...] = ()) -> Route:
+        """Like `route`, but to the backup as it is, even if it is the newest."""
+        base = choose(self.catalogue, source, origin, refused)
+        return Route(base=base, at=base.taken_at)
 
     def _newest(self, source: Source, origin: str, refused: tuple[str, ...]) -> Manifest:
         """A backup without a write of its own ranks by the writes in its log."""
@@ -260,7 +275,8 @@ class Timeline:
 
     def _users(self, around: list[_Filed], at: float) -> Users | None:
         begun = (one for one in around if one[0].since <= at)
-        segment = next(self._sound(sorted(begun, key=lambda one: -one[0].since)), None)
+        newest_first = self._sound(sorted(begun, key=lambda one: -one[0].since))
+        segment = next((one for one in newest_first if one.users), None)
         known = [users for since, users in segment.users if since <= at] if segment else []
         return known[-1] if known else None
 

@@ -19,7 +19,6 @@ from etcdmesos.backups.source import (
     NO_WHOLE,
     NoSuchBackup,
     Unsound,
-    choose,
     last_parts,
 )
 from etcdmesos.cluster.restore.record import Point
@@ -50,10 +49,11 @@ def checked(
     try:
         point = _sound(command, library, tried, built, recent)
     except Unsound as error:
-        if isinstance(error, LogBroken) and source.at not in (None, END):
-            # No other backup leads to that moment either.
-            return BackupDamaged(source=source, name="", reason=f"{where}{error}")
-        return BackupDamaged(source=source, name=where + error.name, reason=error.reason)
+        name, reason = where + error.name, error.reason
+        last = error.last if isinstance(error, LogBroken) else 0
+        if last and source.at not in (None, END):
+            name, reason = "", f"{name} {reason}"  # no other backup leads to that moment either
+        return BackupDamaged(source=source, name=name, reason=reason, sound_until=last)
     except NoSuchBackup as error:
         return BackupDamaged(source=source, name="", reason=str(error))
     return BackupChecked(source=source, point=evolve(point, name=where + point.name))
@@ -69,8 +69,8 @@ def _sound(
     """Raises Unsound, NoSuchBackup and TargetFailed."""
     source, refused = command.source.there, last_parts(command.refused)
     timeline = Timeline(library.log, library.catalogue(), recent)
-    if built is None:
-        route = Route(base=choose(timeline.catalogue, source, command.origin, refused), at=0.0)
+    if built is None or not command.with_log:
+        route = timeline.snapshot(source, command.origin, refused)
     else:
         route = timeline.route(source, command.origin, refused)
     base = route.base

@@ -242,7 +242,7 @@ class RestorePort(Port):
     ) -> BackupChecked | BackupDamaged | None:
         """The answer if `file` is in a cluster's folder, and its change log matters; else None."""
         source, there = command.source, source_at(file)
-        if there is None or (source.at is None and not there.newest):
+        if there is None or not command.with_log or (source.at is None and not there.newest):
             return None
         library = Library(DirectoryTarget(file.parent), file.parent.name, _wall_clock, self._keys)
         backups = [one for one in library.catalogue().backups if there.name in ("", one.name)]

@@ -22,9 +22,8 @@ from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.decrypted_file import in_plaintext
 from etcdmesos.adapters.backups.drill import Tools as Tools
 from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.rebuild import NotInSnapshot, move_back
 from etcdmesos.adapters.backups.target import DirectoryTarget
-from etcdmesos.adapters.etcd.database import NotReadable
-from etcdmesos.adapters.etcd.rewrite import facts_of, rewrite
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
 from etcdmesos.adapters.http.client import BLOCK_BYTES
 from etcdmesos.adapters.processes.child_process import environment, through_loader
@@ -194,19 +193,13 @@ def _blocks(descriptor: int) -> Iterator[bytes]:
 
 def set_back(saved: Snapshot, at: Moment, folder: Path) -> Snapshot:
     """`saved` at an earlier revision of its history; `folder` is for working.  Raises NotSaved."""
-    if not at.revision:
-        raise NotSaved("has no change log, so it can be restored to a revision, but not to a time")
     whole, result = folder / "whole.db", folder / "result.db"
     with whole.open("wb") as file:
         file.writelines(_blocks(saved.content.fileno()))
     try:
-        facts = facts_of(whole)
-        if not facts.compacted <= at.revision <= facts.revision:
-            oldest = max(1, facts.compacted)
-            raise NotSaved(f"has revisions {oldest} to {facts.revision}, and not {at.revision}")
-        made = rewrite(whole, result, until=at.revision)
-    except NotReadable as error:
-        raise NotSaved(f"cannot be read: {error}") from None
+        made = move_back(whole, result, at)
+    except NotInSnapshot as error:
+        raise NotSaved(str(error)) from None
     point = evolve(
         saved.point, revision=made.revision, size=made.size, sha256=made.sha256, moment=at
     )

@@ -6,23 +6,39 @@ operator wants that all the same (`setting_back.py`).
 
 from __future__ import annotations
 
+from shlex import join
+
 from attrs import evolve
 
+from etcdmesos.backups.history import described
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, choose, shown
+from etcdmesos.cluster.backups.change_log import restorable
+from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.membership.newcomers import backup_unfit
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.restore.record import Point, Restore, RestoreStage
 from etcdmesos.cluster.rollout.given import quota_of
+from etcdmesos.cluster.safety.copies import backups
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, UnpublishSnapshot
-from etcdmesos.cluster.state.events import RestoreAsked
+from etcdmesos.cluster.state.events import BackupDamaged, RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
 from etcdmesos.errors import BadUsage
 
 OLDER = "; to restore an older one, name it, or run etcd-mesos-ctl restore -older"
 """The advice where the newest backup is damaged."""
+
+
+def failure_of(damage: BackupDamaged, *, living: bool = False) -> str:
+    """What is damaged or missing, and what the operator can restore instead."""
+    source, said = damage.source, f"{damage.name} {damage.reason}".strip()
+    if not damage.sound_until:
+        return said + (OLDER if damage.name and source.own else "")
+    what = [] if source.own else [str(evolve(source, at=None))]
+    flags = [f"-at={damage.sound_until}", *(["-over-living"] if living else [])]
+    return f"{said}; to restore that moment, run: etcd-mesos-ctl restore {join([*what, *flags])}"
 
 
 def under_way(model: Model) -> Restore | None:
@@ -101,6 +117,34 @@ def unfit(model: Model, source: Source) -> str:
     if backup is None or source.at is not None:
         return ""
     return str(backup_unfit(model, backup.name, backup.size, backup.etcd_version) or "")
+
+
+def outside_the_log(model: Model, source: Source, now: float) -> str:
+    """Why the moment of `source` cannot be restored; "" if it can, or only the target can tell."""
+    at, follower, found = source.at, model.follower, restorable(model)
+    if at is None or not source.own or not found or not _all_logs_listed(model):
+        return ""
+    # A cluster that answers has moved on since the follower last looked.
+    tail, live = follower.tail, follower.situation.member is not None
+    runs = [run for runs in follower.logs.values() for run in runs]
+    if at.revision:
+        known = [highest_revision(model), tail.last if tail else 0, *(run.last for run in runs)]
+        possible = live or at.revision <= max([*known, *(one.revision for one in backups(model))])
+    else:
+        # If a segment is missing between two runs, the restore port names it.
+        ends = [found[-1].until, tail.until if tail else 0.0, *(run.until for run in runs)]
+        end = model.unix_time(now) + CLOCK_SKEW if live else max(ends)
+        possible = not at.time or min(one.since for one in found) <= at.time <= end
+    return "" if possible else f"{at} cannot be restored: {described(found)}"
+
+
+CLOCK_SKEW = 5.0
+"""Seconds by which this host's clock may have been set forward since the scheduler started."""
+
+
+def _all_logs_listed(model: Model) -> bool:
+    follower = model.follower
+    return all(one.name in follower.logs for one in follower.situation.backups)
 
 
 # The address at which the member fetches the snapshot.

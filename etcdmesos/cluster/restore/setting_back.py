@@ -21,13 +21,19 @@ from etcdmesos.cluster.membership.newcomers import backup_unfit
 from etcdmesos.cluster.moving.members import outsiders
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
-from etcdmesos.cluster.restore.permission import OLDER, awaits_answer, origin_wanted, room, unable
+from etcdmesos.cluster.restore.permission import (
+    awaits_answer,
+    failure_of,
+    origin_wanted,
+    room,
+    unable,
+)
 from etcdmesos.cluster.restore.record import Point, with_caveat, with_refused
 from etcdmesos.cluster.rollout.given import programs, quota_of
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreOverLiving
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
-from etcdmesos.cluster.state.events import RestoreAsked
+from etcdmesos.cluster.state.events import BackupDamaged, RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.views import SettingBack
@@ -120,6 +126,7 @@ def _check(context: Context, order: SettingBack) -> Context:
             seconds=context.model.settings.restore.check_limit,
             room=room(context.model),
             trial=Trial.REQUIRED,
+            with_log=order.source.at is not None,
         )
     )
 
@@ -174,11 +181,11 @@ def _outgrown(model: Model, point: Point) -> str:
     return ""
 
 
-def take_damage(context: Context, name: str, reason: str) -> Context:
-    """The backup `name` is damaged for good, or there is none ("")."""
+def take_damage(context: Context, damage: BackupDamaged) -> Context:
+    """The backup or segment is damaged for good, or there is none."""
     order = context.model.restore_prepared()
     assert order is not None
-    if name and order.source.newest and order.older:
-        return context.update(setting_back=evolve(order, refused={**order.refused, name: reason}))
-    hint = OLDER if name and order.source.own else ""
-    return give_up(context, with_refused(f"{name} {reason}{hint}".strip(), order.refused))
+    if damage.name and order.source.newest and order.older:
+        refused = {**order.refused, damage.name: damage.reason}
+        return context.update(setting_back=evolve(order, refused=refused))
+    return give_up(context, with_refused(failure_of(damage, living=True), order.refused))

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from attrs import evolve
 
 from etcdmesos.backups.manifest import NEEDS_KEY
-from etcdmesos.backups.source import Source
+from etcdmesos.backups.source import SNAPSHOT_ALONE, Source
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.membership.bootstrap import nobody_vouched_for
 from etcdmesos.cluster.membership.own_data import next_restart
@@ -27,12 +27,13 @@ from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore import setting_back
 from etcdmesos.cluster.restore.decisions import RESTORE, Begun
 from etcdmesos.cluster.restore.permission import (
-    OLDER,
     awaits_answer,
     end_loan,
+    failure_of,
     lend,
     objection_to_restore,
     origin_wanted,
+    outside_the_log,
     room,
     source_of,
     unable,
@@ -287,12 +288,12 @@ def chosen(context: Context, restore: Restore, point: Point) -> Context:
     return decide(RESTORE, context.update_record(restore=restore), d.BackupChosen(point=point))
 
 
-def unsound(context: Context, restore: Restore, name: str, reason: str) -> Context:
-    """The backup `name` is damaged for good, or there is none ("")."""
-    if not name:
-        return decide(RESTORE, context, d.BackupMissing(why=reason))
-    hint = OLDER if restore.source.own else ""
-    refused = d.BackupRefused(name=name, reason=reason, why=f"{name} {reason}{hint}")
+def unsound(context: Context, damage: e.BackupDamaged) -> Context:
+    """The backup or segment is damaged for good, or there is none."""
+    why = failure_of(damage)
+    if not damage.name:
+        return decide(RESTORE, context, d.BackupMissing(why=why))
+    refused = d.BackupRefused(name=damage.name, reason=damage.reason, why=why)
     return decide(RESTORE, context, refused)
 
 
@@ -322,7 +323,11 @@ def restore_if_new(context: Context) -> Context:
         return context
     if record.restore is not None and record.restore.source == settings.source:
         return context  # given up, which status shows
-    return begin(context, settings.source, "-restore-from is set", older=settings.older)
+    why = "-restore-from is set" + (f", and {settings.meaning}" if settings.meaning else "")
+    context = begin(context, settings.source, why, older=settings.older)
+    if settings.refusal:
+        return decide(RESTORE, context, d.BackupMissing(why=settings.refusal))
+    return context
 
 
 def restore_if_lost(context: Context) -> Context:
@@ -368,14 +373,14 @@ def take_damaged(context: Context) -> Context:
     """The backup cannot be restored."""
     event = event_of(context, e.BackupDamaged)
     if _prepared(context, event.source):
-        return setting_back.take_damage(context, event.name, event.reason)
+        return setting_back.take_damage(context, event)
     if wants_backup(context.model, event.source):
         damaged = CandidateFailed(member=event.source.name, why=event.reason)
         return decide(RESEED, context, damaged)
     restore = _at(context, RestoreStage.CHOOSING)
     if restore is None or restore.source != event.source:
         return context
-    return unsound(context, restore, event.name, event.reason)
+    return unsound(context, event)
 
 
 def take_published(context: Context) -> Context:
@@ -414,7 +419,7 @@ def take_restore_outcome(context: Context, command: c.Command) -> Context:
     if isinstance(command, c.CheckBackup) and choosing and choosing.source == command.source:
         if choosing.by_operator and NEEDS_KEY in reason:
             # The operator waits for an answer.  No backup is refused, so no older one is tried.
-            return unsound(context, choosing, "", reason)
+            return decide(RESTORE, context, d.BackupMissing(why=reason))
         return again(context, choosing, reason)
     if isinstance(command, c.PublishSnapshot) and _to_fetch(context) is not None:
         wait = context.model.settings.restore.again_first
@@ -445,6 +450,8 @@ def take_set_back_asked(context: Context) -> Context:
     if isinstance(source, str):
         return refused(context, source)
     said = f"sets the cluster back to {source}, once that was checked and the cluster backed up"
+    if source.newest and source.at is None:
+        said += f"; {SNAPSHOT_ALONE}"
     return accepted(setting_back.begin(context, source, older=older), said)
 
 
@@ -456,4 +463,4 @@ def _asked_for(context: Context) -> tuple[Source | str, bool]:
         source = evolve(source_of(model, event.source), at=event.at)
     except BadUsage as error:
         return str(error), older
-    return unfit(model, source) or source, older
+    return unfit(model, source) or outside_the_log(model, source, context.now) or source, older

@@ -428,6 +428,8 @@ class CheckBackup(Paced):
     trial: Trial = Trial.NONE
     room: int = field(default=0, eq=False, repr=False)
     """A snapshot that is made with the change log keeps no history if it would be larger."""
+    with_log: bool = field(default=True, eq=False, repr=False)
+    """False: the newest backup is used as it is, too."""
 
 
 @frozen(kw_only=True)

@@ -342,6 +342,8 @@ class BackupDamaged(Event):
     """"" if there is no such backup."""
     reason: str
     """The rest of a sentence that begins with the name."""
+    sound_until: int = 0
+    """If a segment of the change log is at fault: the last revision before it."""
 
 
 @frozen(kw_only=True)

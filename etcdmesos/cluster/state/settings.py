@@ -74,6 +74,10 @@ class RestoreSettings:
 
     source: Source | None = None
     """The backup to make a new cluster from; None: it starts empty."""
+    meaning: str = ""
+    """How the time of `source` was understood, for the operator; "" if it has none."""
+    refusal: str = ""
+    """Why no new cluster may be made from `source`; "" if one may."""
     automatic: bool = False
     """Whether a lost cluster is restored from its newest backup automatically."""
     older: bool = False

@@ -7,8 +7,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from attrs import evolve
+
+from etcdmesos.backups.history import described
 from etcdmesos.backups.manifest import Manifest
-from etcdmesos.backups.source import LATEST, NoSuchBackup, Unsound
+from etcdmesos.backups.moment import END, Moment
+from etcdmesos.backups.source import LATEST, SNAPSHOT_ALONE, NoSuchBackup, Source, Unsound
+from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.cutover import highest_revision, published, raises_revisions, revision_of
 from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.health.assessment import assess
@@ -26,6 +31,7 @@ from etcdmesos.cluster.reseed.stages import objection_to_reseed
 from etcdmesos.cluster.restore.permission import (
     known_backup,
     objection_to_restore,
+    outside_the_log,
     source_of,
     unfit,
 )
@@ -129,33 +135,58 @@ def _warning(model: Model, learners: tuple[Member, ...]) -> str:
 
 
 def dry_run_of_restore(
-    model: Model, text: str = LATEST, *, over_living: bool = False, now: float = 0.0
+    model: Model,
+    text: str = LATEST,
+    *,
+    over_living: bool = False,
+    now: float = 0.0,
+    at: Moment | None = None,
 ) -> dict[str, Any]:
     """What a restore from what `text` names would do; `lines` is for people."""
     refused, steps = objection_to_restore(model), _steps_of_a_restore(model)
-    if over_living and refused_in(model.phase, RestoreAsked):
+    living = over_living and bool(refused_in(model.phase, RestoreAsked))
+    if living:
         refused, steps = objection_to_setting_back(model, now), _steps_of_setting_back()
     try:
-        source = source_of(model, text)
-        backup = known_backup(model, source)
+        source = evolve(source_of(model, text), at=at)
+        # Which backup leads to a moment is decided at the target.
+        backup = known_backup(model, source) if source.name or at in (None, END) else None
     except (BadUsage, NoSuchBackup, Unsound) as error:
         refused = refused or str(error)
         return {"refused": refused, "backup": None, "lines": [_nothing(refused)]}
-    refused = refused or unfit(model, source)
-    found = [] if backup is None else _of_the_backup(model, backup)
-    if source.path:
-        found = [f"{source.path}, on this scheduler's host, is checked when it is restored"]
-    elif source.folder:
-        found = [f"{source} is checked when it is restored"]
+    refused = refused or unfit(model, source) or outside_the_log(model, source, now)
+    found = _of_the_source(model, source, backup, living=living)
     lines = [*found, *([_nothing(refused)] if refused else steps)]
     return {"refused": refused, "backup": backup.name if backup else None, "lines": lines}
+
+
+def _of_the_source(
+    model: Model, source: Source, backup: Manifest | None, *, living: bool
+) -> list[str]:
+    if source.path:
+        return [f"{source.path}, on this scheduler's host, is checked when it is restored"]
+    if source.folder:
+        return [f"{source} is checked when it is restored"]
+    if source.at not in (None, END) or backup is None:
+        return [f"the moment is {source.at}; {described(restorable(model))}"]
+    with_log = source.at == END or (source.newest and not living)
+    ours = (one for one in restorable(model) if one.cluster_id == backup.cluster_id)
+    log = next((one for one in ours if one.first <= backup.revision < one.last), None)
+    if log is None:
+        return _of_the_backup(model, backup, backup.revision)
+    if with_log:
+        extended = f"the change log extends it to revision {log.last}, as of {iso(log.until)}"
+        return _of_the_backup(model, backup, log.last, extended)
+    unused = SNAPSHOT_ALONE if source.newest else f"-at=end would extend it to revision {log.last}"
+    return _of_the_backup(model, backup, backup.revision, unused)
 
 
 def _nothing(refused: str) -> str:
     return f"nothing would be done: {refused}"
 
 
-def _of_the_backup(model: Model, backup: Manifest) -> list[str]:
+def _of_the_backup(model: Model, backup: Manifest, revision: int, *of_the_log: str) -> list[str]:
+    """`revision` is the one that would be restored."""
     said = (
         f"backup {backup.name} of {iso(backup.taken_at)}, revision {backup.revision}, "
         f"{backup.size} bytes, of {backup.member} with etcd {backup.etcd_version}"
@@ -164,11 +195,12 @@ def _of_the_backup(model: Model, backup: Manifest) -> list[str]:
     )
     highest = highest_revision(model)
     if not highest:
-        return [said]
-    return [said, f"the highest revision ever seen is {highest}: {_missing(model, backup)}"]
+        return [said, *of_the_log]
+    missing = _missing(model, backup, revision)
+    return [said, *of_the_log, f"the highest revision ever seen is {highest}: {missing}"]
 
 
-def _missing(model: Model, backup: Manifest) -> str:
+def _missing(model: Model, backup: Manifest, revision: int) -> str:
     """How much `backup` lacks of the lost cluster, as far as revisions can tell."""
     if backup.cluster_id != model.record.cluster_id:
         return (
@@ -176,7 +208,7 @@ def _missing(model: Model, backup: Manifest) -> str:
             "everything written since would be missing"
         )
     shown = (revision_of(model, member) for member in model.record.members)
-    missing = max([published(model), *shown]) - backup.revision
+    missing = max([published(model), *shown]) - revision
     if missing <= 0:
         return "as far as is known, nothing would be missing"
     return f"at least {missing} revisions would be missing"

@@ -46,7 +46,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.step import Event, RecordLoaded
-from etcdmesos.units import iso
+from etcdmesos.units import iso, iso_ms
 
 # What people are told about a lost quorum and reseeding: sentences, and a part of /stats.
 #
@@ -367,6 +367,7 @@ def restore_stats(model: Model) -> dict[str, Any]:
             "by_operator": restore.by_operator,
             "backup": restore.point.name if restore.point else "",
             "revision": restore.point.revision if restore.point else None,
+            **_as_of(restore.point),
             "generation": restore.generation,
             "attempts": restore.attempts,
             "failure": restore.failure,
@@ -385,6 +386,11 @@ def restore_stats(model: Model) -> dict[str, Any]:
     }
 
 
+def _as_of(point: Point | None) -> dict[str, str]:
+    """When the cluster had the chosen revision, and how the result will differ from it."""
+    return {} if point is None else {"as_of": iso_ms(point.taken_at), "caveat": point.caveat}
+
+
 def _setting_back(model: Model) -> dict[str, Any] | None:
     """The same of a living cluster that is set back, or was not after all; None for neither."""
     order, reseed = model.setting_back, model.record.reseed
@@ -394,15 +400,19 @@ def _setting_back(model: Model) -> dict[str, Any] | None:
         assert point is not None
         stage = "fetching" if reseed.stage is ReseedStage.COPYING else reseed.stage.value
         known = {"backup": point.name, "revision": point.revision, "generation": reseed.generation}
+        known |= _as_of(point)
         return {"source": point.name, "stage": stage, "began": iso(reseed.began), **told, **known}
     if order is None:
         return None
-    stage = "choosing" if order.point is None else "saving"
+    point = order.point
+    stage = "choosing" if point is None else "saving"
+    known = {"backup": point.name, "revision": point.revision, **_as_of(point)} if point else {}
     return {
         "source": str(order.source),
         "stage": "failed" if order.failure else stage,
         "began": iso(model.unix_time(order.since)),
         **told,
+        **known,
         "failure": order.failure,
         "refused": dict(order.refused),
     }

@@ -10,8 +10,8 @@ import pytest
 from etcdmesos.adapters.certificates.identity import of_files
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl.backup import elsewhere
 from etcdmesos.cli.ctl.client import AdminClient
+from etcdmesos.cli.ctl.target import elsewhere
 from tests.adapters.finding.servers import Server
 from tests.real_etcd import PATIENCE, EtcdProcess, etcdctl
 from tests.waiting import until

@@ -1,0 +1,258 @@
+"""How etcd-mesos-ctl reads the backup target itself: where it is, and the snapshot of a moment.
+
+The scheduler says where the target is; with -backup-url no scheduler is needed.
+"""
+
+from __future__ import annotations
+
+import shlex
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote
+
+from attrs import frozen
+
+from etcdmesos.adapters import moments
+from etcdmesos.adapters.backups.choose import opener
+from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild
+from etcdmesos.adapters.backups.timeline import LogBroken, Route, Timeline
+from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, is_name, origin_in, origin_of
+from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.source import LATEST, NoSuchBackup, Source, Unsound
+from etcdmesos.cli import backup_flags, encryption_flags
+from etcdmesos.cli import flags as f
+from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.units import iso_ms
+
+from . import PROGRAM
+from .client import AdminClient, NoAnswer
+from .output import Output, Values
+
+Status = Mapping[str, Any]
+
+PLACE_FLAGS = (
+    *backup_flags.TARGET_FLAGS,
+    encryption_flags.PRIVATE,
+    f.Flag("cluster-name", f.text, "default", "the cluster's name, with -backup-url"),
+)  # fmt: skip
+READING_FLAGS = (
+    *PLACE_FLAGS,
+    f.Flag("seconds", f.duration, 3600.0, "how long it may take to read a backup"),
+    f.Flag("work-dir", f.text, "", "folder to restore in, by default a temporary one"),
+)  # fmt: skip
+"""For commands that read a backup on this machine."""
+
+NO_TARGET = "this scheduler takes no backups: start it with -backup-url"
+LOG_WAIT = 20.0
+"""Seconds to wait for the newest writes to be stored: twice the default -change-log-interval."""
+LOOK_AGAIN = 0.25
+QUIET_WAIT = 3.0
+"""Seconds after which the user is told about the wait."""
+
+
+class NoBackup(EtcdMesosError):
+    """The backup or moment that is meant cannot be used."""
+
+
+# Where the target is
+
+
+def located(client: AdminClient, values: Values) -> Values:
+    """`values` with the place of the backups, by the scheduler unless it is given."""
+    if values["backup_url"]:
+        return values
+    try:
+        told = client.get("backups")
+        cluster = client.get("status")["cluster_name"]
+    except NoAnswer as error:
+        instead = "without a scheduler, give -backup-url and -cluster-name"
+        raise NoAnswer(f"{error}; {instead}") from None
+    if told["target"] is None:
+        raise NoBackup(NO_TARGET)
+    place = {"backup_url": told["target"], "cluster_name": cluster}
+    return {**_as_the_scheduler(told, values), **place}
+
+
+def elsewhere(client: AdminClient, values: Values, folder: str) -> Values:
+    """`values` with the place of the backups in `folder`, the address of any cluster's.  S3 is
+    where the scheduler has it, which finds the same address there."""
+    target, _, cluster = folder.rpartition("/")
+    if target.startswith("s3://"):
+        values = _as_the_scheduler(client.get("backups"), values)
+    return {**values, "backup_url": target, "cluster_name": unquote(cluster)}
+
+
+def of_source(client: AdminClient, values: Values, text: str) -> tuple[Values, str]:
+    """`values` with the place of the backup that `text` names, and its name there."""
+    if "://" not in text:
+        return values, text
+    folder, _, name = text.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")
+    return elsewhere(client, values, folder), name
+
+
+def _as_the_scheduler(told: Mapping[str, Any], values: Values) -> Values:
+    names = {f"backup_{name}": told.get(name, "") for name in ("s3_endpoint", "s3_region")}
+    return {**values, **{name: values[name] or theirs for name, theirs in names.items()}}
+
+
+def opened(values: Values) -> Library:
+    """The backups at the place that `values` name.  Raises BadUsage."""
+    access = backup_flags.access(values)
+    assert access is not None
+    cluster, keys = values["cluster_name"], encryption_flags.private_keys(values)
+    return Library(opener(access, cluster)(), cluster, time.time, keys)  # noqa: TID251
+
+
+# The last seconds of the change log
+
+
+def log_of(status: Status) -> Mapping[str, Any] | None:
+    """What the scheduler says about its change log; None if it has none."""
+    log: Mapping[str, Any] | None = (status.get("backups") or {}).get("change_log")
+    return log
+
+
+def _until(window: Mapping[str, Any]) -> float:
+    return datetime.fromisoformat(window["until"]).timestamp()
+
+
+def await_log(client: AdminClient, at: Moment | None, output: Output) -> Status:
+    """The scheduler's status, once the stored change log reaches `at` or is not about to."""
+    began, noted = time.monotonic(), False
+    while _on_its_way(status := client.get("status"), at):
+        waited = time.monotonic() - began
+        if waited > LOG_WAIT:
+            break
+        if waited > QUIET_WAIT and not noted:
+            output.note("waiting for the newest writes to be stored in the change log")
+            noted = True
+        time.sleep(LOOK_AGAIN)
+    return dict(status)
+
+
+def _on_its_way(status: Status, at: Moment | None) -> bool:
+    log = log_of(status)
+    if at is None or log is None or log["failure"] or not log["windows"]:
+        return False
+    newest, unstored = log["windows"][-1], log["unstored_seconds"] > 0
+    if at.revision:
+        seen = (member.get("revision") or 0 for member in status["members"])
+        written = unstored or max(seen, default=0) >= at.revision
+        return bool(at.revision > newest["last_revision"] and written)
+    if not at.time:
+        return bool(unstored)
+    past = at.time <= time.time() + 1  # noqa: TID251
+    return bool(past and _until(newest) < at.time and (status["serving"] or unstored))
+
+
+# What is at the target
+
+
+@frozen(kw_only=True)
+class Folder:
+    """One cluster's backups and change log."""
+
+    library: Library
+    timeline: Timeline
+    origin: str = ""
+    """The framework of the scheduler, if it has backups here; else ""."""
+
+
+def open_folder(client: AdminClient, values: Values, output: Output, at: Moment | None) -> Folder:
+    """The folder that `values` or the scheduler name, with the change log up to `at` if it can be.
+
+    Only the scheduler knows that nothing was written since the last segment.
+    """
+    place = located(client, values)
+    status = None if values["backup_url"] or at is None else await_log(client, at, output)
+    library = opened(place)
+    timeline = Timeline(library.log, library.catalogue())
+    if not (timeline.catalogue.backups or timeline.catalogue.broken):
+        raise NoBackup(f"there is no backup of {place['cluster_name']} at {place['backup_url']}")
+    if status is None:
+        return Folder(library=library, timeline=timeline)
+    for window in (log_of(status) or {"windows": []})["windows"][-1:]:
+        timeline.note_idle(window["cluster_id"], window["last_revision"], _until(window))
+    origin = origin_of(status.get("framework_id") or "")
+    known = any(origin_in(one.name) == origin for one in timeline.catalogue.backups)
+    return Folder(library=library, timeline=timeline, origin=origin if known else "")
+
+
+def at_of(values: Values, output: Output) -> Moment | None:
+    """The moment of -at.  Prints how a time was understood."""
+    typed: moments.Typed | None = values.get("at")
+    if typed is not None and typed.meaning:
+        output.note(typed.meaning)
+    return None if typed is None else typed.moment
+
+
+def source_named(name: str, at: Moment | None) -> Source:
+    """The backup of that name in a folder, or the newest.  Raises BadUsage."""
+    if name not in ("", LATEST) and not is_name(name):
+        raise BadUsage(f"{name}: is not the name of a backup; `backup list` shows them")
+    return Source(name="" if name == LATEST else name, at=at)
+
+
+@contextmanager
+def with_advice(values: Values) -> Iterator[None]:
+    """Adds to errors about backups and segments what the user can do instead."""
+    try:
+        yield
+    except LogBroken as error:
+        command = repeated(values, error.last)
+        raise NoBackup(f"{error}; to use that moment, run: {command}") from None
+    except Unsound as error:
+        raise NoBackup(f"{error}: name the backup that you want") from None
+    except NoSuchBackup as error:
+        raise NoBackup(str(error)) from None
+
+
+def repeated(values: Values, revision: int) -> str:
+    """The command that is running, with -at=`revision`."""
+    words: list[str] = []
+    arguments = iter(values["arguments"])
+    for word in arguments:
+        if word in ("-at", "--at"):
+            next(arguments, None)
+        elif not word.startswith(("-at=", "--at=")):
+            words.append(word)
+    return shlex.join([PROGRAM, *words, f"-at={revision}"])
+
+
+def chosen(route: Route, at: Moment | None) -> str:
+    """Which revision and backup `route` leads to."""
+    base = route.base
+    if not route.revision:
+        return f"{base.name}: revision {base.revision}, {base.size} bytes"
+    when = f" as of {iso_ms(route.at)}" if route.at else ""
+    if not route.exact:
+        when += ", the end of the change log"
+    elif at is not None and route.at < at.time:
+        when += " (the change log has no times between then and that moment)"
+    return f"revision {route.revision}{when}, from backup {base.name}"
+
+
+def find(
+    client: AdminClient, values: Values, output: Output, name: str, *, snapshot_alone: bool = False
+) -> tuple[Folder, Route]:
+    """The way to the backup `name` at the moment of -at, which is printed.  Without -at the newest
+    backup is extended to the end of the change log, unless the `snapshot_alone` is wanted."""
+    source = source_named(name, at_of(values, output))
+    folder = open_folder(client, values, output, source.at)
+    way = folder.timeline.snapshot if snapshot_alone and not source.at else folder.timeline.route
+    route = way(source, "" if source.name else folder.origin)
+    output.note(chosen(route, source.at))
+    return folder, route
+
+
+def write(folder: Folder, route: Route, path: Path, values: Values, output: Output) -> Rebuilt:
+    """Write the snapshot that `route` leads to.  Raises as `rebuild` does."""
+    made = rebuild(folder.library, folder.timeline, route, path, seconds=values["seconds"])
+    if made.caveat:
+        output.note(f"warning: {made.caveat}")
+    return made

@@ -1,0 +1,154 @@
+"""Reads a moment as people type it: a revision, a time, a time before now, or `end`."""
+
+from __future__ import annotations
+
+import re
+import time
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
+
+from attrs import frozen
+
+from etcdmesos import units
+from etcdmesos.backups.moment import END, Moment
+
+FORMS = "a revision, -10m, 14:02:30, '2026-12-24 14:02:30' (also with Z or an offset), or end"
+
+_TIME = re.compile(
+    r"(?:(?P<date>\d{4}-\d\d-\d\d)(?:T|\s+))?"
+    r"(?P<hour>\d\d?):(?P<minute>\d\d)(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?"
+    r"\s*(?P<zone>Z|UTC|GMT|(?:UTC|GMT)?[+-]\d\d?(?::?[0-5]\d)?(?:\s*UTC)?)?",
+    re.ASCII | re.IGNORECASE,
+)
+_DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
+_OFFSET = re.compile(r"([+-])(\d\d?):?(\d\d)?(?!\d)")
+_LARGEST_REVISION = 2**63 - 1
+
+
+@frozen(kw_only=True)
+class Typed:
+    """A moment, and how it was understood."""
+
+    moment: Moment
+    meaning: str = ""
+    """For a time: a sentence with the time zone and the time in UTC."""
+
+    @property
+    def exact(self) -> str:
+        """Text that means this moment on every machine, and at any later time."""
+        if self.moment.revision:
+            return str(self.moment.revision)
+        return units.iso_ms(self.moment.time) if self.moment.time else "end"
+
+
+class ClockChange(ValueError):
+    """A local time without a date was skipped or repeated when the clocks last changed.  On another
+    day the same text is valid."""
+
+    def __init__(self, text: str, near: Moment) -> None:
+        super().__init__(text)
+        self.near = near
+
+
+def moment(text: str, *, now: float | None = None, zone: tzinfo | None = None) -> Typed:
+    """The moment that `text` means at the Unix time `now`.  A time without a zone is in `zone`, by
+    default this machine's.  Raises ValueError."""
+    text = text.strip()
+    now = time.time() if now is None else now  # noqa: TID251
+    if text.lower() == "end":
+        return Typed(moment=END)
+    if text.isascii() and text.isdecimal():
+        if len(text) > 19 or not 0 < int(text) <= _LARGEST_REVISION:
+            raise ValueError(f"there is no revision {text:.40}: the first one is 1")
+        return Typed(moment=Moment(revision=int(text)))
+    if text.startswith("-") and (seconds := _duration(text[1:])) is not None:
+        return _typed(text, now - seconds, "before now")
+    if match := _TIME.fullmatch(text):
+        return _clock_time(match, now, zone)
+    if _duration(text) is not None:
+        raise ValueError(f"'{text:.40}' is a duration: for that long ago, write -{text:.40}")
+    if _DATE.fullmatch(text):
+        raise ValueError(f"'{text}' has no time of day: write '{text} 14:02:30'")
+    raise ValueError(f"'{text:.60}' is not a moment: give {FORMS}")
+
+
+def bound(text: str, *, now: float | None = None) -> Typed:
+    """One end of a period: like `moment`, but 1h means an hour ago, and a date its midnight."""
+    text = text.strip()
+    if _DATE.fullmatch(text):
+        text += " 00:00"
+    return moment(text if _duration(text) is None else f"-{text}", now=now)
+
+
+def _duration(text: str) -> float | None:
+    """Seconds, if `text` is a duration with a unit.  A number alone might count revisions."""
+    try:
+        return units.seconds(text) if text[-1:].isalpha() else None
+    except ValueError:
+        return None
+
+
+def _typed(text: str, unix_time: float, how: str) -> Typed:
+    unix_time = round(unix_time, 3)
+    if not 0 < unix_time < units.YEAR_10000:
+        raise ValueError(f"'{text:.60}' is not between the years 1970 and 9999")
+    at = Moment(time=unix_time)
+    shown = text.removeprefix("-")
+    return Typed(moment=at, meaning=f"{shown} {how} is {at} (UTC)")
+
+
+def _clock_time(match: re.Match[str], now: float, assumed: tzinfo | None) -> Typed:
+    text = match[0]
+    try:
+        zone = _zone(match["zone"]) if match["zone"] else assumed
+        day = datetime.fromtimestamp(now, zone)
+        wall = (datetime.fromisoformat(match["date"]) if match["date"] else day).replace(
+            hour=int(match["hour"]),
+            minute=int(match["minute"]),
+            second=int(match["second"] or 0),
+            microsecond=1000 * int((match["fraction"] or "")[:3].ljust(3, "0")),
+            tzinfo=zone,
+        )
+        if not match["date"] and min(_readings(wall)) > now:
+            wall -= timedelta(days=1)
+        first, second = _readings(wall)
+        local = datetime.fromtimestamp(first, UTC).astimezone(zone)
+    except (ValueError, OverflowError, OSError) as error:
+        raise ValueError(f"'{text:.60}' is not a valid time: {error}") from None
+    if first != second:
+        problem = _unclear(text, first, second, zone)
+        raise ValueError(problem) if match["date"] else ClockChange(problem, Moment(time=first))
+    if match["zone"]:
+        return _typed(text, first, f"(time zone {_offset(local)})")
+    whose = "this machine's time zone" if zone is None else "the time zone"
+    name = "UTC" if local.tzname() == "UTC" else f"{local.tzname()}, {_offset(local)}"
+    return _typed(text, first, f"in {whose} ({name})")
+
+
+def _zone(text: str) -> tzinfo:
+    if (offset := _OFFSET.search(text)) is None:
+        return UTC
+    size = timedelta(hours=int(offset[2]), minutes=int(offset[3] or 0))
+    if size >= timedelta(days=1):
+        raise ValueError("its offset is too large")
+    return timezone(-size if offset[1] == "-" else size)
+
+
+def _readings(wall: datetime) -> tuple[float, float]:
+    """The Unix times by the offsets before and after a change of the clocks.  They are equal unless
+    `wall` was repeated (the first is earlier) or skipped (the first is later)."""
+    return wall.replace(fold=0).timestamp(), wall.replace(fold=1).timestamp()
+
+
+def _unclear(text: str, first: float, second: float, zone: tzinfo | None) -> str:
+    what = "occurs twice" if first < second else "does not exist"
+    one, other = (
+        _offset(datetime.fromtimestamp(at, UTC).astimezone(zone)) for at in sorted((first, second))
+    )
+    return (
+        f"'{text}' {what} in this machine's time zone, as the clocks were changed: add the offset "
+        f"{one} or {other}"
+    )
+
+
+def _offset(local: datetime) -> str:
+    return f"{local:%z}"[:3] + ":" + f"{local:%z}"[3:5]
