@@ -49,6 +49,7 @@ from etcdmesos.adapters.mesos.framework import (
 )
 from etcdmesos.adapters.mesos.master_reading import LastWordsReader, Sandboxes
 from etcdmesos.adapters.mesos.scheduler import MasterStateReader, MesosScheduler, wall_clock
+from etcdmesos.adapters.restore.changes import ChangesPort
 from etcdmesos.adapters.restore.port import RestorePort, Tools
 from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.memory import (
@@ -465,6 +466,18 @@ def _attach_backups(
     if target is not None and following is not None:
         runtime.attach(DrillPort(runtime.post, target, cluster, tools, keys))
         runtime.attach(ChangeLogPort(runtime.post, following))
+        runtime.attach(
+            ChangesPort(
+                runtime.post,
+                relay=relay,
+                address=address,
+                opener=target,
+                cluster=cluster,
+                recent=following.recent,
+                keys=keys,
+                certificate=certificate,
+            )
+        )
 
     def elsewhere(folder: str) -> Target:
         return opener(*backup_flags.elsewhere(values, folder))()

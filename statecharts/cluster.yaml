@@ -72,6 +72,8 @@ events:
   backup_checked: The backup to restore was read back and is sound.
   backup_damaged: The backup to restore is damaged or missing.
   snapshot_published: An executor can fetch the backup to restore.
+  changes_found: It is known how far the change log extends the best survivor's snapshot.
+  changes_published: An executor can fetch revisions of the change log.
   pause_asked: The operator wants nothing changed for a while.
   resume_asked: The operator wants the pause to end.
   reseed_asked: The operator wants a new cluster started from a surviving member.
@@ -122,6 +124,8 @@ transitions:
   - {trigger: backup_checked, source: '*', before: take_checked, why: it is what will be restored}
   - {trigger: backup_damaged, source: '*', before: take_damaged, why: "an older one may be restored instead"}
   - {trigger: snapshot_published, source: '*', before: take_published, why: the executor can be told where to fetch it}
+  - {trigger: changes_found, source: '*', before: take_changes_found, why: the change log is a copy that may be newer than every survivor}
+  - {trigger: changes_published, source: '*', before: take_changes_published, why: the executor can be told where to fetch them}
   - {trigger: master_state_read, source: '*', before: take_master_state, why: a bootstrap must know of other frameworks and agents}
   - {trigger: member_probed, source: '*', before: take_health, why: health is read in every phase}
   - {trigger: record_exposed, source: '*', before: note_exposure, why: the operator has to know of it}

@@ -17,7 +17,7 @@ states:
   retired: The member was removed or its log is gone, so etcd is not restarted; the data is kept for the scheduler.
   holding: etcd is being stopped for a reseed, or the data of a failed seed is being put aside.
   held: etcd is stopped, and stays so until the scheduler orders something else.
-  measuring: Held; etcd runs on a copy of the data to make a snapshot, or a backup is being fetched.
+  measuring: Held; etcd runs on a copy of the data to make a snapshot, a backup is being fetched, or the snapshot is being extended.
   seeding: Held; the chosen snapshot is being restored in the place of the data.
   stopping: etcd is being ended.
   reporting: etcd has ended; the last status update is not acknowledged yet.
@@ -42,6 +42,7 @@ events:
   etcd_exited: etcd's process has ended and was reaped.
   member_probed: etcd answered a health check.
   snapshot_saved: A snapshot lies in the sandbox.
+  snapshot_extended: The snapshot plus revisions of the change log was written as another snapshot.
   kept_removed: Something kept in the sandbox was deleted to make room.
   log_read: It was read how far the stopped member's log goes.
   seed_restored: The snapshot was restored in the place of the data.
@@ -99,6 +100,7 @@ transitions:
 
   # Orders of a reseed: what they want is in the record and the model, and the phase follows.
   - {trigger: snapshot_saved, source: [starting, running, restarting, retired, holding, held, measuring, seeding, stopping], before: take_saved, why: the scheduler chooses the seed by it}
+  - {trigger: snapshot_extended, source: [measuring, stopping], before: take_extended, why: it has writes that the member missed}
   - {trigger: kept_removed, source: *living, before: take_removed, why: it is not there any more}
   - {trigger: etcd_exited, source: holding, before: note_exit, why: it has ended as asked}
   - {trigger: log_read, source: [holding, stopping], before: take_log, why: it says how far the member's data goes}
@@ -124,7 +126,7 @@ automatic:
   - {source: holding, dest: starting, conditions: may_run, before: let_run, why: "released, or the hold could not be saved"}
   - {source: holding, dest: held, conditions: held_fast, why: "etcd is stopped, and it is known how far its log goes"}
   - {source: held, dest: starting, conditions: may_run, before: let_run, why: released}
-  - {source: held, dest: measuring, conditions: copy_ordered, why: "the member could not be asked while it ran, or a backup is to be restored"}
+  - {source: held, dest: measuring, conditions: copy_ordered, why: "the member could not be asked while it ran, a backup is to be restored, or the change log has more"}
   - {source: held, dest: seeding, conditions: seed_ordered, why: the new cluster starts from this member}
   - {source: measuring, dest: held, conditions: copy_over, why: "the copy is gone, its snapshot stays"}
   - {source: [waiting, preparing, starting, running, restarting, retired, holding, held, measuring, seeding], dest: stopping, conditions: agent_given_up, before: stop_without_agent, why: the agent will not take this executor back}
@@ -160,5 +162,6 @@ impossible:
   - {trigger: etcd_started, source: elsewhere, why: a start is asked for while starting and ends before anything else is done about it}
   - {trigger: etcd_exited, source: elsewhere, why: no etcd of ours runs}
   - {trigger: snapshot_saved, source: elsewhere, why: no etcd has run yet}
+  - {trigger: snapshot_extended, source: elsewhere, why: it is waited for while measuring}
   - {trigger: log_read, source: elsewhere, why: it is waited for while holding}
   - {trigger: seed_restored, source: elsewhere, why: it is waited for while seeding}

@@ -38,7 +38,7 @@ from etcdmesos.cluster.moving import adoption
 from etcdmesos.cluster.moving import stages as moving
 from etcdmesos.cluster.observe import copies, etcd, mesos, operator, outcomes, store, tasks
 from etcdmesos.cluster.placement import offers
-from etcdmesos.cluster.reseed import retention, safety
+from etcdmesos.cluster.reseed import newer, retention, safety
 from etcdmesos.cluster.reseed import stages as reseeding
 from etcdmesos.cluster.reseed.members import nobody_left, seed_of
 from etcdmesos.cluster.restore import setting_back
@@ -187,7 +187,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(assessment, backups, bootstrap, certificates, connections, defrag, etcd, stopping),
     *(backup_retention, change_log, copies, drills, origin, retention),
     *(maintenance, mesos, newcomers, offers, operator, operator_tasks, outcomes),
-    *(reconcile, relaunch, reseeding, restoring, rollout, safety, schedule, setting_back),
+    *(newer, reconcile, relaunch, reseeding, restoring, rollout, safety, schedule, setting_back),
     *(leftover_orders, leftover_tasks, leftovers, release),
     *(alarm, comparing, slow_leader, store, tasks, volumes),
 )

@@ -97,6 +97,12 @@ class Code(enum.Enum):
     )
     COPY_JUST_LOST = "{members} just ended or became unreachable, and may have the newest copy"
     BACKUP_NEWER = "backup {backup} has revision {revision}, which no survivor has: checking it"
+    LOG_NEWER = "the change log has revision {revision}, and {member} only {has}"
+    LOG_NOT_READ = (
+        "reading the change log, which may have writes that {member} lacks[ (the last attempt "
+        "failed: {said})]"
+    )
+    BACKUP_WITH_LOG = "restoring revision {revision} from backup {backup} and the change log"
     SEED_HAS_WRITES = "{member} is kept as the seed, as clients have written to it"
     SEED_MAY_HAVE_WRITES = "{member} is kept as the seed, as clients may have written to it"
     VOLUME_KEPT = "the volume of {member} is kept, as it may have writes that the cluster lacks"
@@ -510,6 +516,9 @@ class Code(enum.Enum):
     HOLDING_SOON = "about to stop etcd on the survivors"
     WAITING_FOR_HOLD = "waiting for {members} to confirm that etcd is stopped"
     WAITING_FOR_COPY = "waiting for a snapshot made from a copy of the data of {member}"
+    WAITING_FOR_EXTENSION = (
+        "waiting for {member} to add the change log to its snapshot[, up to revision {revision}]"
+    )
     WAITING_FOR_SEED = "waiting for {member} to serve as the seed"
     WAITING_FOR_RELEASE = "waiting for {members} to start etcd on their own data again"
     SEED_FAILED = "{member} {said}"

@@ -8,7 +8,7 @@ from __future__ import annotations
 from attrs import field, frozen
 
 from etcdmesos.executor.model import Update
-from etcdmesos.protocol.orders import Kept, Tool, UploadTarget
+from etcdmesos.protocol.orders import ExtendSnapshot, Kept, SavedSnapshot, Tool, UploadTarget
 from etcdmesos.statemachine.step import Command, Paced
 
 # The agent
@@ -250,6 +250,19 @@ class FetchSnapshot(Paced):
 
 
 @frozen(kw_only=True)
+class WriteExtended(Paced):
+    """Fetch revisions of the change log, and write `snapshot` plus those to `path`.
+
+    Ends in SnapshotExtended or in a failure, which leaves `path` as it was.
+    """
+
+    order: ExtendSnapshot
+    snapshot: SavedSnapshot
+    path: str
+    room: Room = Room()
+
+
+@frozen(kw_only=True)
 class RestoreSeed(Paced):
     """Set the data aside and restore the snapshot where it was.  Only while no etcd of ours runs.
 
@@ -296,10 +309,10 @@ class RemoveKept(Paced):
 
 @frozen(kw_only=True)
 class CancelWork(Command):
-    """End the RunCopy, FetchSnapshot or RestoreSeed under way, which then fails."""
+    """End the RunCopy, FetchSnapshot, WriteExtended or RestoreSeed in progress; it then fails."""
 
 
-WORK = (ReadLog, RunCopy, FetchSnapshot, RestoreSeed, PutBack)
+WORK = (ReadLog, RunCopy, FetchSnapshot, WriteExtended, RestoreSeed, PutBack)
 """What is done on a stopped member's data, one after the other."""
 
 

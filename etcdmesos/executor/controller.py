@@ -32,6 +32,7 @@ from etcdmesos.executor.commands import (
     RestoreSeed,
     RunCopy,
     StartEtcd,
+    WriteExtended,
 )
 from etcdmesos.executor.crashes import REMOVED, crashes_now, holds_data
 from etcdmesos.executor.events import CommandFailed, EtcdExited, KillAsked, SaveFailed
@@ -137,13 +138,13 @@ def held_fast(context: Context) -> bool:
 
 
 def copy_ordered(context: Context) -> bool:
-    """A copy of the data is to be run, or a backup fetched."""
-    return context.model.reseed.measuring
+    """A copy of the data is to be run, a backup fetched, or the snapshot extended."""
+    return context.model.reseed.measuring or context.model.reseed.extend is not None
 
 
 def copy_over(context: Context) -> bool:
-    """The copy or the fetching has ended, with or without a snapshot."""
-    return not (context.model.reseed.measuring or context.model.under_way(*WORK))
+    """That has ended, with or without a snapshot."""
+    return not (copy_ordered(context) or context.model.under_way(*WORK))
 
 
 def seed_ordered(context: Context) -> bool:
@@ -227,18 +228,18 @@ def _check_hold(step: Step[Model, ExecutorRecord], starts: bool) -> None:
     work = [command for command in step.commands if isinstance(command, WORK)]
     if len(work) > 1 or (work and model.etcd.process is not Process.NONE):
         raise InvariantBroken("data would be worked on that is in use")
-    runs = [command for command in work if isinstance(command, RunCopy | FetchSnapshot)]
+    runs = [one for one in work if isinstance(one, RunCopy | FetchSnapshot | WriteExtended)]
     if runs and model.record.held is None:
         raise InvariantBroken("a copy would be run of a member that is not held")
 
 
 def _check_seed(model: Model, command: RestoreSeed) -> None:
-    record, chosen = model.record, model.reseed.snapshot
+    record, chosen = model.record, model.reseed.snapshot_of(command.sha256)
     if record.held is None or record.seeded != command.generation:
         raise InvariantBroken(
             "a seed would be restored without being held or without a record of it"
         )
-    if chosen is None or (chosen.path, chosen.sha256) != (command.snapshot, command.sha256):
+    if chosen is None or chosen.path != command.snapshot:
         raise InvariantBroken("a seed would be restored from another snapshot than the chosen one")
     if model.reseed.seed_taken != command.generation:
         raise InvariantBroken("a seed would be restored that was not ordered")

@@ -257,6 +257,14 @@ class SnapshotSaved(Event):
 
 
 @frozen(kw_only=True)
+class SnapshotExtended(Event):
+    """The member's snapshot plus revisions of the change log is in the sandbox."""
+
+    ends = c.WriteExtended
+    snapshot: SavedSnapshot
+
+
+@frozen(kw_only=True)
 class LogRead(Event):
     """Where the stopped member's log ends."""
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from attrs import evolve
+
 from etcdmesos.executor.commands import WORK, CancelWork, PutBack, ReadLog, RemoveKept, Room
 from etcdmesos.executor.events import KeptRemoved, LogRead
 from etcdmesos.executor.model import Context, Crashes, LogEnd, Model, Process
@@ -106,6 +108,7 @@ def let_run(context: Context) -> Context:
         snapshot=None if reseed.released else reseed.snapshot,
         log_end=None,
         measuring=False,
+        extend=None,
         seed=None,
     ).update(
         crashes=Crashes(),
@@ -177,7 +180,7 @@ def _free(model: Model, before: int, paths: Iterable[str]) -> tuple[str, ...]:
     """Those of `paths` of generations below `before` that nothing is to be made of."""
     reseed = model.reseed
     own = reseed.own.snapshot if reseed.own is not None else None
-    needed = {snapshot.path for snapshot in (reseed.snapshot, own) if snapshot is not None}
+    needed = {snapshot.path for snapshot in (reseed.snapshot, reseed.extended, own) if snapshot}
     return tuple(p for p in paths if 0 < generation_of(p) < before and p not in needed)
 
 
@@ -225,7 +228,11 @@ def plan_removal(context: Context) -> Context:
 
 def take_removed(context: Context) -> Context:
     """The container's disk had no room for it."""
-    return _without(context, event_of(context, KeptRemoved).paths, "deleted to make room")
+    paths, own = event_of(context, KeptRemoved).paths, context.model.reseed.own
+    if own is not None and own.snapshot is not None and own.snapshot.path in paths:
+        # The seed is restored from the extended snapshot.
+        context = context.with_reseed(own=evolve(own, snapshot=None))
+    return _without(context, paths, "deleted to make room")
 
 
 def _without(context: Context, paths: tuple[str, ...], how: str) -> Context:

@@ -16,6 +16,7 @@ from etcdmesos.protocol.member_spec import Down, MemberSpec
 from etcdmesos.protocol.orders import (
     Backup,
     BackupReport,
+    ExtendSnapshot,
     FetchBackup,
     NewCertificate,
     Report,
@@ -194,7 +195,7 @@ class Own:
     spec: MemberSpec
     cluster_id: str
     member_id: str
-    snapshot: SavedSnapshot
+    snapshot: SavedSnapshot | None
     outage: Outage | None = None
 
 
@@ -229,6 +230,10 @@ class Reseed:
     """A copy is to be run, or is being run; or a backup fetched."""
     fetch: FetchBackup | None = None
     """The backup that is to be fetched, or is being fetched; None when it is a copy."""
+    extend: ExtendSnapshot | None = None
+    """To be carried out, or in progress."""
+    extended: SavedSnapshot | None = None
+    """`snapshot` plus revisions of the change log, written in the record's generation."""
     seed: Seed | None = None
     """To be carried out, or under way."""
     seed_taken: int = 0
@@ -254,6 +259,11 @@ class Reseed:
     """An order came that was not answered yet."""
     told: Report | None = None
     """The last report that went out."""
+
+    def snapshot_of(self, sha256: str) -> SavedSnapshot | None:
+        """The snapshot with that hash, if it can be the seed."""
+        found = (one for one in (self.snapshot, self.extended) if one and one.sha256 == sha256)
+        return next(found, None)
 
 
 @frozen(kw_only=True)

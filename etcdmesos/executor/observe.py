@@ -26,6 +26,7 @@ from etcdmesos.executor.commands import (
     SignalEtcd,
     StartEtcd,
     Subscribe,
+    WriteExtended,
 )
 from etcdmesos.executor.crashes import how_it_ended, no_process
 from etcdmesos.executor.events import (
@@ -53,7 +54,12 @@ from etcdmesos.executor.settings import (
     TOOL_AGAIN,
     UPDATE_RETRY_AFTER,
 )
-from etcdmesos.executor.snapshots import copy_failed, fetch_failed, snapshot_failed
+from etcdmesos.executor.snapshots import (
+    copy_failed,
+    extension_failed,
+    fetch_failed,
+    snapshot_failed,
+)
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.statemachine.step import Command
@@ -277,6 +283,8 @@ def take_outcome(context: Context) -> Context:
             return no_process(context)
         case SaveSnapshot() | ReadLog() | RunCopy() | FetchSnapshot() | RestoreSeed() | PutBack():
             return _worked(context, event.command, event)
+        case WriteExtended(order=order):
+            return extension_failed(context, order, getattr(event, "reason", ""))
         case RemoveKept() as command:
             return kept_removed(context, command, getattr(event, "reason", ""))
         case InstallCertificate():

@@ -23,6 +23,7 @@ from etcdmesos.protocol.orders import (
     DescribeCopy,
     Discard,
     ExecutorState,
+    ExtendSnapshot,
     FetchBackup,
     Hold,
     LogReport,
@@ -88,6 +89,9 @@ def take_message(context: Context) -> Context:
     if order.epoch < record.epoch:
         said = f"refused an order of epoch {order.epoch}: the highest seen is {record.epoch}"
         return context.with_reseed(answer_due=True).update(remark=said)
+    if order.epoch > record.epoch:
+        # It may have failed only because the scheduler that served the revisions has ended.
+        context = _cleared(context, ExtendSnapshot)
     context = context.with_record(epoch=order.epoch)
     if model.ending is not None:
         return context.update(remark="ignored an order: the task is ending")
@@ -125,6 +129,8 @@ def _take_reseed_order(context: Context, order: ReseedOrder) -> Context:
             return _take_measure(context)
         case FetchBackup():
             return _take_fetch(context, order)
+        case ExtendSnapshot():
+            return _take_extend(context, order)
         case Seed():
             return _take_seed(context, order)
         case Release():
@@ -140,6 +146,8 @@ def _begin_attempt(context: Context, generation: int) -> Context:
     return context.with_record(generation=generation).with_reseed(
         released=False,
         snapshot=reseed.snapshot if held else None,
+        extend=None,
+        extended=None,
         failed="",
         reason="",
     )
@@ -177,7 +185,7 @@ def _take_measure(context: Context) -> Context:
         return refused(context, MeasureCopy, "not held")
     if reseed.measuring or _measured(reseed):
         return context  # being done, or done
-    return _cleared(context, MeasureCopy).with_reseed(measuring=True)
+    return _cleared(context, MeasureCopy).with_reseed(measuring=True, extend=None)
 
 
 def _take_fetch(context: Context, order: FetchBackup) -> Context:
@@ -190,7 +198,22 @@ def _take_fetch(context: Context, order: FetchBackup) -> Context:
         return context  # done
     if reseed.fetch is not None and reseed.fetch.url == order.url:
         return context  # being done
-    return _cleared(context, FetchBackup).with_reseed(measuring=True, fetch=order)
+    return _cleared(context, FetchBackup).with_reseed(measuring=True, fetch=order, extend=None)
+
+
+def _take_extend(context: Context, order: ExtendSnapshot) -> Context:
+    model, reseed = context.model, context.model.reseed
+    if reseed.seed_taken == model.record.generation:
+        return context  # late: the seed came after it
+    if model.record.held is None:
+        return refused(context, ExtendSnapshot, "not held")
+    if reseed.snapshot is None or reseed.measuring or reseed.own is not None:
+        return refused(context, ExtendSnapshot, "there is no snapshot to extend")
+    if (reseed.extended or reseed.snapshot).revision >= order.revision:
+        return context  # done
+    if reseed.extend is not None and reseed.extend.url == order.url:
+        return context  # in progress
+    return _cleared(context, ExtendSnapshot).with_reseed(extend=order)
 
 
 def _measured(reseed: Reseed) -> bool:
@@ -212,14 +235,14 @@ def _take_seed(context: Context, order: Seed) -> Context:
         return refused(context, Seed, "an earlier seed is being undone")
     if reseed.measuring:
         return refused(context, Seed, "a new snapshot is being made from a copy")
-    if reseed.snapshot is None or reseed.snapshot.sha256 != order.snapshot_sha256:
+    if reseed.snapshot_of(order.snapshot_sha256) is None:
         return refused(context, Seed, "the chosen snapshot is missing")
-    return _cleared(context, Seed).with_reseed(seed=order, seed_taken=order.generation)
+    return _cleared(context, Seed).with_reseed(seed=order, seed_taken=order.generation, extend=None)
 
 
 def _take_release(context: Context, order: Release) -> Context:
     context = _seed_judged(context, order.in_force)
-    return context.with_record(held=None).with_reseed(released=True)
+    return context.with_record(held=None).with_reseed(released=True, extend=None, extended=None)
 
 
 def _seed_judged(context: Context, in_force: int) -> Context:
@@ -275,6 +298,7 @@ def _report(model: Model) -> Report:
         term=end.term,
         commit_index=end.commit_index,
         snapshot=reseed.snapshot,
+        extended=reseed.extended,
         failed=reseed.failed,
         reason=reseed.reason,
         kept=reseed.kept,

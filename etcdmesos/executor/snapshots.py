@@ -1,9 +1,10 @@
 """Snapshots: made to measure the member, or restored in its place.
 
 A member is measured by a snapshot of its running etcd, or of what a copy of its data shows; where
-there is no data it is the snapshot of a backup.  Seeding sets the member's data aside, and restores
-the chosen snapshot where it was.  What is started on it afterwards is a member of a new cluster,
-alone, under the same name and peer URL.  Undoing that is `holding.py`'s.
+there is no data it is the snapshot of a backup.  The change log can extend it into a second one.
+Seeding sets the member's data aside, and restores the chosen snapshot where it was.  What is
+started on it afterwards is a member of a new cluster, alone, under the same name and peer URL.
+Undoing that is `holding.py`'s.
 """
 
 from __future__ import annotations
@@ -11,13 +12,20 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.executor.certificates import lacking
-from etcdmesos.executor.commands import WORK, FetchSnapshot, RestoreSeed, RunCopy, SaveSnapshot
-from etcdmesos.executor.events import CommandFailed, SeedRestored, SnapshotSaved
+from etcdmesos.executor.commands import (
+    WORK,
+    FetchSnapshot,
+    RestoreSeed,
+    RunCopy,
+    SaveSnapshot,
+    WriteExtended,
+)
+from etcdmesos.executor.events import CommandFailed, SeedRestored, SnapshotExtended, SnapshotSaved
 from etcdmesos.executor.holding import FOLDER, aside_path, old_snapshots, plan_cancel, room_of
 from etcdmesos.executor.model import Context, Crashes, Own, Process
 from etcdmesos.executor.orders import refused
 from etcdmesos.executor.plans import tls_arguments
-from etcdmesos.protocol.orders import FetchBackup, MeasureCopy, TakeSnapshot
+from etcdmesos.protocol.orders import ExtendSnapshot, FetchBackup, MeasureCopy, TakeSnapshot
 from etcdmesos.statemachine.context import event_of
 
 
@@ -35,7 +43,30 @@ def take_saved(context: Context) -> Context:
     earlier = event.generation != model.record.generation and model.record.held is None
     if reseed.released or earlier or (reseed.snapshot is not None and not event.of_copy):
         return context
-    return old_snapshots(context.with_reseed(snapshot=snapshot, snapshot_wanted=False))
+    context = context.with_reseed(snapshot=snapshot, snapshot_wanted=False, extended=None)
+    return old_snapshots(context)
+
+
+def take_extended(context: Context) -> Context:
+    """The extended snapshot is there.  It counts only if it is still wanted."""
+    snapshot, reseed = event_of(context, SnapshotExtended).snapshot, context.model.reseed
+    command = context.ended
+    assert isinstance(command, WriteExtended)
+    kept = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
+    said = f"extended the snapshot to revision {snapshot.revision}, {snapshot.size} bytes"
+    context = context.with_reseed(kept=kept).update(remark=said)
+    if reseed.extend != command.order:
+        return context
+    return context.with_reseed(extend=None, extended=snapshot)
+
+
+def extension_failed(context: Context, order: ExtendSnapshot, reason: str) -> Context:
+    """The failure is reported only to the scheduler that gave the order."""
+    if context.model.reseed.extend != order:
+        return context
+    context = context.with_reseed(extend=None)
+    ours = order.epoch == context.model.record.epoch
+    return refused(context, ExtendSnapshot, reason) if ours else context
 
 
 def snapshot_failed(context: Context, generation: int, reason: str) -> Context:
@@ -77,13 +108,17 @@ def plan_snapshot(context: Context) -> Context:
 
 
 def plan_copy(context: Context) -> Context:
-    """Run a copy of the held data once, or fetch a backup; end it if the hold is over before
-    that."""
+    """Run a copy of the held data once, fetch a backup, or extend the snapshot; end that if it is
+    no longer wanted."""
     model, reseed = context.model, context.model.reseed
     assert model.spec is not None
     working = model.under_way(*WORK)
     if model.record.held is None and working:
         return plan_cancel(context)
+    if isinstance(working, WriteExtended):
+        return context if working.order == reseed.extend else plan_cancel(context)
+    if reseed.extend is not None:
+        return context if working else _extend(context, reseed.extend)
     if reseed.fetch is not None:
         return _plan_fetch(context, reseed.fetch)
     if working or lacking(model):
@@ -102,6 +137,17 @@ def plan_copy(context: Context) -> Context:
             room=room_of(model),
         )
     )
+
+
+def _extend(context: Context, order: ExtendSnapshot) -> Context:
+    """A second extension gets another file, as the first one may still become the seed."""
+    model, reseed = context.model, context.model.reseed
+    assert reseed.snapshot is not None
+    path = f"{FOLDER}/{order.generation}/extended.db"
+    if reseed.extended is not None and reseed.extended.path == path:
+        path = f"{FOLDER}/{order.generation}/extended-again.db"
+    writing = WriteExtended(order=order, snapshot=reseed.snapshot, path=path, room=room_of(model))
+    return context.ask(writing)
 
 
 def _plan_fetch(context: Context, order: FetchBackup) -> Context:
@@ -132,7 +178,7 @@ def take_seed(context: Context) -> Context:
     assert spec is not None
     return (
         context.with_record(held=None)
-        .with_reseed(seed=None, log_end=None, snapshot=None)
+        .with_reseed(seed=None, log_end=None, snapshot=None, extended=None)
         .update(
             spec=evolve(
                 spec,
@@ -174,7 +220,10 @@ def plan_restore(context: Context) -> Context:
     seed = reseed.seed
     assert seed is not None
     assert spec is not None
-    assert reseed.snapshot is not None
+    chosen, room = reseed.snapshot_of(seed.snapshot_sha256), room_of(model)
+    assert chosen is not None
+    if reseed.snapshot is not None and chosen != reseed.snapshot:
+        room = evolve(room, spare=(*room.spare, reseed.snapshot.path))
     own = Own(
         generation=seed.generation,
         spec=spec,
@@ -191,7 +240,7 @@ def plan_restore(context: Context) -> Context:
             RestoreSeed(
                 generation=seed.generation,
                 tool=seed.tool,
-                snapshot=reseed.snapshot.path,
+                snapshot=chosen.path,
                 sha256=seed.snapshot_sha256,
                 data_directory=model.data_directory,
                 aside=aside,
@@ -199,7 +248,7 @@ def plan_restore(context: Context) -> Context:
                 peer_url=spec.peer_url,
                 token=seed.token,
                 bump_revision=seed.bump_revision,
-                room=room_of(model),
+                room=room,
             )
         )
     )

@@ -92,6 +92,27 @@ class FetchBackup(ReseedOrder):
 
 
 @frozen(kw_only=True)
+class ExtendSnapshot(ReseedOrder):
+    """Held: fetch revisions of the change log, and write the member's snapshot plus those as a new
+    snapshot.  The first snapshot and the data are not changed.  Another address ends the extension
+    in progress.  Executors of earlier versions do not answer."""
+
+    url: str = field(repr=False)
+    """As in FetchBackup."""
+    cluster_id: str
+    """The cluster that the revisions must be from."""
+    revision: int
+    """The revision of the new snapshot."""
+    size: int
+    """About how many bytes the revisions add."""
+    largest: int
+    """The new snapshot keeps no history if it would have more bytes than this."""
+    seconds: float
+    idle_seconds: float
+    """As in FetchBackup."""
+
+
+@frozen(kw_only=True)
 class Tool:
     """The program that restores a snapshot: `etcdutl`, or `etcdctl` before 3.5."""
 
@@ -332,8 +353,8 @@ class ExecutorState(enum.Enum):
     HELD = "held"
     """No etcd runs on the member's data and none will be started."""
     MEASURING = "measuring"
-    """As HELD, and a copy of the data is being run, or a backup fetched.  A snapshot of a running
-    etcd is no standing of its own: UNHELD."""
+    """As HELD, and a copy of the data is being run, a backup fetched, or a snapshot extended.
+    A snapshot of a running etcd is no standing of its own: UNHELD."""
     SEEDING = "seeding"
     """As HELD, until etcd is started on the restored data."""
     SEEDED = "seeded"
@@ -376,6 +397,8 @@ class Report:
     snapshot: SavedSnapshot | None = None
     """The last one taken in this generation, or in an earlier one if the member's data has not
     been run since (a hold that is renewed keeps it)."""
+    extended: SavedSnapshot | None = None
+    """`snapshot` plus revisions of the change log, if that was written in this generation."""
     failed: str = ""
     """The kind of the order of this generation that last failed, such as `seed`; "" for none."""
     reason: str = field(default="", converter=cut)
@@ -391,6 +414,7 @@ KINDS: Mapping[str, type[Message]] = {
     "hold": Hold,
     "measure": MeasureCopy,
     "fetch": FetchBackup,
+    "extend": ExtendSnapshot,
     "seed": Seed,
     "release": Release,
     "discard": Discard,
@@ -416,8 +440,8 @@ def name_of(kind: type[Order]) -> str:
     return _NAMES[kind]
 
 
-_LEFT_OUT_WHILE_EMPTY = ("user_token", "at_once")
-"""Fields that came later: executors refuse orders with a field that they do not know."""
+_LEFT_OUT_WHILE_EMPTY = ("user_token", "at_once", "extended")
+"""Fields that came later: earlier versions refuse messages with a field that they do not know."""
 
 
 def encode(message: Message) -> bytes:

@@ -132,6 +132,7 @@ def _of_the_last_reseed(model: Model, _now: float) -> Iterator[Metric]:
             ("generation", "Its generation", last.generation),
             ("revision", "Acknowledged writes above it may be missing", last.revision),
             ("highest_revision", "The highest revision seen before", last.highest_revision),
+            ("recovered_revisions", "Revisions recovered with the change log", last.recovered),
             ("proven", "1 if no second cluster could serve", last.proven),
         )
 

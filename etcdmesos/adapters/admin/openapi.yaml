@@ -366,7 +366,7 @@ components:
             - type: object
               properties:
                 generation: {type: integer}
-                stage: {enum: [measuring, holding, copying, seeding, releasing]}
+                stage: {enum: [measuring, holding, copying, extending, seeding, releasing]}
                 began: {$ref: "#/components/schemas/Moment"}
                 why: {type: string}
                 by_operator: {type: boolean}
@@ -395,6 +395,9 @@ components:
               by_operator: {type: boolean}
               past: {type: array, items: {type: string}, description: Where the data of the other members is}
               backup: {type: string, description: "The backup that was used, as it was newer than every survivor"}
+              survivor_revision: {type: integer, description: "The best survivor's own revision, if the change log added to it"}
+              recovered: {type: integer, description: How many revisions above that were recovered}
+              log_fault: {type: string, description: "Why the change log, or a part of it, could not be used"}
             required: [text, at]
         restore:
           description: The one under way, or given up

@@ -108,19 +108,24 @@ class RestorePort(Port):
         self._cancelled.set()
         self._relay.end()
 
+    def submit(self, command: Command, /) -> None:
+        """An address is made invalid at once: later that could hit one of the ChangesPort."""
+        if isinstance(command, UnpublishSnapshot):
+            self._relay.end()
+            self._post(CommandDone(command=command))
+        else:
+            super().submit(command)
+
     def _carry_out(self, command: Command) -> Event:
         match command:
             case CheckBackup():
                 return self._check(command)
             case PublishSnapshot(point=point) if point.path or point.moment is not None:
                 return self._lend_saved(command)
-            case PublishSnapshot(point=point):
-                source, seconds = Source(name=point.name), command.seconds
-                return self._publish(point, lambda: self._read(source, seconds), seconds)
             case _:
-                assert isinstance(command, UnpublishSnapshot)
-                self._relay.end()
-                return CommandDone(command=command)
+                assert isinstance(command, PublishSnapshot)
+                source, seconds = Source(name=command.point.name), command.seconds
+                return self._publish(command.point, lambda: self._read(source, seconds), seconds)
 
     def _publish(self, point: Point, read: Reading, seconds: float) -> Event:
         url = self._address + self._relay.lend(read, seconds=seconds)

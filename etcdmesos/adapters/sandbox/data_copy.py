@@ -11,7 +11,7 @@ import logging
 import shutil
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -259,7 +259,7 @@ def _snapshot(
     command: FetchSnapshot, computed: SnapshotHash, go_on: Callable[[], None]
 ) -> Iterator[bytes]:
     """The blocks; raises at the end unless they were the ones."""
-    for block in _answer(command):
+    for block in relayed("the backup", command.url, command.seconds, command.idle_seconds):
         go_on()
         computed.take(block)
         if computed.size > command.size:
@@ -273,13 +273,14 @@ def _snapshot(
         raise NotInSandbox("the backup is damaged: it does not end in its own hash")
 
 
-def _answer(command: FetchSnapshot) -> Iterator[bytes]:
-    limits = Limits(idle=command.idle_seconds, total=command.seconds)
-    url, who = unpinned(command.url)
+def relayed(what: str, address: str, seconds: float, idle_seconds: float) -> Generator[bytes]:
+    """The blocks that the scheduler serves at that secret address.  Raises NotInSandbox."""
+    limits = Limits(idle=idle_seconds, total=seconds)
+    url, who = unpinned(address)
     try:
         with request("GET", url, limits=limits, who=who) as answer:
             if answer.status != 200:
                 raise NotInSandbox(f"the scheduler answered {answer.told()}")
             yield from answer.blocks()
     except RequestFailed as error:
-        raise NotInSandbox(f"fetching the backup: {error}") from error
+        raise NotInSandbox(f"fetching {what}: {error}") from error

@@ -31,6 +31,7 @@ from etcdmesos.adapters.sandbox.data_copy import (
     save_snapshot,
     snapshot_of_copy,
 )
+from etcdmesos.adapters.sandbox.extension import bytes_needed, write_extended
 from etcdmesos.adapters.sandbox.files import (
     SPARE_BYTES,
     NotInSandbox,
@@ -62,6 +63,7 @@ from etcdmesos.executor.commands import (
     RunCopy,
     SaveSnapshot,
     SearchLog,
+    WriteExtended,
 )
 from etcdmesos.executor.events import (
     CopyRead,
@@ -69,6 +71,7 @@ from etcdmesos.executor.events import (
     LogRead,
     LogSearched,
     SeedRestored,
+    SnapshotExtended,
     SnapshotSaved,
 )
 from etcdmesos.executor.holding import FOLDER
@@ -189,6 +192,7 @@ class Reseed(Port):
         ReadLog,
         RunCopy,
         FetchSnapshot,
+        WriteExtended,
         RestoreSeed,
         PutBack,
         RemoveKept,
@@ -269,6 +273,8 @@ class Reseed(Port):
                 return self._run_copy(command)
             case FetchSnapshot():
                 return self._fetch(command)
+            case WriteExtended():
+                return self._extend(command)
             case RestoreSeed():
                 return self._restore(command)
             case PutBack():
@@ -331,6 +337,11 @@ class Reseed(Port):
         self._room.need(command.size, command.room)
         saved = download(command, self._sandbox, self._programs.go_on)
         return SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved)
+
+    def _extend(self, command: WriteExtended) -> Event:
+        self._room.need(bytes_needed(command), command.room)
+        saved = write_extended(command, self._sandbox, self._programs.go_on)
+        return SnapshotExtended(snapshot=saved)
 
     def _restore(self, command: RestoreSeed) -> Event:
         snapshot = self._sandbox / command.snapshot

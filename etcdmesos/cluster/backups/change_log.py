@@ -39,7 +39,17 @@ def tell_follower(context: Context, _command: Command | None = None) -> Context:
     """Pass on how one of the follower's commands ended."""
     situation = _situation(context.model, context.now)
     context = context.update(follower=changed(context.model.follower, {"situation": situation}))
-    return _step(context, context.event)
+    return _note_caught_up(_step(context, context.event))
+
+
+def _note_caught_up(context: Context) -> Context:
+    model, follower = context.model, context.model.follower
+    tail, member = follower.tail, follower.situation.member
+    if tail is None or member is None or not (follower.situation.serving and model.in_charge):
+        return context
+    if follower.cluster_id != model.record.cluster_id or tail.last < member.revision:
+        return context
+    return context.update(followed=(model.record.epoch, follower.cluster_id))
 
 
 def _step(context: Context, event: Event) -> Context:

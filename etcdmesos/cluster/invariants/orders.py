@@ -25,6 +25,7 @@ from etcdmesos.protocol.orders import (
     DescribeCopy,
     Discard,
     ExecutorState,
+    ExtendSnapshot,
     FetchBackup,
     Hold,
     MeasureCopy,
@@ -210,7 +211,7 @@ def _check(model: Model, order: ReseedOrder) -> None:
         raise InvariantBroken("members are held and released at once")
     if isinstance(order, Hold) and reseed.stage is ReseedStage.MEASURING:
         raise InvariantBroken("a hold before it is on record")
-    if isinstance(order, MeasureCopy | FetchBackup | Seed):
+    if isinstance(order, MeasureCopy | FetchBackup | ExtendSnapshot | Seed):
         _check_the_one(model, reseed, order)
 
 
@@ -228,6 +229,8 @@ def _check_the_one(model: Model, reseed: Reseed, order: Order) -> None:
     point = reseed.point
     if isinstance(order, FetchBackup) and (point is None or order.sha256 != point.sha256):
         raise InvariantBroken("a backup would be fetched that is not to be restored")
+    if isinstance(order, ExtendSnapshot) and reseed.stage is not ReseedStage.EXTENDING:
+        raise InvariantBroken("a snapshot would be extended although that is not on record")
     if isinstance(order, Seed):
         if reseed.stage is not ReseedStage.SEEDING or reseed.chosen is None:
             raise InvariantBroken("a seed that is not on record")

@@ -18,6 +18,7 @@ from etcdmesos.cluster.moving.adoption import not_found
 from etcdmesos.cluster.observe.mesos import framework_removed, not_subscribed
 from etcdmesos.cluster.observe.store import uninstalled
 from etcdmesos.cluster.observe.tasks import explain_end, take_silence
+from etcdmesos.cluster.reseed.newer import take_search_failure
 from etcdmesos.cluster.reseed.safety import stop_watching
 from etcdmesos.cluster.restore.stages import take_restore_outcome as restore_settled
 from etcdmesos.cluster.state import commands as c
@@ -307,6 +308,7 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
     c.SaveDrill: take_drill_outcome,
     c.CheckBackup: restore_settled,
     c.PublishSnapshot: restore_settled,
+    c.FindStoredChanges: take_search_failure,
     c.ListMembers: _listing_failed,
     c.AddLearner: _change_settled,
     c.PromoteLearner: _change_settled,

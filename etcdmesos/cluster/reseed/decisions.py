@@ -12,10 +12,11 @@ from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind
 from etcdmesos.cluster.decisions import Decision, Machine
 from etcdmesos.cluster.leftovers.choice import after_reseed
 from etcdmesos.cluster.membership.changes import dismiss
-from etcdmesos.cluster.reseed.members import Candidate, held, report_of
+from etcdmesos.cluster.reseed.members import Candidate, candidates, held, report_of
 from etcdmesos.cluster.reseed.record import Chosen, Reseed, Reseeded, ReseedStage
 from etcdmesos.cluster.reseed.safety import quorum_is_back, stop_watching
 from etcdmesos.cluster.restore.record import Point, Restored
+from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.state.model import Context, Model, ProgressView, without
 from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member
 from etcdmesos.cluster.state.views import SettingBack
@@ -72,8 +73,28 @@ class Copied(Decision):
 
 
 @frozen(kw_only=True)
+class ExtensionNeeded(Decision):
+    """The change log has revisions that the best candidate's snapshot lacks."""
+
+    member: str
+
+
+@frozen(kw_only=True)
+class Extended(Decision):
+    """The candidate has extended its snapshot, or no longer works on that."""
+
+
+@frozen(kw_only=True)
+class BackupDropped(Decision):
+    """The snapshot that was made from a backup and the change log does not reach the candidate."""
+
+    why: str = ""
+    """Why no other one is made; "" if one is."""
+
+
+@frozen(kw_only=True)
 class CandidateFailed(Decision):
-    """A member, or a backup, cannot be the seed."""
+    """A member, a backup, or a part of the change log cannot be used for the seed."""
 
     member: str
     why: str
@@ -193,6 +214,8 @@ def _told(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
         by_operator=reseed.by_operator,
         past=_past(model, seed),
         backup=reseed.point.name if reseed.point is not None else "",
+        survivor_revision=reseed.survivor_revision,
+        log_fault=reseed.log_fault,
     )
 
 
@@ -250,7 +273,8 @@ def record_order(context: Context) -> Context:
     """Note that the operator asked for the attempt under way."""
     ordered = event_of(context, Ordered)
     if ordered.member and not _reseed(context).living:
-        context = context.update_reseed(point=None)  # the operator wants its own data
+        # The operator wants that member's own data.
+        context = context.update_reseed(point=None, survivor_revision=0)
     return context.update_reseed(
         why=ordered.why, by_operator=True, unproven=True, member=ordered.member
     )
@@ -283,7 +307,21 @@ def choose_candidate(context: Context) -> Context:
 
 def choose_backup(context: Context) -> Context:
     """Have the seed restore the backup instead of its own data."""
-    return context.update_reseed(point=event_of(context, BackupPreferred).point)
+    point, best = event_of(context, BackupPreferred).point, candidates(context.model)[0]
+    own = best.own_revision if point.moment is not None else 0
+    return context.update_reseed(point=point, survivor_revision=own)
+
+
+def drop_backup(context: Context) -> Context:
+    """Forget the backup, so that all copies are compared again."""
+    why, failures = event_of(context, BackupDropped).why, _reseed(context).failures
+    failures = {**failures, change_log.NOT_RESTORED: why} if why else failures
+    return context.update_reseed(point=None, survivor_revision=0, seed="", failures=failures)
+
+
+def choose_to_extend(context: Context) -> Context:
+    """Note whose snapshot is to be extended."""
+    return context.update_reseed(seed=event_of(context, ExtensionNeeded).member)
 
 
 def choose_again(context: Context) -> Context:
@@ -293,8 +331,9 @@ def choose_again(context: Context) -> Context:
 
 def choose_seed(context: Context) -> Context:
     """Record the seed and its snapshot; that is also sent as a backup."""
-    event, model = event_of(context, SeedChosen), context.model
-    best, taken = event.candidate, event.candidate.snapshot
+    event = event_of(context, SeedChosen)
+    context = _note_the_log(context, event.candidate)
+    model, best, taken = context.model, event.candidate, event.candidate.snapshot
     assert taken is not None
     chosen = Chosen(
         sha256=taken.sha256,
@@ -309,6 +348,20 @@ def choose_seed(context: Context) -> Context:
     return _asking_for_progress_anew(context)
 
 
+def _note_the_log(context: Context, best: Candidate) -> Context:
+    """Save what the change log adds to the seed, and what it cannot add."""
+    model, reseed = context.model, _reseed(context)
+    assert best.snapshot is not None
+    if reseed.living:
+        return context
+    if reseed.point is None:
+        extended = best.snapshot.revision > best.own_revision
+        context = context.update_reseed(survivor_revision=best.own_revision if extended else 0)
+    highest = max(model.record.highest_revision, change_log.end(model))
+    fault = change_log.fault(model, best.member)
+    return context.update_record(highest_revision=highest).update_reseed(log_fault=fault)
+
+
 def take_over(context: Context) -> Context:
     """Make the seed the cluster."""
     reseed = _reseed(context)
@@ -320,8 +373,12 @@ def take_over(context: Context) -> Context:
 def put_seed_back(context: Context) -> Context:
     """Undo a failed seed; the next try has a new generation."""
     reseed, why = _reseed(context), event_of(context, SeedFailed).why
+    failure = {reseed.seed: why}
+    if reseed.member and reseed.survivor_revision:
+        # No other member will be tried, and its own snapshot may work.
+        failure = {change_log.NOT_EXTENDED: f"made a seed that failed: {reseed.seed} {why}"}
     context = _in_a_new_generation(context).update_reseed(
-        failures={**reseed.failures, reseed.seed: why},
+        failures={**reseed.failures, **failure},
         failed_seeds=(*reseed.failed_seeds, reseed.seed),
         seed="",
         chosen=None,
@@ -406,6 +463,8 @@ RESEED: Machine[Context] = Machine(
             rule_out,
             choose_candidate,
             choose_backup,
+            drop_backup,
+            choose_to_extend,
             choose_again,
             choose_seed,
             take_over,

@@ -197,7 +197,9 @@ class Candidate:
     commit_index: int
     snapshot: SavedSnapshot | None
     """None if it gave none, or one that lacks entries of its log; where a backup is to be restored,
-    if it has yet to fetch that."""
+    if it has yet to fetch that.  It is the extended one if the change log has added to it."""
+    own_revision: int = 0
+    """The revision of its snapshot without the change log; 0 if it gave none."""
 
     learns: bool
     """It is a learner: it is tried last, and etcd can't run on a copy of its data."""
@@ -248,7 +250,8 @@ def _candidate(member: Member, report: Report, learns: bool, point: Point | None
     return Candidate(
         member=member,
         commit_index=max(report.commit_index, shown),
-        snapshot=taken if whole else None,
+        snapshot=(report.extended or taken) if whole else None,
+        own_revision=taken.revision if taken is not None else 0,
         learns=learns,
     )
 

@@ -17,8 +17,9 @@ from etcdmesos.cluster.reseed.members import (
     to_measure,
 )
 from etcdmesos.cluster.reseed.record import ReseedStage
+from etcdmesos.cluster.restore.permission import room
 from etcdmesos.cluster.restore.record import Point
-from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety import change_log, gate
 from etcdmesos.cluster.state.model import Context, Model, OrderSent
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.tasks.launch import message
@@ -68,6 +69,9 @@ def order_for(model: Model, member: Member, now: float) -> Order | None:
         if reseed.point is None:
             return orders.MeasureCopy(**to)
         return fetching(model, member, reseed.point, copy_limit(model))
+    if member.name == reseed.seed and reseed.stage is ReseedStage.EXTENDING:
+        # Until there is an address, a hold asks for its report.
+        return _extending(model, member) or gate.hold_order(model, member, now)
     if member.name == reseed.seed and reseed.stage is ReseedStage.SEEDING:
         if reseed.chosen is None or seed_started(model, member):
             return None
@@ -90,6 +94,28 @@ def fetching(
         seconds=seconds,
         idle_seconds=model.settings.restore.idle,
     )
+
+
+def _extending(model: Model, member: Member) -> orders.ExtendSnapshot | None:
+    search = change_log.search_for(model, member)
+    if search is None or not model.restoring.url:
+        return None
+    return orders.ExtendSnapshot(
+        **addressed(model, member),
+        url=model.restoring.url,
+        cluster_id=model.record.cluster_id,
+        revision=search.found.last,
+        size=search.found.size,
+        largest=room(model),
+        seconds=copy_limit(model),
+        idle_seconds=model.settings.restore.idle,
+    )
+
+
+def was_sent(model: Model, member: Member, kind: type[Order]) -> bool:
+    """Whether the last order to `member` in the present stage is of that kind."""
+    sent = model.reseeding.sent.get(member.tasks[-1].id)
+    return sent is not None and isinstance(sent.order, kind)
 
 
 def unanswered(context: Context, member: Member, limit: float) -> bool:

@@ -23,6 +23,8 @@ class ReseedStage(enum.Enum):
     COPYING = "copying"
     """The best candidate has no snapshot yet: one is made from a copy of its data, or it fetches
     the backup."""
+    EXTENDING = "extending"
+    """The best candidate adds the revisions that only the change log has to its snapshot."""
     SEEDING = "seeding"
     """The seed's snapshot is restored as a new cluster, which is watched until it serves."""
     RELEASING = "releasing"
@@ -76,6 +78,9 @@ class Reseed:
     """The backup of the living cluster that undoes this; "" after a loss of quorum."""
     restarted: bool = False
     """The seed's task ended, and another one was launched on its data."""
+    survivor_revision: int = 0
+    log_fault: str = ""
+    """As in `Reseeded`."""
 
     @property
     def living(self) -> bool:
@@ -109,3 +114,12 @@ class Reseeded:
     """The other members: where each was, and where its data is until Mesos deletes it."""
     backup: str = ""
     """The backup that the seed restored, as it was newer than every survivor; "" for none."""
+    survivor_revision: int = 0
+    """The revision of the best survivor's own data if the change log has added to it; else 0."""
+    log_fault: str = ""
+    """Why the change log, or a part of it, could not be used."""
+
+    @property
+    def recovered(self) -> int:
+        """How many revisions that no survivor had were recovered with the change log."""
+        return self.revision - self.survivor_revision if self.survivor_revision else 0

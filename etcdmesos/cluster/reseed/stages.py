@@ -12,8 +12,6 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import Manifest
-from etcdmesos.backups.source import Source
 from etcdmesos.cluster.cutover import raises_revisions
 from etcdmesos.cluster.decisions import Decision, NotYet, decide, refused_in
 from etcdmesos.cluster.health.assessment import STOPPED
@@ -38,20 +36,19 @@ from etcdmesos.cluster.reseed.members import (
     stands,
     unmeasured,
 )
-from etcdmesos.cluster.reseed.orders import send_orders, unanswered
+from etcdmesos.cluster.reseed.newer import check_backup, publish_changes, search_log
+from etcdmesos.cluster.reseed.orders import send_orders, unanswered, was_sent
 from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
 from etcdmesos.cluster.reseed.safety import majority_reachable, quorum_gone, watch
 from etcdmesos.cluster.reseed.seed import Failed, judge, plan_verification
-from etcdmesos.cluster.restore.permission import awaits_answer, end_loan, lend
-from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.restore.permission import end_loan, lend
+from etcdmesos.cluster.safety import change_log, gate
 from etcdmesos.cluster.safety.acts import (
     BeginReseed,
     ChooseSeed,
     StopOldCluster,
     Wait,
 )
-from etcdmesos.cluster.safety.recovery import newer_backup
-from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import ReseedAsked
 from etcdmesos.cluster.state.model import Context, Model, ReseedView
 from etcdmesos.cluster.state.record import Member
@@ -74,7 +71,11 @@ def plan_reseed(context: Context) -> Context:
     context = context if due.until is None else context.wake_by(due.until)
     if reseed.stage is ReseedStage.COPYING and reseed.point is not None:
         context = lend(context, reseed.point, _ends_at(context.model, copy_limit(context.model)))
-    return send_orders(_verify_the_seed(_check_the_backup(context, reseed)))
+    if reseed.stage is ReseedStage.HOLDING:
+        context = check_backup(search_log(context))
+    if reseed.stage is ReseedStage.EXTENDING:
+        context = publish_changes(context)
+    return send_orders(_verify_the_seed(context))
 
 
 def _enter(context: Context) -> Context:
@@ -114,36 +115,6 @@ def _verify_the_seed(context: Context) -> Context:
     return plan_verification(context, seed) if seed is not None and started else context
 
 
-def _check_the_backup(context: Context, reseed: Reseed) -> Context:
-    """Have the backup read back that is newer than every survivor."""
-    backup = _better_backup(context.model) if reseed.stage is ReseedStage.HOLDING else None
-    if backup is None or awaits_answer(context.model):
-        return context
-    check = CheckBackup(
-        source=Source(name=backup.name),
-        origin="",
-        refused=(),
-        seconds=context.model.settings.restore.check_limit,
-    )
-    return context.ask(check, every=context.model.settings.restore.again_first)
-
-
-def _better_backup(model: Model) -> Manifest | None:
-    best = next(iter(candidates(model)), None)
-    if best is None or best.snapshot is None or not_held(model):
-        return None
-    return newer_backup(model, best.snapshot.revision)
-
-
-def wants_backup(model: Model, source: Source) -> bool:
-    """Whether the reseed in progress waits for that backup to be checked."""
-    reseed = model.record.reseed
-    if not model.in_charge or reseed is None or reseed.stage is not ReseedStage.HOLDING:
-        return False
-    backup = _better_backup(model)
-    return backup is not None and source == Source(name=backup.name)
-
-
 def forget_the_released(context: Context) -> Context:
     """Take the attempt off the record once no member is held any more."""
     reseed = context.model.record.reseed
@@ -159,7 +130,7 @@ def _due(context: Context, reseed: Reseed) -> Decision | NotYet:
     model = context.model
     if nobody_left(model) and reseed.stage is not ReseedStage.SEEDING:
         return d.NobodyLeft()
-    if reseed.stage in (ReseedStage.MEASURING, ReseedStage.HOLDING, ReseedStage.COPYING):
+    if reseed.stage not in (ReseedStage.SEEDING, ReseedStage.RELEASING):
         if not reseed.living and not quorum_gone(model, context.now):
             return d.QuorumReturned(why="the old quorum is back")
         if not reseed.by_operator and _majority_returned(model):
@@ -218,8 +189,8 @@ def _holding(context: Context, reseed: Reseed) -> Decision | NotYet:
 
 
 def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
-    """Once all are held: choose the best candidate as the seed, or have its data copied first if
-    it gave no snapshot."""
+    """Once all are held: choose the best candidate as the seed.  First its data is copied if it
+    gave no snapshot, and its snapshot is extended if the change log has more."""
     stopped = gate.permit(model, StopOldCluster(), now)
     if isinstance(stopped, Wait):
         return stopped
@@ -237,6 +208,8 @@ def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
         return d.GivenUp(why=str(only_left([best.member])))
     if best.snapshot is not None:
         verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.commit_index), now)
+        if isinstance(verdict, Wait) and verdict.reason.code is Code.LOG_NEWER:
+            return d.ExtensionNeeded(member=best.member.name)
         return verdict if isinstance(verdict, Wait) else d.SeedChosen(candidate=best, proven=proven)
     if best.learns and reseed.point is None:
         return d.CandidateFailed(member=best.member.name, why=UNSEEDABLE)
@@ -271,7 +244,42 @@ def _copying(context: Context, reseed: Reseed) -> Decision | NotYet:
         return d.Copied()
     elif context.now < ends_at:
         return NotYet(ends_at)
-    return d.CandidateFailed(member=reseed.seed, why=why or f"had no snapshot after {limit:g} s")
+    why = why or f"had no snapshot after {limit:g} s"
+    if member is not None and _last_way_to_the_log(model, reseed, member):
+        return d.BackupDropped(why=f"did not reach {member.name}, which {why}")
+    return d.CandidateFailed(member=reseed.seed, why=why)
+
+
+def _last_way_to_the_log(model: Model, reseed: Reseed, member: Member) -> bool:
+    """Whether the backup was to replace a failed extension, and no other member can fetch it.  The
+    member's own snapshot is then better than no seed."""
+    instead = change_log.NOT_EXTENDED in reseed.failures and bool(reseed.survivor_revision)
+    alone = [one.member for one in candidates(model)] == [member] and member in in_reach(model)
+    return instead and alone and was_sent(model, member, orders.FetchBackup)
+
+
+def _extending(context: Context, reseed: Reseed) -> Decision | NotYet:
+    """Choose again once the candidate has extended its snapshot, or cannot.  A scheduler that has
+    taken over lets it finish, and then looks for the change log itself."""
+    model, member = context.model, context.model.record.member(reseed.seed)
+    if member is None or model.ended(member):
+        return d.CandidateFailed(member=reseed.seed, why="ended while its snapshot was extended")
+    if member not in in_reach(model):
+        return d.Extended()
+    search, report = change_log.search_for(model, member), report_of(model, member)
+    idle, ends_at = stands(model, member, ExecutorState.HELD), _ends_at(model, copy_limit(model))
+    if search is None:
+        return d.Extended() if idle or context.now >= ends_at else NotYet(ends_at)
+    if report is not None and report.extended and report.extended.revision >= search.found.last:
+        return d.Extended()
+    why = failed(report, orders.ExtendSnapshot)
+    if not why and idle and unanswered(context, member, _hold_limit(model)):
+        why = "its executor does not answer, and may be of an earlier version"
+    if not why and context.now < ends_at:
+        return NotYet(ends_at)
+    why = why or f"it took longer than {copy_limit(model):g} s"
+    why = f"could not be added to the snapshot of {member.name}: {why}"
+    return d.CandidateFailed(member=change_log.NOT_EXTENDED, why=why)
 
 
 def _has_snapshot(model: Model, member: Member) -> bool:
@@ -302,6 +310,7 @@ _DUE: Mapping[ReseedStage, Callable[[Context, Reseed], Decision | NotYet]] = {
     ReseedStage.MEASURING: _measuring,
     ReseedStage.HOLDING: _holding,
     ReseedStage.COPYING: _copying,
+    ReseedStage.EXTENDING: _extending,
     ReseedStage.SEEDING: _seeding,
     ReseedStage.RELEASING: _releasing,
 }

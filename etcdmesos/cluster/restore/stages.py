@@ -17,12 +17,12 @@ from etcdmesos.cluster.membership.bootstrap import nobody_vouched_for
 from etcdmesos.cluster.membership.own_data import next_restart
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.placement.offered import places_for, usable
-from etcdmesos.cluster.reseed.decisions import RESEED, BackupPreferred, CandidateFailed
+from etcdmesos.cluster.reseed import newer
 from etcdmesos.cluster.reseed.members import failed, in_reach, report_of, seed_started
 from etcdmesos.cluster.reseed.orders import fetching
 from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.reseed.seed import Failed, judge, plan_verification
-from etcdmesos.cluster.reseed.stages import plan_reseed, wants_backup
+from etcdmesos.cluster.reseed.stages import plan_reseed
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore import setting_back
 from etcdmesos.cluster.restore.decisions import RESTORE, Begun
@@ -361,8 +361,8 @@ def take_checked(context: Context) -> Context:
     event = event_of(context, e.BackupChecked)
     if _prepared(context, event.source):
         return setting_back.take_point(context, event.point)
-    if wants_backup(context.model, event.source):
-        return decide(RESEED, context, BackupPreferred(point=event.point))
+    if newer.wants_backup(context.model, event.source):
+        return newer.take_backup(context, event)
     restore = _at(context, RestoreStage.CHOOSING)
     if restore is None or restore.source != event.source:
         return context
@@ -374,9 +374,8 @@ def take_damaged(context: Context) -> Context:
     event = event_of(context, e.BackupDamaged)
     if _prepared(context, event.source):
         return setting_back.take_damage(context, event)
-    if wants_backup(context.model, event.source):
-        damaged = CandidateFailed(member=event.source.name, why=event.reason)
-        return decide(RESEED, context, damaged)
+    if newer.wants_backup(context.model, event.source):
+        return newer.take_damage(context, event)
     restore = _at(context, RestoreStage.CHOOSING)
     if restore is None or restore.source != event.source:
         return context
@@ -424,7 +423,7 @@ def take_restore_outcome(context: Context, command: c.Command) -> Context:
     if isinstance(command, c.PublishSnapshot) and _to_fetch(context) is not None:
         wait = context.model.settings.restore.again_first
         view = evolve(context.model.restoring, again_at=context.now + wait, failure=reason)
-        return context.update(restoring=view)
+        return newer.drop_unpublished(context.update(restoring=view))
     return context
 
 

@@ -116,6 +116,7 @@ class ChooseSeed(Act):
 
     member: Member
     snapshot: SavedSnapshot
+    """Extended by the change log, if that was done."""
     commit_index: int
 
 

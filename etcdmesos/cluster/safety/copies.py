@@ -11,7 +11,9 @@ from collections.abc import Collection, Iterator, Mapping
 
 from attrs import frozen
 
+from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
+from etcdmesos.backups.history import reach
 from etcdmesos.backups.manifest import Manifest, newest_first, origin_in, origin_of
 from etcdmesos.cluster.health.assessment import last_report
 from etcdmesos.cluster.reseed.members import seed_of
@@ -97,12 +99,27 @@ def log_holders(model: Model) -> set[str]:
     return set(ours[:2]) if base is None else {base.name}
 
 
+def stored_log(model: Model) -> list[Extent]:
+    """What the follower knows of the present cluster's change log at the backup target."""
+    ours = (m.name for m in backups(model) if m.cluster_id == model.record.cluster_id)
+    return [run for name in ours for run in model.follower.logs.get(name, ())]
+
+
+def log_end(model: Model) -> int:
+    """The present cluster's newest revision that is known to be in the change log, stored or not;
+    0 if there is none."""
+    follower = model.follower
+    tail = follower.tail if follower.cluster_id == model.record.cluster_id else None
+    return max([tail.last if tail else 0, *(run.last for run in stored_log(model))])
+
+
 def newest_kept(model: Model) -> int:
-    """The newest revision in any member's data or backup that is not known to be gone."""
+    """The newest revision that is not known to be gone: in a member's data, or in a backup with its
+    stored change log."""
     members = (*model.record.members, *model.record.lost_members)
     backup = newest_backup(model)
     kept = [of_member(model, member).revision for member in members if not member.data_gone]
-    return max([*kept, backup.revision if backup is not None else 0])
+    return max([*kept, reach(stored_log(model), backup.revision) if backup else 0])
 
 
 # Is the record the latest one?

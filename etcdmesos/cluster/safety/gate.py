@@ -26,9 +26,10 @@ When is a copy discarded?
   asked first, and it stays if it has the newest copy.
 - A reseed begins only after quorum is lost (`recovery.py`), and not by itself while the missing
   voters have readable data on reachable agents.
-- The seed is the newest reachable copy, or the newest backup if that is newer.  Only the operator
-  can choose an older one, or a corrupt member.  For a copy that may be newer and can't be read,
-  -reseed-policy decides how long to wait.
+- The seed is the newest reachable copy, or the newest backup if that is newer, plus all that the
+  change log adds to it (`change_log.py`).  Only the operator can choose an older copy, or a corrupt
+  member.  For a copy or a log that may be newer and can't be read, -reseed-policy decides how long
+  to wait.
 - A seed that has taken writes is never discarded.  If its task ended, it is restarted on its data.
   If it is unreachable, -reseed-policy decides how long to wait.
 - A backup is restored by itself only if no reachable agent has the data of a member.  It is

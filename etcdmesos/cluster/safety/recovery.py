@@ -47,7 +47,7 @@ from etcdmesos.cluster.reseed.safety import (
     quorum_gone,
 )
 from etcdmesos.cluster.restore.permission import unable
-from etcdmesos.cluster.safety import copies
+from etcdmesos.cluster.safety import change_log, copies
 from etcdmesos.cluster.safety.acts import ChooseSeed, DiscardSeed, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.budget import budget
 from etcdmesos.cluster.safety.operations import Operation, blocker
@@ -91,7 +91,8 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if (intact := _stranded(model, now, "reseed") or _down_with_data(model)) is not None:
         return Wait(intact)
-    if settings.reseed_policy is not ReseedPolicy.TIMEOUT and _backups_unreadable(model):
+    may_be_newer = _backups_unreadable(model) and not change_log.followed(model)
+    if may_be_newer and settings.reseed_policy is not ReseedPolicy.TIMEOUT:
         return Wait(Reason(Code.BACKUPS_UNREADABLE))
     setback = model.record.reseed_setback
     if learners := only_learners(model):
@@ -226,12 +227,17 @@ def _stopped(model: Model, name: str) -> bool:
 def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     """No reachable copy is newer than the snapshot, unless the operator has named the source."""
     reseed, revision = _reseed(model), act.snapshot.revision
-    if reseed.living or reseed.member:
+    if reseed.living:
         return Granted()
-    backup = newer_backup(model, revision)
+    if act.member.corrupt and not reseed.member and reseed.point is None:
+        return Wait(Reason(Code.ONLY_CORRUPT_LEFT, members=(act.member.name,)))
+    if isinstance(logged := _no_newer_log(model, act, now), Wait) or reseed.member:
+        return logged
+    backup = newer_backup(model, act.member, revision)
+    promised = revision if backup is None else max(backup.revision, change_log.end(model))
     others = [member for member in in_reach(model) if member != act.member]
     reachable = (*(copies.of_member(model, m) for m in others), *copies.of_strays(model))
-    verdict = _none_newer(reachable, revision if backup is None else backup.revision)
+    verdict = _none_newer(reachable, promised)
     if isinstance(verdict, Wait):
         return verdict
     lost = tuple(m.name for m in _just_lost(model, now) if not _measured_below(model, m, act))
@@ -239,8 +245,9 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
         return Wait(Reason(Code.COPY_JUST_LOST, members=lost))
     doubt = None
     if backup is not None:
-        doubt = Reason(Code.BACKUP_NEWER, backup=backup.name, revision=backup.revision)
-    elif model.settings.backups is not None and model.backups.catalogue is None:
+        code = Code.BACKUP_NEWER if promised == backup.revision else Code.BACKUP_WITH_LOG
+        doubt = Reason(code, backup=backup.name, revision=promised)
+    elif _backups_unknown(model, revision):
         doubt = Reason(Code.BACKUPS_NOT_READ)
         if reseed.by_operator and _backups_unreadable(model):
             return Granted()
@@ -251,12 +258,37 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     return Granted() if doubt is None else _by_policy(model, doubt, model.reseeding.since, now)
 
 
-def newer_backup(model: Model, revision: int) -> Manifest | None:
-    """The backup that the reseed in progress should use instead of a snapshot of `revision`."""
+def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
+    """The snapshot has all that the change log can add to it."""
+    reseed, name, revision = _reseed(model), act.member.name, act.snapshot.revision
+    if not change_log.applies(model, act.member):
+        return Granted()
+    search = change_log.search_for(model, act.member)
+    if search is None:
+        return Wait(Reason(Code.LOG_NOT_READ, member=name))
+    if search.found.last > revision and change_log.NOT_EXTENDED not in reseed.failures:
+        return Wait(Reason(Code.LOG_NEWER, member=name, has=revision, revision=search.found.last))
+    if change_log.complete(model, search) or (search.failure and reseed.by_operator):
+        return Granted()
+    doubt = Reason(Code.LOG_NOT_READ, member=name, said=search.failure)
+    return _by_policy(model, doubt, model.reseeding.since, now)
+
+
+def _backups_unknown(model: Model, revision: int) -> bool:
+    """Whether the backup target may have a backup above `revision` that was never listed."""
+    unlisted = model.settings.backups is not None and model.backups.catalogue is None
+    return unlisted and not (change_log.followed(model) and revision >= change_log.end(model))
+
+
+def newer_backup(model: Model, member: Member, revision: int) -> Manifest | None:
+    """The backup that the reseed in progress should use, with its change log, instead of that
+    member's snapshot of `revision`."""
     reseed = _reseed(model)
     backup = copies.newest_backup(model, damaged=reseed.failures)
-    usable = backup is not None and reseed.point is None and not reseed.member
-    return backup if backup is not None and usable and backup.revision > revision else None
+    if backup is None or reseed.point is not None or reseed.member:
+        return None
+    better = backup.revision > revision or change_log.prefers(model, backup, member, revision)
+    return backup if better else None
 
 
 def _none_newer(others: Iterable[copies.Copy], revision: int) -> Verdict:

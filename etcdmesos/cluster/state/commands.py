@@ -444,8 +444,38 @@ class PublishSnapshot(Paced):
 
 
 @frozen(kw_only=True)
+class FindChanges(Command):
+    """Find out how far the change log in this scheduler's memory extends a snapshot of revision
+    `after`.  Ends in ChangesFound."""
+
+    cluster_id: str
+    after: int
+
+
+@frozen(kw_only=True)
+class FindStoredChanges(Command):
+    """The same for memory and the backup target together; every segment that is needed is read.
+    Ends in ChangesFound, or in a failure, after which it can be tried again."""
+
+    longest_pause = 10.0
+    cluster_id: str
+    after: int
+
+
+@frozen(kw_only=True)
+class PublishChanges(Command):
+    """Create an address at which an executor can fetch the revisions above `after`, up to `last`,
+    within `seconds`; earlier addresses become invalid.  Ends in ChangesPublished."""
+
+    cluster_id: str
+    after: int
+    last: int
+    seconds: float
+
+
+@frozen(kw_only=True)
 class UnpublishSnapshot(Command):
-    """Make the address invalid, as the snapshot is no longer needed."""
+    """Make the address invalid, as the snapshot or the revisions are no longer needed."""
 
 
 # The operator

@@ -16,7 +16,7 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import LATEST, Source
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state import commands as c
-from etcdmesos.cluster.state.views import Defragmented
+from etcdmesos.cluster.state.views import Continuation, Defragmented
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import FoundCluster, Fsyncs, MemberHealth, MemberList
 from etcdmesos.follower.model import ChangesMissed as ChangesMissed
@@ -355,6 +355,32 @@ class SnapshotPublished(Event):
 
     ends = c.PublishSnapshot
     point: Point
+    url: str = field(repr=False)
+
+
+@frozen(kw_only=True)
+class ChangesFound(Event):
+    """It is known how far the change log extends a snapshot of that cluster."""
+
+    cluster_id: str
+    found: Continuation
+
+    @property
+    def after(self) -> int:
+        return self.found.after
+
+    @property
+    def ends(self) -> type[c.Command]:  # type: ignore[override]
+        return c.FindStoredChanges if self.found.stored else c.FindChanges
+
+
+@frozen(kw_only=True)
+class ChangesPublished(Event):
+    """An executor can fetch these revisions at `url`, which is secret and soon becomes invalid."""
+
+    ends = c.PublishChanges
+    after: int
+    last: int
     url: str = field(repr=False)
 
 

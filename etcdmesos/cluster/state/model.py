@@ -27,6 +27,7 @@ from etcdmesos.cluster.state.views import (
     DefragRun,
     DrillView,
     LeftoverView,
+    LogSearch,
     RestoreView,
     SettingBack,
     Terms,
@@ -424,6 +425,10 @@ class Model(Stateful):
     follower: Follower = field(factory=Follower)
     follower_wakes_at: float | None = None
     closing: ClosingView = field(factory=ClosingView)
+    followed: tuple[int, str] | None = None
+    """The epoch and the cluster in which the follower has caught up with a leader.  From then on
+    the backup target has nothing newer than this scheduler knows of."""
+    log_search: LogSearch | None = None
     comparison: ComparisonView = field(factory=ComparisonView)
     defrag: DefragRun | None = None
     """The last or present run that frees space in etcd."""

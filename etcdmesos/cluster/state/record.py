@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import enum
 import json
+import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -573,14 +574,50 @@ _converter.register_unstructure_hook(
 )
 _converter.register_unstructure_hook(
     Reseed,
-    make_dict_unstructure_fn(Reseed, _converter, point=_later, before=_later, restarted=_later),
-)
-_converter.register_unstructure_hook(
-    Reseeded, make_dict_unstructure_fn(Reseeded, _converter, backup=_later)
+    make_dict_unstructure_fn(
+        Reseed,
+        _converter,
+        point=_later,
+        before=_later,
+        restarted=_later,
+        survivor_revision=_later,
+        log_fault=_later,
+    ),
 )
 _converter.register_unstructure_hook(
     LeftVolume, make_dict_unstructure_fn(LeftVolume, _converter, disposable=_later)
 )
+
+
+_reseeded_as_text = make_dict_unstructure_fn(
+    Reseeded, _converter, backup=_later, survivor_revision=_later, log_fault=_later
+)
+_reseeded_of_text = make_dict_structure_fn(Reseeded, _converter)
+_RECOVERED = re.compile("the change log has the writes after revision ([0-9]+)")
+_LOG_FAULT = "not recovered: "
+
+
+def _write_reseeded(one: Reseeded) -> Stored:
+    """What is said about the change log is put into `past`, as in `_write_restored`."""
+    past = list(one.past)
+    if one.survivor_revision:
+        past.append(f"the change log has the writes after revision {one.survivor_revision}")
+    if one.log_fault:
+        past.append(_LOG_FAULT + one.log_fault)
+    return _reseeded_as_text(evolve(one, past=tuple(past), survivor_revision=0, log_fault=""))
+
+
+def _read_reseeded(stored: Stored, kind: type[Reseeded]) -> Reseeded:
+    one = _reseeded_of_text(stored, kind)
+    if one.past and one.past[-1].startswith(_LOG_FAULT):
+        one = evolve(one, past=one.past[:-1], log_fault=one.past[-1].removeprefix(_LOG_FAULT))
+    if one.past and (recovered := _RECOVERED.fullmatch(one.past[-1])):
+        one = evolve(one, past=one.past[:-1], survivor_revision=int(recovered[1]))
+    return one
+
+
+_converter.register_unstructure_hook(Reseeded, _write_reseeded)
+_converter.register_structure_hook(Reseeded, _read_reseeded)
 
 
 _restored_as_text = make_dict_unstructure_fn(Restored, _converter, before=_later, former=_later)

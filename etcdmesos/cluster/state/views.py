@@ -247,6 +247,37 @@ class SettingBack:
     """Why it was given up; "" if it was not."""
 
 
+# What this scheduler knows about the change log during a reseed.
+
+
+@frozen(kw_only=True)
+class Continuation:
+    """How the change log continues a snapshot of revision `after`."""
+
+    after: int
+    last: int
+    """It has every revision up to this one; `after` if it adds nothing."""
+    end: int
+    """Its newest revision, if that is beyond a gap or a damaged segment; else `last`."""
+    size: int = 0
+    """About how many bytes the revisions up to `last` have."""
+    stored: bool = False
+    """Whether the backup target was read, and not only the scheduler's memory."""
+    damage: str = ""
+    """The segment that ends it at `last`, and what is wrong with it."""
+
+
+@frozen(kw_only=True)
+class LogSearch:
+    """What was found in the change log for the best candidate."""
+
+    attempt: tuple[int, int]
+    """The epoch and the generation in which it was found."""
+    found: Continuation
+    failure: str = ""
+    """Why the backup target could not be read."""
+
+
 # What this scheduler knows about the restore under way that is not on record.
 
 

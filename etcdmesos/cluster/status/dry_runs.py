@@ -36,7 +36,7 @@ from etcdmesos.cluster.restore.permission import (
     unfit,
 )
 from etcdmesos.cluster.restore.setting_back import objection_to_setting_back
-from etcdmesos.cluster.safety.copies import newest_backup, of_member
+from etcdmesos.cluster.safety.copies import log_end, newest_backup, of_member
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
@@ -118,7 +118,23 @@ def _steps_of_a_reseed(model: Model, member: str, refused: str) -> list[str]:
         f"4. {seed} puts its data aside and restores {source} as a new cluster, {raised}",
         "5. once that commits writes, with the seed as its only member, all others are killed",
         "6. new members join it as learners",
+        *_of_the_change_log(model, member),
     ]
+
+
+def _of_the_change_log(model: Model, name: str) -> list[str]:
+    """What the change log would add, as far as that is known without reading it."""
+    if not model.settings.change_log:
+        return []
+    seeds = [one for one in in_reach(model) if one.name == name or not (name or one.corrupt)]
+    if name and any(one.corrupt for one in seeds):
+        return [f"the change log is not used, as {name} is corrupt"]
+    has, end = max((of_member(model, one).revision for one in seeds), default=0), log_end(model)
+    if not has or end <= has:
+        return ["before step 4, any newer revisions in the change log are added to the snapshot"]
+    seen = f"{name or 'the best survivor'} was last seen at revision {has}"
+    recovered = f"before step 4, up to {end - has} revisions are recovered from it"
+    return [f"{seen}, and the change log has revision {end}: {recovered}"]
 
 
 def _warning(model: Model, learners: tuple[Member, ...]) -> str:

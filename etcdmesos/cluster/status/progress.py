@@ -174,10 +174,11 @@ def _reseed(model: Model, _now: float) -> Progress | None:
         ReseedStage.MEASURING: "find out what each survivor has",
         ReseedStage.HOLDING: "stop them, and keep their data",
         ReseedStage.COPYING: f"take a snapshot of a copy of {reseed.seed}'s data",
+        ReseedStage.EXTENDING: f"add the change log to the snapshot of {reseed.seed}",
         ReseedStage.SEEDING: f"start a new cluster from {reseed.seed or 'the best of them'}",
     }
-    if reseed.stage is not ReseedStage.COPYING:
-        del stages[ReseedStage.COPYING]  # rarely needed
+    for optional in {ReseedStage.COPYING, ReseedStage.EXTENDING} - {reseed.stage}:
+        del stages[optional]
     steps = (*stages.values(), "add the other members")
     return Progress("reseeding", steps, list(stages).index(reseed.stage))
 

@@ -33,7 +33,7 @@ from etcdmesos.cluster.restore.record import (
     Restored,
     RestoreStage,
 )
-from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety import change_log, gate
 from etcdmesos.cluster.safety.acts import (
     BeginReseed,
     DiscardSeed,
@@ -138,6 +138,12 @@ def _copying(model: Model, reseed: Reseed, _now: float) -> Iterator[Reason]:
     yield Reason(Code.WAITING_FOR_FETCH, member=reseed.seed, **about)
 
 
+def _extending(model: Model, reseed: Reseed, _now: float) -> Iterator[Reason]:
+    search = change_log.last_search(model)
+    last = search.found.last if search is not None else ""
+    yield Reason(Code.WAITING_FOR_EXTENSION, member=reseed.seed, revision=last)
+
+
 def _seeding(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
     seed = model.record.member(reseed.seed)
     missing = unverified(model, seed) if seed is not None else None
@@ -159,6 +165,7 @@ _STAGES: Mapping[ReseedStage, Callable[[Model, Reseed, float], Iterator[Reason]]
     ReseedStage.MEASURING: _measuring,
     ReseedStage.HOLDING: _holding,
     ReseedStage.COPYING: _copying,
+    ReseedStage.EXTENDING: _extending,
     ReseedStage.SEEDING: _seeding,
 }
 
@@ -169,10 +176,28 @@ def of_a_reseeding(one: Reseeded) -> str:
     source = f"backup {one.backup}, which no survivor could match" if one.backup else one.member
     safe = "" if one.proven else "; a second cluster may have served until its members were killed"
     return (
-        f"{iso(one.at)}: reseeded from {source}, {by}; acknowledged writes after revision "
-        f"{one.revision} may be missing; the highest revision ever seen was {one.highest_revision}"
-        f"{safe}"
+        f"{iso(one.at)}: reseeded from {source}, {by}{_recovered(one)}; acknowledged writes after "
+        f"revision {one.revision} may be missing; the highest revision ever seen was "
+        f"{one.highest_revision}{safe}"
     )
+
+
+def _recovered(one: Reseeded) -> str:
+    fault = f"; {one.log_fault}" if one.log_fault else ""
+    if not one.recovered:
+        return fault
+    source = "the backup and the change log" if one.backup else "the change log"
+    count = "1 more was" if one.recovered == 1 else f"{one.recovered} more were"
+    had = f"the best survivor had revision {one.survivor_revision}"
+    return f"; {had}, and {count} recovered from {source}{fault}"
+
+
+def _reseeded(one: Reseeded) -> dict[str, Any]:
+    """The fields about the change log are left out where it played no part."""
+    told = {**asdict(one), "recovered": one.recovered}
+    unused = {name for name in ("survivor_revision", "recovered", "log_fault") if not told[name]}
+    told = {name: value for name, value in told.items() if name not in unused}
+    return {**told, "at": iso(one.at), "past": list(one.past), "text": of_a_reseeding(one)}
 
 
 def reseed_news(before: Record, after: Record) -> Iterator[tuple[str, bool]]:
@@ -214,10 +239,7 @@ def reseed_stats(model: Model, now: float) -> dict[str, Any]:
             "proven": reseed.proven,
             "failures": dict(reseed.failures),
         },
-        "reseeds": [
-            {**asdict(one), "at": iso(one.at), "past": list(one.past), "text": of_a_reseeding(one)}
-            for one in record.reseeds
-        ],
+        "reseeds": [_reseeded(one) for one in record.reseeds],
         "kept": {
             member.name: list(report.kept)
             for member in record.members

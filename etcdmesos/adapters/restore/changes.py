@@ -1,0 +1,144 @@
+"""Finds the revisions that a survivor's snapshot lacks in the change log, and serves them."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from attrs import evolve
+
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.target import Target
+from etcdmesos.adapters.backups.timeline import LogBroken, Timeline
+from etcdmesos.adapters.http.artifacts import Relay
+from etcdmesos.adapters.http.pinned import pinned
+from etcdmesos.backups.change_stream import encode_stream
+from etcdmesos.backups.changes import Revision, Segment
+from etcdmesos.backups.manifest import Manifest
+from etcdmesos.backups.source import NoSuchBackup
+from etcdmesos.cluster.state.commands import FindChanges, FindStoredChanges, PublishChanges
+from etcdmesos.cluster.state.events import ChangesFound, ChangesPublished
+from etcdmesos.cluster.state.views import Continuation
+from etcdmesos.errors import EtcdMesosError
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Command, Event
+from etcdmesos.statemachine.threads import OrderedWorker, Port
+
+_wall_clock = time.time  # noqa: TID251
+
+
+def found_in_memory(command: FindChanges, recent: Segment | None) -> ChangesFound:
+    """`recent` is the part of the change log that is in memory."""
+    found = _in_memory(command.cluster_id, command.after, recent)
+    return ChangesFound(cluster_id=command.cluster_id, found=found)
+
+
+def found_at_target(
+    command: FindStoredChanges, library: Library, recent: Segment | None
+) -> ChangesFound:
+    """Reads every segment that is needed.  Raises TargetFailed and NoKey."""
+    cluster_id, after = command.cluster_id, command.after
+    timeline = Timeline(library.log, library.catalogue(), recent)
+    backup = _backup_of(timeline, cluster_id)
+    if backup is None:
+        found = _in_memory(cluster_id, after, recent)
+    else:
+        end, last, size, damage = max(after, timeline.end(backup)), after, 0, ""
+        try:
+            for revision in timeline.revisions(backup, after, end):
+                last, size = revision.number, size + revision.size
+        except LogBroken as broken:
+            damage = f"{broken.name} {broken.fault}"
+        found = Continuation(after=after, last=last, end=end, size=size, damage=damage)
+    return ChangesFound(cluster_id=cluster_id, found=evolve(found, stored=True))
+
+
+def published_revisions(
+    command: PublishChanges, library: Callable[[], Library], recent: Segment | None
+) -> Iterable[Revision]:
+    """The revisions that `command` means.  The target is opened only if memory lacks some.
+
+    Raises TargetFailed, NoKey, NoSuchBackup and LogBroken; so does the iteration.
+    """
+    cluster_id, after, last = command.cluster_id, command.after, command.last
+    remembered = _following(cluster_id, after, recent)
+    if len(remembered) >= last - after:
+        return remembered[: last - after]
+    opened = library()
+    timeline = Timeline(opened.log, opened.catalogue(), recent)
+    backup = _backup_of(timeline, cluster_id)
+    if backup is None:
+        raise NoSuchBackup("the backups with the change log of this cluster are gone")
+    return timeline.revisions(backup, after, last)
+
+
+def _in_memory(cluster_id: str, after: int, recent: Segment | None) -> Continuation:
+    revisions = _following(cluster_id, after, recent)
+    end = recent.extent.last if recent is not None and recent.cluster_id == cluster_id else after
+    size = sum(revision.size for revision in revisions)
+    return Continuation(after=after, last=after + len(revisions), end=max(end, after), size=size)
+
+
+def _following(cluster_id: str, after: int, recent: Segment | None) -> Sequence[Revision]:
+    """The revisions in memory that follow `after` without a gap."""
+    if recent is None or recent.cluster_id != cluster_id or recent.extent.after > after:
+        return ()
+    return recent.revisions[after - recent.extent.after :]
+
+
+def _backup_of(timeline: Timeline, cluster_id: str) -> Manifest | None:
+    return next((one for one in timeline.catalogue.backups if one.cluster_id == cluster_id), None)
+
+
+class ChangesPort(Port):
+    """A CommandPort for FindChanges, FindStoredChanges and PublishChanges.  A target that hangs
+    delays only FindStoredChanges."""
+
+    carries_out = (FindChanges, FindStoredChanges, PublishChanges)
+    harmless = carries_out
+    expected = (EtcdMesosError, OSError)
+    knows_secrets = True
+
+    def __init__(
+        self,
+        post: Post[Event],
+        *,
+        relay: Relay,
+        address: str,
+        opener: Callable[[], Target],
+        cluster: str,
+        recent: Callable[[], Segment | None],
+        keys: age.PrivateKeys = age.NO_KEYS,
+        certificate: bytes = b"",
+    ) -> None:
+        """The arguments are those of RestorePort."""
+        stored = OrderedWorker("stored-changes")
+        super().__init__(post, OrderedWorker("changes"), {FindStoredChanges: stored})
+        self._relay = relay
+        self._address = address
+        self._opener = opener
+        self._cluster = cluster
+        self._recent = recent
+        self._keys = keys
+        self._certificate = certificate
+
+    def _carry_out(self, command: Command) -> Event:
+        if isinstance(command, FindChanges):
+            return found_in_memory(command, self._recent())
+        if isinstance(command, FindStoredChanges):
+            return found_at_target(command, self._library(), self._recent())
+        assert isinstance(command, PublishChanges)
+        path = self._relay.lend(lambda: self._read(command), seconds=command.seconds)
+        url = pinned(self._address + path, self._certificate)
+        return ChangesPublished(after=command.after, last=command.last, url=url)
+
+    @contextlib.contextmanager
+    def _read(self, command: PublishChanges) -> Iterator[Iterator[bytes]]:
+        revisions = published_revisions(command, self._library, self._recent())
+        yield encode_stream(command.cluster_id, revisions)
+
+    def _library(self) -> Library:
+        """A new one each time: a target is used from one thread at a time."""
+        return Library(self._opener(), self._cluster, _wall_clock, self._keys)

@@ -1,0 +1,174 @@
+"""Looks for copies that are newer than every survivor: the change log, and backups.
+
+This asks for them and takes the answers in.  The gate (`safety/recovery.py`) decides which is used.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.backups.changes import SEGMENT
+from etcdmesos.backups.manifest import Manifest
+from etcdmesos.backups.moment import END
+from etcdmesos.backups.source import Source
+from etcdmesos.cluster.decisions import decide
+from etcdmesos.cluster.reseed.decisions import (
+    RESEED,
+    BackupDropped,
+    BackupPreferred,
+    CandidateFailed,
+)
+from etcdmesos.cluster.reseed.members import Candidate, candidates, copy_limit, not_held
+from etcdmesos.cluster.reseed.record import ReseedStage
+from etcdmesos.cluster.restore.permission import awaits_answer, room
+from etcdmesos.cluster.safety import change_log
+from etcdmesos.cluster.safety.recovery import newer_backup
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.views import LogSearch
+from etcdmesos.statemachine.context import event_of
+
+
+def _in_stage(model: Model, stage: ReseedStage) -> bool:
+    reseed = model.record.reseed
+    return model.in_charge and reseed is not None and reseed.stage is stage
+
+
+def _best(model: Model) -> Candidate | None:
+    """The best candidate, once all members are held and it has a snapshot."""
+    if not _in_stage(model, ReseedStage.HOLDING) or not_held(model):
+        return None
+    best = next(iter(candidates(model)), None)
+    return best if best is not None and best.snapshot is not None else None
+
+
+# The change log
+
+
+def search_log(context: Context) -> Context:
+    """Look in memory first, and at the backup target only if that may have more."""
+    model = context.model
+    best = _best(model)
+    if best is None or not change_log.applies(model, best.member):
+        return context
+    search, cluster_id = change_log.search_for(model, best.member), model.record.cluster_id
+    if search is None:
+        return context.ask(c.FindChanges(cluster_id=cluster_id, after=best.own_revision))
+    if change_log.complete(model, search):
+        return context
+    return context.ask(c.FindStoredChanges(cluster_id=cluster_id, after=best.own_revision))
+
+
+def take_changes_found(context: Context) -> Context:
+    """Note how far the change log extends the best candidate.  During an extension the answer is
+    dropped, and asked for again afterwards."""
+    event, model = event_of(context, e.ChangesFound), context.model
+    best, record = _best(model), model.record
+    if best is None or (event.cluster_id, event.after) != (record.cluster_id, best.own_revision):
+        return context
+    assert record.reseed is not None
+    attempt = record.epoch, record.reseed.generation
+    return context.update(log_search=LogSearch(attempt=attempt, found=event.found))
+
+
+def take_search_failure(context: Context, _command: c.Command) -> Context:
+    """Note why the change log at the backup target was not read."""
+    search = change_log.last_search(context.model)
+    if search is None:
+        return context
+    return context.update(log_search=evolve(search, failure=getattr(context.event, "reason", "")))
+
+
+def publish_changes(context: Context) -> Context:
+    """Create the address at which the candidate fetches the revisions that were found."""
+    model, search = context.model, change_log.last_search(context.model)
+    if search is None or model.restoring.url or model.under_way(c.PublishChanges):
+        return context
+    publishing = c.PublishChanges(
+        cluster_id=model.record.cluster_id,
+        after=search.found.after,
+        last=search.found.last,
+        seconds=copy_limit(model),
+    )
+    return context.ask(publishing)
+
+
+def take_changes_published(context: Context) -> Context:
+    """There is an address for the revisions."""
+    event, model = event_of(context, e.ChangesPublished), context.model
+    search = change_log.last_search(model) if _in_stage(model, ReseedStage.EXTENDING) else None
+    if search is None or (search.found.after, search.found.last) != (event.after, event.last):
+        return context.emit(c.UnpublishSnapshot())
+    return context.update(restoring=evolve(model.restoring, url=event.url))
+
+
+# Backups
+
+
+def _better_backup(model: Model) -> Manifest | None:
+    """None while the change log in memory may still make the backup unnecessary."""
+    best = _best(model)
+    if best is None or best.snapshot is None:
+        return None
+    if change_log.applies(model, best.member) and not change_log.search_for(model, best.member):
+        return None
+    return newer_backup(model, best.member, best.snapshot.revision)
+
+
+def _source(model: Model, backup: Manifest) -> Source:
+    assert model.record.reseed is not None
+    logged = model.settings.change_log
+    usable = change_log.NOT_RESTORED not in model.record.reseed.failures
+    return Source(name=backup.name, at=END if logged and usable else None)
+
+
+def check_backup(context: Context) -> Context:
+    """Have the backup read back that is better than every survivor."""
+    model, settings = context.model, context.model.settings.restore
+    backup = _better_backup(model)
+    if backup is None or awaits_answer(model):
+        return context
+    check = c.CheckBackup(
+        source=_source(model, backup),
+        origin="",
+        refused=change_log.damaged_segments(model),
+        seconds=settings.check_limit,
+        room=room(model),
+    )
+    return context.ask(check, every=settings.again_first)
+
+
+def wants_backup(model: Model, source: Source) -> bool:
+    """Whether the reseed in progress waits for that backup to be checked."""
+    backup = _better_backup(model)
+    return backup is not None and source == _source(model, backup)
+
+
+def take_backup(context: Context, event: e.BackupChecked) -> Context:
+    """Prefer the backup, unless its change log ends too early to be of use."""
+    best, point = _best(context.model), event.point
+    assert best is not None
+    assert best.snapshot is not None
+    too_short = point.revision < max(best.snapshot.revision, best.own_revision + 1)
+    if event.source.at is not None and too_short:
+        why = f"reaches only revision {point.revision}"
+        return decide(RESEED, context, CandidateFailed(member=change_log.NOT_RESTORED, why=why))
+    return decide(RESEED, context, BackupPreferred(point=point))
+
+
+def take_damage(context: Context, event: e.BackupDamaged) -> Context:
+    """Rule out the backup; or only a segment, so that the log is used up to the damage."""
+    known = change_log.damaged_segments(context.model)
+    segment = event.name.endswith(SEGMENT) and event.name not in known
+    name = event.name if segment else event.source.name
+    return decide(RESEED, context, CandidateFailed(member=name, why=event.reason))
+
+
+def drop_unpublished(context: Context) -> Context:
+    """A scheduler that has taken over cannot make a snapshot again whose last revisions were only
+    in its predecessor's memory."""
+    reseed = context.model.record.reseed
+    if reseed is None or not reseed.survivor_revision:
+        return context
+    return decide(RESEED, context, BackupDropped())
