@@ -6,6 +6,7 @@ files without a running etcd.  None of the product's code is used for this.
 
 from __future__ import annotations
 
+import json
 import mmap
 import os
 import re
@@ -25,12 +26,13 @@ def value(client: str, number: int) -> str:
 
 
 def below(folder: Path) -> Iterator[Path]:
-    """Every data directory, and every snapshot or backup file."""
+    """Every data directory, every snapshot or backup file, and every backup's change log."""
     for parent, folders, files in os.walk(folder):
         if "member" in folders:
             folders.remove("member")
             yield Path(parent)
         yield from (Path(parent, name) for name in files if name.endswith(".db"))
+        yield from (Path(parent, name) for name in folders if name.endswith(".log"))
 
 
 def values_in(copy: Path) -> frozenset[str]:
@@ -38,6 +40,8 @@ def values_in(copy: Path) -> frozenset[str]:
     found: set[bytes] = set()
     # Mesos may delete an old sandbox at any time.
     with suppress(FileNotFoundError):
+        if copy.suffix == ".log":
+            return frozenset(one.decode() for one in _logged(copy))
         if copy.is_dir():
             for data in _committed(copy / "member" / "wal"):
                 found.update(VALUE.findall(data))
@@ -45,6 +49,16 @@ def values_in(copy: Path) -> frozenset[str]:
         # A database holds only what was applied, even in its free pages.
         found.update(VALUE.findall(copy.read_bytes()))
     return frozenset(one.decode() for one in found)
+
+
+def _logged(log: Path) -> Iterator[bytes]:
+    """The values in the segments that continue their backup without a gap."""
+    reached = json.loads(log.with_suffix(".json").read_text())["revision"]
+    named = ((*map(int, file.name.split("-")[:2]), file) for file in log.glob("[0-9]*.seg"))
+    for after, last, file in sorted(named):
+        if after <= reached:
+            reached = max(reached, last)
+            yield from VALUE.findall(file.read_bytes())
 
 
 def _committed(wal: Path) -> list[bytes]:

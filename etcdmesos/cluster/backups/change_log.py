@@ -37,6 +37,8 @@ def plan_change_log(context: Context) -> Context:
 
 def tell_follower(context: Context, _command: Command | None = None) -> Context:
     """Pass on how one of the follower's commands ended."""
+    if not context.model.follower.cluster_id:
+        return context
     situation = _situation(context.model, context.now)
     context = context.update(follower=changed(context.model.follower, {"situation": situation}))
     return _note_caught_up(_step(context, context.event))

@@ -10,8 +10,10 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups.drill import DrillPort, Tools
 from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.tail import Tail
 from etcdmesos.adapters.backups.target import DirectoryTarget
 from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.watch import Watch
 from etcdmesos.backups.drill import Drill
 from etcdmesos.cluster.state.commands import DrillBackup
 from etcdmesos.cluster.state.events import CommandFailed
@@ -20,6 +22,7 @@ from tests.cluster import backed_up
 from tests.damage import break_entry, overwrite
 from tests.end_to_end.acknowledged import call, put
 from tests.real_etcd import PATIENCE, VERSIONS, binary, enable_users, etcd_cluster, etcdctl
+from tests.waiting import until
 
 pytestmark = pytest.mark.real
 NAME = backed_up.name_at(0)
@@ -50,7 +53,7 @@ class Source:
     def library(self):
         return Library(self.target(), CLUSTER, time.time)
 
-    def backup(self, user=""):
+    def backup(self, user="", **fields):
         file = self.folder / "backups" / f"{NAME}.db"
         etcdctl(self.version, self.url, "snapshot", "save", str(file), user=user)
         content = file.read_bytes()
@@ -61,6 +64,7 @@ class Source:
             size=len(content),
             sha256=hashlib.sha256(content).hexdigest(),
             data_hash=self.hash,
+            **fields,
         )
         self.library().count(manifest, seconds=PATIENCE)
         return manifest
@@ -88,6 +92,39 @@ def test_passes_with_later_writes_users_and_an_alarm(source):
     enable_users(source.version, source.url, "root:secret")
     drill = source.drill(source.backup(user="root:secret"))
     assert (drill.failure, drill.hash_compared) == ("", True)
+
+
+def _log(source, *values):
+    """One segment for each of these later writes."""
+    cluster_id = Gateway(source.url, PATIENCE).status().cluster_id
+    manifest = source.backup(cluster_id=cluster_id)
+    tail = Tail(cluster_id, manifest.revision, time.time())
+    with closing(Watch(source.url, cluster_id, manifest.revision, tail.add)):
+        for value in values:
+            revision = put(source.url, "later", value)
+            until(lambda wanted=revision: tail.state().last == wanted, "the change")
+            segment = tail.next_segment()
+            source.library().log.write(NAME, segment)
+            tail.mark_stored(segment)
+    return manifest, sorted((source.folder / "backups" / f"{NAME}.log").iterdir())
+
+
+def test_restores_the_change_log_too_and_names_a_bad_segment(source):
+    manifest, segments = _log(source, "a", "b", "c")
+    drill = source.drill(manifest)
+    assert (drill.flawless, drill.hash_compared) == (True, True)
+    assert drill.log_revision == manifest.revision + 3
+    segments[1].write_bytes(segments[1].read_bytes()[:-1])
+    drill = source.drill(manifest)
+    assert (drill.passed, drill.log_revision) == (True, manifest.revision + 1)
+    assert f"{segments[1].name} is damaged" in drill.log_failure
+    segments[0].unlink()
+    drill = source.drill(manifest)
+    assert (drill.passed, drill.log_revision) == (True, 0)
+    assert "is missing" in drill.log_failure
+    library = source.library()
+    library.delete(NAME)
+    assert not list((source.folder / "backups").iterdir())
 
 
 def test_fails_for_a_changed_value(source):
