@@ -68,6 +68,7 @@ RETRY_FOR = f.Flag(
 _BACKUP = "etcdmesos.cli.ctl.backup"
 _CERTIFICATES = "etcdmesos.cli.ctl.certificates"
 _CLOSING = "etcdmesos.cli.ctl.closing"
+_CHANGES = "etcdmesos.cli.ctl.changes"
 _CLUSTERS = "etcdmesos.cli.ctl.clusters"
 _COMPLETION = "etcdmesos.cli.ctl.completion"
 _EXPLAIN = "etcdmesos.cli.ctl.explain"
@@ -124,15 +125,19 @@ COMMANDS = (
                     "would happen"),), listed_by="members"),
     Command("restore", _RESTORE, "after all members are dead: restore a backup; SOURCE is latest, "
             "the name or address of a backup, or file:///path on the scheduler's host.  With "
-            "-prefix: put back some keys of a living cluster",
+            "-prefix: put back some keys of a living cluster.  With -at: to any moment in the "
+            "change log",
             ("source?",),
             (
                 f.Flag("dry-run", f.boolean, False, "only print what would be done"),
-                f.Flag("older", f.boolean, False, "if the newest is damaged, use the one before "
-                       "it"),
+                f.Flag("older", f.boolean, False, "if the newest backup is damaged, use the one "
+                       "before it; if its change log is, the last moment before the damage"),
                 WAIT,
             ), more_flags=lambda module: module.FLAGS,
             offers=lambda module: module.SOURCES, listed_by="backup list"),
+    Command("changes", _CHANGES, "list the puts and deletes in the change log with time and "
+            "revision, oldest first, to find the moment to restore",
+            more_flags=lambda module: module.FLAGS),
     Command("lost-writes", _LOST_WRITES, "after a reseed or restore: list the writes of a former "
             "member that the cluster lacks, and put back the ones you choose; without NAME: the "
             "member that has the most", ("name?",), more_flags=lambda module: module.FLAGS),
@@ -192,8 +197,9 @@ COMMANDS = (
             ("state",),
             (f.Flag("timeout", f.duration, 0.0, "fail after this time; 0: never"),),
             offers=lambda module: (module.HEALTHY,)),
-    Command("backup", _BACKUP, "list: show the backups; now: take one; verify: read one back; "
-            "fetch: write one to a file; without NAME: the newest",
+    Command("backup", _BACKUP, "list: show the backups and the restorable windows; now: take one; "
+            "verify: read one back, with its change log; fetch: write one to a file; without NAME: "
+            "the newest, up to the end of the change log",
             ("action", "name?"), more_flags=lambda module: module.FLAGS,
             offers=lambda module: module.ACTIONS),
     Command("forget", _OPERATIONS, "put aside the record of the cluster of this name, whose "

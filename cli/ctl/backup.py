@@ -8,17 +8,19 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 from attrs import asdict
 
 from etcdmesos.adapters import moments
-from etcdmesos.adapters.backups.drill import Rehearsal, Tools, rehearse
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.drill import Rehearsal, Tools, rehearse, try_snapshot
+from etcdmesos.adapters.backups.rebuild import Rebuilt
+from etcdmesos.adapters.backups.timeline import Route, Timeline
 from etcdmesos.backups.drill import Drill, NotRestorable, described
-from etcdmesos.backups.manifest import Manifest
+from etcdmesos.backups.manifest import Manifest, origin_in
 from etcdmesos.cli import flags as f
 from etcdmesos.cli import programs
 from etcdmesos.cli.logs import BOLD, RED, complain
@@ -29,7 +31,7 @@ from . import target
 from .client import AdminClient
 from .operations import backup_now
 from .output import Line, Output, table
-from .target import NO_TARGET, NoBackup, opened
+from .target import NO_TARGET, Folder, NoBackup, opened
 
 Values = Mapping[str, Any]
 
@@ -56,6 +58,7 @@ COLUMNS = {
     "DRILL": "drilled",
 }
 """A backup's name contains its time and generation."""
+_WINDOW = "restorable: {since} to {until} (revisions {first_revision} to {last_revision})"
 
 
 def backup(client: AdminClient, values: Values, output: Output) -> None:
@@ -77,6 +80,9 @@ def _list(client: AdminClient, values: Values, output: Output) -> None:
     """The backups, newest first."""
     told = _read(values) if values["backup_url"] else _asked(client)
     output.show(told, _lines(told, output.width))
+    # On stderr, as scripts and shell completion read every line of the table as a backup.
+    for window in told["windows"] if output.form == "table" else ():
+        complain(_WINDOW.format_map(window) + ", closed" * window["closed"])
 
 
 def _asked(client: AdminClient) -> dict[str, Any]:
@@ -88,23 +94,28 @@ def _asked(client: AdminClient) -> dict[str, Any]:
         if not told["backups"]:
             raise NoBackup(told["trouble"])
         complain(told["trouble"])
-    if not told["backups"] and client.get("status")["backups"]["count"] is None:
+    status = client.get("status")
+    if not told["backups"] and status["backups"]["count"] is None:
         raise NoBackup(
             f"the scheduler has not read {told['target']} yet: try again, or give -backup-url"
         )
-    return told
+    log = target.log_of(status)
+    return {**told, "windows": log["windows"] if log else []}
 
 
 def _read(values: Values) -> dict[str, Any]:
     """The list as it is at the target, in the form of `_asked`."""
-    catalogue, target = opened(values).catalogue(), values["backup_url"]
+    library, url = opened(values), values["backup_url"]
+    catalogue = library.catalogue()
     if not (catalogue.backups or catalogue.unfinished or catalogue.broken):
         raise NoBackup(
-            f"there is nothing of cluster {values['cluster_name']} at {target}: give the "
+            f"there is nothing of cluster {values['cluster_name']} at {url}: give the "
             "scheduler's -backup-url and -cluster-name"
         )
     backups = [_listed(one, catalogue.drills.get(one.name)) for one in catalogue.backups]
-    return {"target": target, "trouble": "", "backups": backups}
+    origin = origin_in(catalogue.newest.name) if catalogue.newest else ""
+    windows = [one.described() for one in Timeline(library.log, catalogue).windows(origin)]
+    return {"target": url, "trouble": "", "backups": backups, "windows": windows}
 
 
 def _listed(manifest: Manifest, drill: Drill | None) -> dict[str, Any]:
@@ -147,24 +158,64 @@ def _whose(backup: Mapping[str, Any]) -> str:
 
 
 def _verify(client: AdminClient, values: Values, output: Output) -> None:
-    """Read it back, and with -restore, restore it on this machine."""
+    """Read it back with its change log, and with -restore, restore it on this machine."""
     folder, route = target.find(client, values, output, values["backup"], snapshot_alone=True)
+    if values["at"]:
+        _verify_moment(folder, route, values, output)
+        return
     library, manifest = folder.library, route.base
     if values["restore"]:
-        found = _tried_out(library, manifest, values)
-        told = {"name": manifest.name, **asdict(found)}
-        output.show(told, [Line(_good(found))])
-        return
-    drill = library.catalogue().drills.get(manifest.name)
+        with _tools(manifest, values) as tools:
+            found = rehearse(library, manifest, tools, threading.Event(), values["seconds"])
+        told, said = asdict(found), _good(found)
+    else:
+        told, said = _read_back(folder, manifest, values)
+    if output.form == "table":
+        output.note(said)
+    last = _read_log(folder, manifest)
+    lines = [Line(f"its change log is undamaged up to revision {last}")] if last else []
+    output.show({"name": manifest.name, **told, "log_checked_until": last or None}, lines)
+
+
+def _read_back(folder: Folder, manifest: Manifest, values: Values) -> tuple[dict[str, Any], str]:
+    drill = folder.timeline.catalogue.drills.get(manifest.name)
     if drill is not None and not drill.passed:
         raise NoBackup(f"{manifest.name} {drill.result}")
     began = time.monotonic()
-    library.check(manifest, seconds=values["seconds"])
+    folder.library.check(manifest, seconds=values["seconds"])
     seconds = round(time.monotonic() - began, 1)
-    told = {"name": manifest.name, "read_seconds": seconds}
     tried = drill.result if drill else "was never restored: verify -restore tries that"
     said = f"is complete and undamaged: read back in {seconds} s; it {tried}"
-    output.show(told, [Line(said)])
+    return {"read_seconds": seconds}, said
+
+
+def _read_log(folder: Folder, manifest: Manifest) -> int:
+    """Read the segments in the backup's folder.  Returns their last revision, or 0 if they add
+    none.  Raises LogBroken."""
+    last = max((one.last for one in folder.library.log.extents(manifest.name)), default=0)
+    for _ in folder.timeline.revisions(manifest, manifest.revision, last):
+        pass
+    return last if last > manifest.revision else 0
+
+
+def _verify_moment(folder: Folder, route: Route, values: Values, output: Output) -> None:
+    """Write the snapshot of that moment, and with -restore, start etcd on it."""
+    with target.scratch_file(values) as path:
+        made = target.write(folder, route, path, values, output)
+        if values["restore"]:
+            with _tools(route.base, values) as tools, path.open("rb") as content:
+                try_snapshot(content, made.size, tools, threading.Event())
+    how = "etcd serves it" if values["restore"] else "its snapshot and change log are undamaged"
+    output.show(_told(route, made), [Line(f"revision {made.revision} can be restored: {how}")])
+
+
+def _told(route: Route, made: Rebuilt) -> dict[str, Any]:
+    return {
+        "name": route.base.name,
+        "revision": made.revision,
+        "as_of": iso_ms(route.at) if route.at else None,
+        "caveat": made.caveat,
+    }
 
 
 def _fetch(client: AdminClient, values: Values, output: Output) -> None:
@@ -177,27 +228,21 @@ def _fetch(client: AdminClient, values: Values, output: Output) -> None:
         made = target.write(folder, route, path, values, output)
     except OSError as error:
         raise NoBackup(f"-to={path}: {error.strerror or error}") from None
-    name = route.base.name
-    told = {
-        "name": name,
-        "file": str(path),
-        "revision": made.revision,
-        "as_of": iso_ms(route.at) if route.at else None,
-        "caveat": made.caveat,
-    }
-    output.show(told, [Line(f"{name}: {made.size} bytes at revision {made.revision} in {path}")])
+    said = f"{route.base.name}: {made.size} bytes at revision {made.revision} in {path}"
+    output.show({**_told(route, made), "file": str(path)}, [Line(said)])
 
 
-def _tried_out(library: Library, manifest: Manifest, values: Values) -> Rehearsal:
+@contextmanager
+def _tools(manifest: Manifest, values: Values) -> Iterator[Tools]:
+    """For restoring that backup on this machine; names it if it cannot be restored."""
     etcd = programs.binary("etcd-bin", values["etcd_bin"], "etcd", Path())
     version = programs.etcd_version(etcd)
     tool = programs.restorer(values, etcd, version)
     if tool is None:
         raise BadUsage("no etcdutl (before 3.5: etcdctl) beside etcd or on PATH")
     folder = Path(values["work_dir"]) if values["work_dir"] else None
-    tools = Tools(etcd=etcd, restorer=tool, version=version, folder=folder)
     try:
-        return rehearse(library, manifest, tools, threading.Event(), values["seconds"])
+        yield Tools(etcd=etcd, restorer=tool, version=version, folder=folder)
     except NotRestorable as error:
         raise NoBackup(f"{manifest.name} {error}") from None
 

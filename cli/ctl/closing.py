@@ -75,6 +75,7 @@ def _wait(
     shown, failing_since = "", None
     while True:
         failure = ""
+        tell: Callable[[str], None]
         try:
             status = client.get("status")
         except (NoAnswer, Refused) as error:

@@ -4,7 +4,6 @@ printing keys."""
 from __future__ import annotations
 
 import re
-import tempfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -91,7 +90,7 @@ def snapshot_file(client: AdminClient, values: Values, output: Output) -> Iterat
         by_default = name == LATEST and not values.get("at")
         if by_default and folder.timeline.end(route.base) > route.base.revision:
             output.note(SNAPSHOT_ALONE)
-        with _scratch_file(values) as path:
+        with target.scratch_file(values) as path:
             target.write(folder, route, path, values, output)
             yield path
 
@@ -107,24 +106,13 @@ def snapshot_named(text: str, values: Values) -> Path | None:
 
 
 @contextmanager
-def _scratch_file(values: Values) -> Iterator[Path]:
-    try:
-        with tempfile.TemporaryDirectory(
-            prefix="etcd-mesos-restore-", dir=values["work_dir"] or None
-        ) as folder:
-            yield Path(folder) / "snapshot.db"
-    except OSError as error:
-        raise NotPutBack(f"fetching the backup: {error.strerror or error}") from None
-
-
-@contextmanager
 def _moved_back(snapshot: Path, values: Values, output: Output) -> Iterator[Path]:
     """`snapshot` at the revision of -at."""
     at = target.at_of(values, output)
     if at is None or at == END:
         yield snapshot
         return
-    with _scratch_file(values) as path:
+    with target.scratch_file(values) as path:
         try:
             made = move_back(snapshot, path, at)
         except NotInSnapshot as error:

@@ -152,6 +152,8 @@ def _found(
 
     def below(prefix: bytes) -> Iterator[LostWrite]:
         base = leftover["base_revision"]
+        if database.facts.revision <= base:
+            return iter(())  # keys that it lacks came from the change log, and were not deleted
         return comparison.lost_writes(database.newest(prefix), keys.below(prefix), base)
 
     if not values["key"]:

@@ -74,10 +74,10 @@ class Output:
         else:
             self._print(lines)
 
-    def note(self, text: str) -> None:
-        """Print something before the answer."""
+    def note(self, text: str, *, whole: bool = False) -> None:
+        """Print something beside the answer; `whole` as in Line."""
         if self.form == "table":
-            self._print([Line(text)])
+            self._print([Line(text, whole=whole)])
         else:
             complain(text)
 

@@ -6,6 +6,7 @@ The scheduler says where the target is; with -backup-url no scheduler is needed.
 from __future__ import annotations
 
 import shlex
+import tempfile
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -183,9 +184,9 @@ def open_folder(client: AdminClient, values: Values, output: Output, at: Moment 
     return Folder(library=library, timeline=timeline, origin=origin if known else "")
 
 
-def at_of(values: Values, output: Output) -> Moment | None:
-    """The moment of -at.  Prints how a time was understood."""
-    typed: moments.Typed | None = values.get("at")
+def at_of(values: Values, output: Output, flag: str = "at") -> Moment | None:
+    """The moment of that flag.  Prints how a time was understood."""
+    typed: moments.Typed | None = values.get(flag)
     if typed is not None and typed.meaning:
         output.note(typed.meaning)
     return None if typed is None else typed.moment
@@ -248,6 +249,18 @@ def find(
     route = way(source, "" if source.name else folder.origin)
     output.note(chosen(route, source.at))
     return folder, route
+
+
+@contextmanager
+def scratch_file(values: Values) -> Iterator[Path]:
+    """Where a snapshot may be written; it is deleted afterwards."""
+    try:
+        with tempfile.TemporaryDirectory(
+            prefix="etcd-mesos-restore-", dir=values["work_dir"] or None
+        ) as folder:
+            yield Path(folder) / "snapshot.db"
+    except OSError as error:
+        raise NoBackup(f"fetching the backup: {error.strerror or error}") from None
 
 
 def write(folder: Folder, route: Route, path: Path, values: Values, output: Output) -> Rebuilt:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
 
 from attrs import evolve, frozen
 
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.manifest import Manifest, origin_in
-from etcdmesos.units import iso_ms
+from etcdmesos.units import iso, iso_ms
 
 
 def merged(extents: Iterable[Extent]) -> tuple[Extent, ...]:
@@ -56,6 +57,17 @@ class Window:
     def __str__(self) -> str:
         times = f"{iso_ms(self.since)} to {iso_ms(self.until)}"
         return f"{times} (revisions {self.first} to {self.last})"
+
+    def described(self) -> dict[str, Any]:
+        """As the API has it.  The times are whole seconds inside the window."""
+        return {
+            "since": iso(min(self.since + 0.999, self.until)),
+            "until": iso(self.until),
+            "first_revision": self.first,
+            "last_revision": self.last,
+            "cluster_id": self.cluster_id,
+            "closed": self.closed,
+        }
 
 
 def windows(

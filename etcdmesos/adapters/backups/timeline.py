@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from attrs import evolve, frozen
 
@@ -43,8 +43,15 @@ class Route:
     """Whether the cluster was stopped for good at that revision."""
 
 
-_Filed = tuple[Extent, Manifest | None]
+Filed = tuple[Extent, Manifest | None]
 """A segment, and the backup in whose folder it is; None for the one in memory."""
+
+
+def _missing(backup: Manifest, after: int, until: int, later: Iterable[Filed]) -> str:
+    """The name of the segments between revision `after` and the `later` ones, or else `until`."""
+    extent, folder = min(later, key=lambda one: one[0], default=(None, None))
+    last = until if extent is None else extent.after
+    return f"{(folder or backup).name}{LOG}/{after}-{last}-*{SEGMENT}"
 
 
 class Timeline:
@@ -61,7 +68,7 @@ class Timeline:
     def note_idle(self, cluster_id: str, revision: int, until: float) -> None:
         """That cluster still had `revision` at `until`, which no stored segment may say yet."""
         backup = next((one for one in self.catalogue.backups if one.cluster_id == cluster_id), None)
-        filed = self._filed(backup, revision) if backup else []
+        filed = self.filed(backup, revision) if backup else []
         since = max((one.until for one, _ in filed if one.last == revision), default=until)
         if since < until:
             extent = Extent(after=revision, last=revision, since=since, until=until)
@@ -81,11 +88,11 @@ class Timeline:
 
     def reach(self, backup: Manifest, after: int) -> int:
         """How far the log of that backup's cluster extends a snapshot of revision `after`."""
-        return history.reach((extent for extent, _ in self._filed(backup, after)), after)
+        return history.reach((extent for extent, _ in self.filed(backup, after)), after)
 
     def end(self, backup: Manifest) -> int:
         """The newest revision in that backup or any later segment, also beyond a gap."""
-        filed = () if backup.leftover else self._filed(backup, backup.revision)
+        filed = () if backup.leftover else self.filed(backup, backup.revision)
         return max([backup.revision, *(extent.last for extent, _ in filed)])
 
     def _extents(self, backup: Manifest) -> tuple[Extent, ...]:
@@ -99,16 +106,16 @@ class Timeline:
         recent = self._recent
         return [recent.extent] if recent and recent.cluster_id == backup.cluster_id else []
 
-    def _filed(self, backup: Manifest, after: int = 0) -> list[_Filed]:
+    def filed(self, backup: Manifest, after: int = 0) -> list[Filed]:
         """The cluster's segments: at least all with revisions above `after`."""
-        found: list[_Filed] = [(extent, None) for extent in self._in_memory(backup)]
+        found: list[Filed] = [(extent, None) for extent in self._in_memory(backup)]
         for one in self.related(backup):
             found += ((extent, one) for extent in self._extents(one))
             if one.revision < after and one != backup and self._extents(one):
                 break
         return found
 
-    def _read(self, filed: _Filed) -> Segment:
+    def read(self, filed: Filed) -> Segment:
         """Raises BadSegment."""
         extent, backup = filed
         if backup is None:
@@ -121,29 +128,25 @@ class Timeline:
     def revisions(self, backup: Manifest, after: int, until: int) -> Iterator[Revision]:
         """The revisions above `after`, up to `until`, of that backup's cluster.  Where segments
         overlap, any sound one will do.  Raises LogBroken."""
-        waiting = sorted(self._filed(backup, after), key=lambda one: one[0], reverse=True)
-        begun: list[_Filed] = []
-        at = backup.taken_at
+        waiting = sorted(self.filed(backup, after), key=lambda one: one[0], reverse=True)
+        begun: list[Filed] = []
+        at = max((one.until for one, _ in waiting if one.last == after), default=backup.taken_at)
         while after < until:
             while waiting and waiting[-1][0].after <= after:
                 begun.append(waiting.pop())
             begun = [one for one in begun if one[0].last > after]
             if not begun:
-                following = waiting[-1] if waiting else None
-                folder = (following[1] if following else None) or backup
-                last = following[0].after if following else until
-                name = f"{folder.name}{LOG}/{after}-{last}-*{SEGMENT}"
-                raise LogBroken(name, "is missing", after, at)
+                raise LogBroken(_missing(backup, after, until, waiting), "is missing", after, at)
             segment = self._any_sound(begun, after, at)
             first = segment.extent.after
             yield from segment.revisions[after - first : until - first]
             after, at = segment.extent.last, segment.extent.until
 
-    def _any_sound(self, choices: list[_Filed], after: int, at: float) -> Segment:
+    def _any_sound(self, choices: list[Filed], after: int, at: float) -> Segment:
         broken = None
         for extent, backup in sorted(choices, key=lambda one: (one[1] is not None, -one[0].last)):
             try:
-                return self._read((extent, backup))
+                return self.read((extent, backup))
             except BadSegment as error:
                 assert backup is not None
                 broken = broken or LogBroken(path_of(backup.name, extent), str(error), after, at)
@@ -185,7 +188,7 @@ class Timeline:
         return backups[choose(catalogue, source, origin, refused).name]
 
     def _to_the_end(self, base: Manifest, lenient: bool) -> Route:
-        filed = self._filed(base, base.revision)
+        filed = self.filed(base, base.revision)
         last = self.end(base)
         if lenient:
             try:
@@ -223,13 +226,13 @@ class Timeline:
             ours = (one for one in reversed(self.windows(origin)) if one.cluster_id in clusters)
             window = next((one for one in ours if one.since <= at <= one.until), None)
             if window is None:
-                raise self.outside(moment, origin)
+                raise self._behind_a_gap(moment, usable, origin) or self.outside(moment, origin)
             usable = [one for one in usable if one.cluster_id == window.cluster_id]
             revision, at = self._revision_at(usable[0], window, at)
         base = self._base_for(revision, usable)
         if base is None:
             raise self.outside(moment, origin)
-        around = [one for one in self._filed(base, revision) if one[0].after <= revision]
+        around = [one for one in self.filed(base, revision) if one[0].after <= revision]
         around = [one for one in around if revision <= one[0].last]
         at = at or self._time_of(around, revision)
         users = self._users(around, moment.time or at)
@@ -240,6 +243,21 @@ class Timeline:
         window = history.described(self.windows(origin))
         return NoSuchBackup(f"{moment} cannot be restored: {window}")
 
+    def _behind_a_gap(
+        self, moment: Moment, usable: list[Manifest], origin: str
+    ) -> LogBroken | None:
+        """The missing segment that keeps a time out of every window, if there is one."""
+        base = next((one for one in usable if one.taken_at <= moment.time), None)
+        if base is None:
+            return None
+        last, filed = self.reach(base, base.revision), self.filed(base, base.revision)
+        later = [one for one in filed if one[0].after > last]
+        if not any(extent.until >= moment.time for extent, _ in later):
+            return None
+        at = max((one.until for one, _ in filed if one.last == last), default=base.taken_at)
+        fault = f"is missing, so {self.outside(moment, origin)}"
+        return LogBroken(_missing(base, last, last, later), fault, last, at)
+
     def _base_for(self, revision: int, usable: list[Manifest]) -> Manifest | None:
         """The nearest backup whose log leads to `revision`; else the nearest newer one, whose
         history may have it; else one whose log has a gap before it, so that this is named."""
@@ -249,7 +267,7 @@ class Timeline:
                 return one
         newer = [one for one in usable if one.revision > revision]
         for one in older:
-            if any(extent.last >= revision for extent, _ in self._filed(one, one.revision)):
+            if any(extent.last >= revision for extent, _ in self.filed(one, one.revision)):
                 newer = [other for other in newer if same_cluster(other, one)] or [one]
                 break
         return min(newer, key=lambda one: one.revision, default=None)
@@ -257,32 +275,37 @@ class Timeline:
     def _revision_at(self, backup: Manifest, window: Window, at: float) -> tuple[int, float]:
         """The newest revision that had arrived by `at`, and until when it is known to have been
         the newest."""
-        filed = [one for one in self._filed(backup, window.first) if one[0].since <= at]
+        filed = [one for one in self.filed(backup, window.first) if one[0].since <= at]
         found = max([(0, 0.0), *((one.last, one.until) for one, _ in filed if one.until <= at)])
-        for one in filed:
-            extent = one[0]
-            if extent.until > at and extent.last >= found[0]:
-                segment = self._any_sound([one], extent.after, extent.since)
-                arrived = sum(revision.at <= at for revision in segment.revisions)
-                found = max(found, (extent.after + arrived, at))
+        across = [one for one in filed if one[0].until > at and one[0].last >= found[0]]
+        sound = [*self._sound([one for one in across if one[0].after < one[0].last])]
+        for segment in sound:
+            arrived = sum(revision.at <= at for revision in segment.revisions)
+            found = max(found, (segment.extent.after + arrived, at))
+        for extent, _ in across:
+            if extent.after == extent.last:
+                found = max(found, (extent.last, at))
+        if across and found[1] < at:  # all that cover the moment are damaged
+            first = min(extent for extent, _ in across)
+            self._any_sound(across, first.after, first.since)
         return found
 
-    def _time_of(self, around: list[_Filed], revision: int) -> float:
+    def _time_of(self, around: list[Filed], revision: int) -> float:
         """When `revision` arrived; 0 if no sound segment has it."""
         having = (one for one in around if one[0].after < revision)
         segment = next(self._sound(sorted(having, key=lambda one: one[0].since)), None)
         return segment.revisions[revision - segment.extent.after - 1].at if segment else 0.0
 
-    def _users(self, around: list[_Filed], at: float) -> Users | None:
+    def _users(self, around: list[Filed], at: float) -> Users | None:
         begun = (one for one in around if one[0].since <= at)
         newest_first = self._sound(sorted(begun, key=lambda one: -one[0].since))
         segment = next((one for one in newest_first if one.users), None)
         known = [users for since, users in segment.users if since <= at] if segment else []
         return known[-1] if known else None
 
-    def _sound(self, choices: list[_Filed]) -> Iterator[Segment]:
+    def _sound(self, choices: list[Filed]) -> Iterator[Segment]:
         for one in choices:
             try:
-                yield self._read(one)
+                yield self.read(one)
             except BadSegment:
                 continue  # if it is needed, `revisions` names it

@@ -111,12 +111,14 @@ CLOSED, NOT_CLOSED = "closed", "not closed"
 """A closed cluster had no later write.  One that was not closed may still be taking writes."""
 
 
-SKIPPED = "; skipped: "
+MOVED, CAVEAT, SKIPPED = " (point in time)", "; warning: ", "; skipped: "
 
 
 def with_caveat(why: str, point: Point) -> str:
-    """`why`, followed by how `point` differs from the cluster at its moment."""
-    return f"{why}; {point.caveat}" if point.caveat else why
+    """`why`, followed by whether the change log was used, and how `point` differs from the cluster
+    at its moment.  They have no fields in `Restored`, which earlier versions have to read."""
+    moved = MOVED if point.moment is not None else ""
+    return f"{why}{moved}{CAVEAT}{point.caveat}" if point.caveat else why + moved
 
 
 def with_refused(why: str, refused: Mapping[str, str]) -> str:

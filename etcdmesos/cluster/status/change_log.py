@@ -45,17 +45,7 @@ def log_stats(model: Model, now: float) -> dict[str, Any] | None:
     if not model.settings.change_log:
         return None
     follower = model.follower
-    windows = [
-        {
-            "since": iso(min(one.since + 0.999, one.until)),  # shown seconds are inside the window
-            "until": iso(one.until),
-            "first_revision": one.first,
-            "last_revision": one.last,
-            "cluster_id": one.cluster_id,
-            "closed": one.closed,
-        }
-        for one in restorable(model)
-    ]
+    windows = [one.described() for one in restorable(model)]
     return {
         "state": follower.phase,
         "windows": windows,

@@ -25,7 +25,9 @@ from etcdmesos.cluster.reseed.seed import unverified
 from etcdmesos.cluster.reseed.stages import next_in_hold, overdue
 from etcdmesos.cluster.restore.permission import awaits_answer, unable
 from etcdmesos.cluster.restore.record import (
+    CAVEAT,
     CLOSED,
+    MOVED,
     NOT_CLOSED,
     SKIPPED,
     Point,
@@ -343,7 +345,11 @@ _RESTORE_STAGES: Mapping[RestoreStage, Callable[[Model, Restore, float], Iterabl
 def of_a_restore(one: Restored) -> str:
     """One that succeeded, and which writes are missing since."""
     why, mark, skipped = one.why.partition(SKIPPED)
-    by = "as the operator asked" if one.by_operator else f"as {why}"
+    why, warning, caveat = why.partition(CAVEAT)
+    what = f"from {one.source} of {iso(one.taken_at)}"
+    if why.endswith(MOVED):
+        what = f"to revision {one.revision} as of {iso(one.taken_at)}, from {one.source}"
+    by = "as the operator asked" if one.by_operator else f"as {why.removesuffix(MOVED)}"
     seen = one.highest_revision
     lost = f"; the highest revision ever seen was {seen}" if seen else ""
     back = f"; `restore {one.before} -over-living` leads back" if one.before else ""
@@ -356,8 +362,8 @@ def of_a_restore(one: Restored) -> str:
     elif one.former == NOT_CLOSED:
         missing += ", and the old cluster may still be taking writes: make sure that it is down"
     return (
-        f"{iso(one.at)}: restored from {one.source} of {iso(one.taken_at)}, {by}; "
-        f"{missing}{lost}{twice}{back}{mark}{skipped}"
+        f"{iso(one.at)}: restored {what}, {by}; "
+        f"{missing}{lost}{twice}{back}{warning}{caveat}{mark}{skipped}"
     )
 
 
@@ -452,7 +458,10 @@ def restore_news(event: Event, before: Model, after: Model) -> Iterator[tuple[st
     was, now = before.record.restore, after.record.restore
     if now is not None and (was is None or was.stage is not now.stage):
         why = f": {now.failure}" if now.stage in (RestoreStage.ENDING, RestoreStage.FAILED) else ""
-        yield f"{now.stage.value}, from {now.source}, as {now.why}{why}", True
+        what = f"{now.source}"
+        if now.point is not None and now.point.moment is not None:
+            what += f" (revision {now.point.revision}, from {now.point.name})"
+        yield f"{now.stage.value}, from {what}, as {now.why}{why}", True
     for name, reason in now.refused.items() if now is not None else ():
         if was is None or name not in was.refused:
             yield f"{name} {reason}", True
