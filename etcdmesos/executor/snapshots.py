@@ -50,12 +50,11 @@ def take_saved(context: Context) -> Context:
 def take_extended(context: Context) -> Context:
     """The extended snapshot is there.  It counts only if it is still wanted."""
     snapshot, reseed = event_of(context, SnapshotExtended).snapshot, context.model.reseed
-    command = context.ended
-    assert isinstance(command, WriteExtended)
     kept = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
     said = f"extended the snapshot to revision {snapshot.revision}, {snapshot.size} bytes"
     context = context.with_reseed(kept=kept).update(remark=said)
-    if reseed.extend != command.order:
+    command = context.ended
+    if not isinstance(command, WriteExtended) or command.order != reseed.extend:
         return context
     return context.with_reseed(extend=None, extended=snapshot)
 

@@ -173,6 +173,9 @@ _WORDS: dict[type[Command], Callable[[Any], str]] = {
         + ("" if a.trial is c.Trial.NONE else f", trial {a.trial.value}")
     ),
     c.PublishSnapshot: lambda a: f"lend {a.point.name}",
+    c.FindChanges: lambda a: f"find the changes after {a.after} in memory",
+    c.FindStoredChanges: lambda a: f"find the changes after {a.after} at the target",
+    c.PublishChanges: lambda a: f"publish the changes after {a.after} up to {a.last}",
     c.UnpublishSnapshot: lambda _: "end the loan",
     c.ListMembers: lambda _: "list etcd's members",
     c.AddLearner: lambda a: f"add learner {a.member} at {a.peer_url}",

@@ -50,6 +50,7 @@ from tests.cluster import make, short
 from tests.cluster.stage_backups import BackupDirectives, backup_settings
 from tests.cluster.stage_defrag import DefragDirectives
 from tests.cluster.stage_etcd import RECURRING, Etcd
+from tests.cluster.stage_log import LogDirectives
 from tests.cluster.stage_moving import MovingDirectives
 from tests.cluster.stage_restores import RestoreDirectives, restore_settings
 
@@ -60,7 +61,7 @@ OF_THE_EXECUTOR = ("sandbox", "ended", "draining", "loading", "down")
 """What an executor attaches to its word."""
 
 
-class Stage(BackupDirectives, DefragDirectives, MovingDirectives, RestoreDirectives):
+class Stage(BackupDirectives, LogDirectives, DefragDirectives, MovingDirectives, RestoreDirectives):
     """One script being played."""
 
     def __init__(self) -> None:

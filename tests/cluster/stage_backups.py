@@ -17,13 +17,22 @@ from tests.cluster import backed_up
 
 
 def backup_settings(options: dict[str, str]) -> BackupSettings | None:
-    """`backups=yes`, and optionally `keep=2` and `drills=SECONDS`; all are taken out."""
+    """`backups=yes`, and optionally `keep=2`, `drills=SECONDS` and `change_log=SECONDS`; all are
+    taken out."""
     keep = Keep.parse(options.pop("keep", "48"))
     drills = float(options.pop("drills", "0"))
+    change_log = float(options.pop("change_log", "0"))
     if not options.pop("backups", ""):
         return None
     place = "s3://bucket/etcd"
-    return BackupSettings(target=place, tool="test", jitter=0.0, keep=keep, drill_interval=drills)
+    return BackupSettings(
+        target=place,
+        tool="test",
+        jitter=0.0,
+        keep=keep,
+        drill_interval=drills,
+        change_log_interval=change_log,
+    )
 
 
 def _drill(backup: str, result: str, at: float) -> Drill:

@@ -9,7 +9,8 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.invariants.step import check
-from etcdmesos.cluster.safety import acts, gate
+from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.safety import acts, copies, gate
 from etcdmesos.cluster.state.commands import DeleteBackup, Kill
 from etcdmesos.errors import InvariantBroken
 from etcdmesos.statemachine.step import Step
@@ -56,3 +57,33 @@ def test_the_backup_that_undoes_a_restore_is_not_deleted() -> None:
     assert not gate.allows(model, acts.DeleteOldBackup(undoing), stage.now)
     with pytest.raises(InvariantBroken, match="undoes a restore"):
         check(model, Step(model=model, commands=(DeleteBackup(name=undoing),)))
+
+
+HELD_SURVIVOR = (
+    "etcd etcd-3 leader=none progress=lost",
+    "failed etcd-1 etcd-2",
+    "tick 3",
+    "report etcd-3 unheld snapshot=10",
+    "tick 0.01",
+    "report etcd-3 held commit=10 snapshot=10",
+)
+
+
+def test_a_corrupt_seed_needs_the_operator() -> None:
+    """Even if a planner proposes it."""
+    stage = played("given healthy backups=yes", *HELD_SURVIVOR)
+    corrupt = evolve(stage.model.record.member("etcd-3"), corrupt=True)
+    record = stage.model.record.with_member(corrupt)
+    act = acts.ChooseSeed(corrupt, stage.model.reports["etcd-3-1"].snapshot, 10)
+    refusal = gate.objection(evolve(stage.model, record=record), act, stage.now)
+    assert refusal.code is Code.ONLY_CORRUPT_LEFT
+    named = evolve(record, reseed=evolve(record.reseed, member="etcd-3"))
+    assert gate.allows(evolve(stage.model, record=named), act, stage.now)
+
+
+def test_only_the_stored_change_log_counts_as_kept() -> None:
+    """The scheduler's memory is no reason to release the sandbox of a former member."""
+    stage = played("given healthy backups=yes change_log=10", "catalogue 60@50", "followed 130")
+    assert copies.newest_kept(stage.model) == 50
+    stage.play("log-opened 120")
+    assert copies.newest_kept(stage.model) == 120

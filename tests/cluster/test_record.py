@@ -107,6 +107,8 @@ histories = st.builds(
     proven=st.booleans(),
     by_operator=st.booleans(),
     past=st.lists(texts, max_size=2).map(tuple),
+    survivor_revision=counts,
+    log_fault=texts,
 )
 restores = st.builds(
     Restore,
@@ -296,6 +298,28 @@ def test_the_release_before_reads_what_uses_nothing_new() -> None:
     assert sorted(written["reseed"]) == RESEED_OF_87AFA97.split()
     assert sorted(written["restores"][0]) == RESTORED_OF_87AFA97.split()
     assert written["restores"][0]["past"][1:] == [f"backup {restored.before}"]
+
+
+def test_what_the_change_log_recovered_adds_no_field() -> None:
+    """The record keeps a reseed for years, and earlier schedulers refuse unknown fields."""
+    plain = Reseeded(
+        generation=2,
+        at=1.0,
+        why="",
+        member="etcd-1",
+        revision=130,
+        bump=0,
+        highest_revision=130,
+        proven=True,
+        by_operator=False,
+        past=("etcd-1 on a in /sandbox",),
+    )
+    extended = evolve(plain, survivor_revision=100, log_fault="a segment is damaged")
+    record = evolve(RECORD, reseeds=(plain, extended))
+    first, second = json.loads(encode(record))["reseeds"]
+    assert first.keys() == second.keys()
+    assert not first.keys() & {"survivor_revision", "log_fault"}
+    assert decode(encode(record)) == record
 
 
 def test_what_was_not_written_takes_its_default() -> None:

@@ -2,7 +2,16 @@
 
 from __future__ import annotations
 
-from etcdmesos.protocol.orders import Discard, Hold, MeasureCopy, Release, Seed, TakeSnapshot, Tool
+from etcdmesos.protocol.orders import (
+    Discard,
+    ExtendSnapshot,
+    Hold,
+    MeasureCopy,
+    Release,
+    Seed,
+    TakeSnapshot,
+    Tool,
+)
 from tests.executor.world import TASK, World, health
 
 TOOL = Tool(name="etcdutl", url="http://127.0.0.1:1/etcdutl", sha256="00")
@@ -20,9 +29,26 @@ def measure(generation: int = 2) -> MeasureCopy:
     return MeasureCopy(task_id=TASK, epoch=4, generation=generation)
 
 
+def extend(
+    generation: int = 2, *, revision: int = 9, url: str = "http://127.0.0.1:1/once", epoch: int = 4
+) -> ExtendSnapshot:
+    return ExtendSnapshot(
+        task_id=TASK,
+        epoch=epoch,
+        generation=generation,
+        url=url,
+        cluster_id="c1",
+        revision=revision,
+        size=100,
+        largest=1 << 30,
+        seconds=60.0,
+        idle_seconds=10.0,
+    )
+
+
 def seed(world: World, generation: int = 2, *, sha256: str = "") -> Seed:
-    """For the snapshot that the executor has reported."""
-    saved = world.report.snapshot if world.reports else None
+    """For the snapshot that the executor has reported; the extended one if there is one."""
+    saved = (world.report.extended or world.report.snapshot) if world.reports else None
     return Seed(
         task_id=TASK,
         epoch=4,

@@ -15,13 +15,14 @@ from etcdmesos.executor.commands import (
     RestoreSeed,
     RunCopy,
     SaveSnapshot,
+    WriteExtended,
 )
-from etcdmesos.executor.events import LogRead, SeedRestored, SnapshotSaved
+from etcdmesos.executor.events import LogRead, SeedRestored, SnapshotExtended, SnapshotSaved
 from etcdmesos.executor.model import LogEnd
 from etcdmesos.protocol.orders import SavedSnapshot
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 
-Work = ReadLog | RunCopy | FetchSnapshot | RestoreSeed | PutBack
+Work = ReadLog | RunCopy | FetchSnapshot | WriteExtended | RestoreSeed | PutBack
 LOG_END = LogEnd(
     term=4, commit_index=77, cluster_id="00000000000000c1", member_id="00000000000000a1"
 )
@@ -55,6 +56,10 @@ class Sandbox:
                 saved = evolve(self._save(command.path, 0), sha256=command.sha256)
                 self.snapshots[command.path] = command.sha256
                 return SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved)
+            case WriteExtended(snapshot=source):
+                assert self.snapshots[source.path] == source.sha256
+                saved = self._save(command.path, source.applied_index)
+                return SnapshotExtended(snapshot=evolve(saved, revision=command.order.revision))
             case ReadLog():
                 assert self.place == self.own, "a seed's log was read for the member's"
                 return LogRead(end=LOG_END)

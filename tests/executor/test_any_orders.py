@@ -21,11 +21,13 @@ from etcdmesos.executor.commands import (
     SendMessage,
     SignalEtcd,
     StartEtcd,
+    WriteExtended,
 )
 from etcdmesos.protocol.orders import ExecutorState, Order, encode
 from tests.executor.backups import NAME, backup, cancel
 from tests.executor.reseeds import (
     discard,
+    extend,
     hold,
     measure,
     release,
@@ -46,6 +48,7 @@ MAY_FAIL = (
     RemoveKept,
     SendMessage,
     StartEtcd,
+    WriteExtended,
 )
 NEVER_SERVED_TWICE = 5
 """Crashes in a row that a run may have: one more, and the task would end."""
@@ -61,7 +64,9 @@ class AnyOrders(RuleBasedStateMachine):
         self.in_force = 1
 
     @rule(
-        kind=st.sampled_from(["snapshot", "hold", "hold", "measure", "seed", "seed", "release"]),
+        kind=st.sampled_from(
+            ["snapshot", "hold", "hold", "measure", "extend", "seed", "seed", "release"]
+        ),
         generation=st.sampled_from([0, 0, 0, 0, 0, 1, -1]),
         epoch=st.sampled_from([0, 0, 0, 0, 1, -1]),
         failures=st.sampled_from([0, 0, 0, 0, 1, 99]),
@@ -88,8 +93,10 @@ class AnyOrders(RuleBasedStateMachine):
                 world.order(evolve(measure(number) if held else snapshot(number), epoch=self.epoch))
             elif not held:
                 world.order(evolve(hold(number, in_force=self.in_force), epoch=self.epoch))
+            elif times % 2 and not (reseed.extend or reseed.extended):
+                world.order(extend(number, epoch=self.epoch))
             else:
-                sha256 = reseed.snapshot.sha256
+                sha256 = (reseed.extended or reseed.snapshot).sha256
                 world.order(evolve(seed(world, number, sha256=sha256), epoch=self.epoch))
             if settled:
                 self.settle()
@@ -97,6 +104,9 @@ class AnyOrders(RuleBasedStateMachine):
     def _order(self, kind: str, generation: int) -> Order:
         if kind == "seed":
             return seed(self.world, generation) if self.world.reports else measure(generation)
+        if kind == "extend":
+            more = self.world.sandbox.saved
+            return extend(generation, revision=9 + more, url=f"http://127.0.0.1:1/{more % 2}")
         if kind == "hold":
             return hold(generation, in_force=self.in_force)
         if kind == "release":

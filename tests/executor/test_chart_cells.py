@@ -28,6 +28,7 @@ from etcdmesos.executor.commands import (
     StartEtcd,
     StopBackup,
     Subscribe,
+    WriteExtended,
 )
 from etcdmesos.executor.crashes import REMOVED
 from etcdmesos.executor.model import LogEnd, Model
@@ -38,6 +39,7 @@ from tests.executor.backups import NAME, WAY, backup
 from tests.executor.reseeds import (
     TOOL,
     discard,
+    extend,
     held,
     hold,
     measure,
@@ -166,6 +168,7 @@ WORK: tuple[Command, ...] = (
     ),
     PutBack(data_directory="d", aside="a", failed="f", remove=()),
     RemoveKept(paths=("p",)),
+    WriteExtended(order=extend(), snapshot=SAVED, path="p"),
     CancelWork(),
     SendMessage(data=b"{}"),
     SendBackup(name=NAME, client_url="u", way=WAY, seconds=1.0, idle_seconds=1.0),
@@ -176,7 +179,7 @@ WORK: tuple[Command, ...] = (
 
 def orders(world: World) -> list[bytes]:
     """Of this attempt, of an earlier and of a later one."""
-    made = [snapshot(), hold(), measure(), release()]
+    made = [snapshot(), hold(), measure(), extend(), release()]
     made += [seed(world, sha256="aa")] if world.reports else []
     later = [hold(3), hold(3, in_force=2), release(3), release(3, in_force=2), snapshot(3)]
     backups = (backup(), backup("another"), CancelBackup(task_id=TASK, epoch=4, name=NAME))
@@ -243,6 +246,7 @@ def examples(name: str, world: World) -> Iterator[Event]:
             for number in (1, 2)
             for of_copy in (False, True)
         ],
+        "snapshot_extended": [ev.SnapshotExtended(snapshot=SAVED)],
         "kept_removed": [ev.KeptRemoved(paths=("aside/etcd-1-1",))],
         "log_searched": [ev.LogSearched(obstacle=said) for said in ("", "entry 4")],
         "copy_read": [ev.CopyRead(), ev.CopyRead(cluster_id="c1", revision=7)],

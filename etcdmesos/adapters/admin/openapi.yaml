@@ -709,6 +709,7 @@ components:
                   cluster_id: {type: string}
                   closed: {type: boolean, description: Writes were stopped at its last revision}
                 required: [since, until, first_revision, last_revision, cluster_id, closed]
+            seen_revision: {type: integer, description: "The newest revision in the log, stored or not"}
             unstored_seconds: {type: number, description: Seconds of writes that cannot be restored yet}
             failure: {type: string, description: Why changes cannot be read or stored}
           required: [state, windows, unstored_seconds, failure]

@@ -35,6 +35,9 @@ reasons:
   copy_newer, copy_may_be_newer: >-
     The member with the newest copy cannot become the seed: `etcd-mesos-ctl logs` says why.  Repair that, or name another
     member with `etcd-mesos-ctl reseed -member`
+  log_not_read: >-
+    [The change log](reseeding.md#what-the-change-log-recovers) may have writes that no survivor has.  Repair the backup
+    target, or give the scheduler the private key.  `etcd-mesos-ctl reseed` continues without the stored log
   seed_has_writes, seed_may_have_writes: >-
     The scheduler cannot verify the new cluster.  Repair the network or the agent.  `etcd-mesos-ctl reseed` discards the
     seed of a reseed with its writes, and tries the next member

@@ -8,6 +8,7 @@ from typing import Any
 from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.cutover import revision_of
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety.copies import log_end
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.follower.controller import why_backup
 from etcdmesos.units import iso
@@ -49,6 +50,7 @@ def log_stats(model: Model, now: float) -> dict[str, Any] | None:
     return {
         "state": follower.phase,
         "windows": windows,
+        "seen_revision": log_end(model),
         "unstored_seconds": round(unstored_seconds(model, now), 1),
         "failure": follower.store_failure or follower.read_failure,
     }

@@ -1,0 +1,154 @@
+"""The change log on its way from memory or the target, through the relay, into a snapshot."""
+
+from __future__ import annotations
+
+import hashlib
+import queue
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+from attrs import evolve, frozen
+
+from etcdmesos.adapters.backups.target import DirectoryTarget, Target, TargetFailed
+from etcdmesos.adapters.etcd.database import Database
+from etcdmesos.adapters.etcd.rewrite import facts_of
+from etcdmesos.adapters.http.artifacts import Relay
+from etcdmesos.adapters.restore.changes import ChangesPort
+from etcdmesos.adapters.sandbox.extension import write_extended
+from etcdmesos.adapters.sandbox.files import NotInSandbox
+from etcdmesos.backups.change_stream import decode_stream, encode_stream
+from etcdmesos.backups.changes import BadSegment, Extent, Segment
+from etcdmesos.cluster.state.commands import FindChanges, FindStoredChanges, PublishChanges
+from etcdmesos.executor.commands import WriteExtended
+from etcdmesos.protocol.orders import SavedSnapshot
+from etcdmesos.statemachine.step import Command, Event
+from tests.adapters.backups.places import CLUSTER
+from tests.adapters.etcd.test_rewrite import LAST, put
+from tests.adapters.etcd.test_rewrite import snapshot as snapshot
+from tests.adapters.restore.lending import Backups, served
+from tests.executor.reseeds import extend
+from tests.waiting import LIMIT
+
+pytestmark = pytest.mark.real
+ID = ""
+"""The cluster ID in the manifests of `Backups`."""
+
+
+def segment(after: int, last: int, size: int = 1) -> Segment:
+    revisions = tuple(put(n, b"log/%d" % n, size) for n in range(after + 1, last + 1))
+    extent = Extent(after=after, last=last, since=float(after), until=float(last))
+    return Segment(cluster_id=ID, extent=extent, revisions=revisions)
+
+
+@frozen
+class Scheduler:
+    port: ChangesPort
+    said: queue.SimpleQueue[Event]
+
+    def asks(self, command: Command) -> Any:
+        self.port.submit(command)
+        return self.said.get(timeout=LIMIT)
+
+    def extends(self, source: Path, last: int, sandbox: Path, **changes: Any) -> Path:
+        """As an executor does with the snapshot `source`."""
+        url = self.asks(PublishChanges(cluster_id=ID, after=LAST, last=last, seconds=LIMIT)).url
+        own = SavedSnapshot(sha256="", size=1, revision=LAST, applied_index=7, path=str(source))
+        order = evolve(extend(revision=last, url=url), **{"cluster_id": ID, **changes})
+        command = WriteExtended(order=order, snapshot=own, path="reseed/2/extended.db")
+        made = write_extended(command, sandbox, lambda: None)
+        assert (made.revision, made.applied_index) == (last, 7)
+        assert made.sha256 == hashlib.sha256((sandbox / made.path).read_bytes()).hexdigest()
+        return sandbox / made.path
+
+
+@contextmanager
+def scheduler(opener: Callable[[], Target], recent: Segment | None) -> Iterator[Scheduler]:
+    relay, said = Relay(), queue.SimpleQueue[Event]()
+    with served(relay) as address:
+        port = ChangesPort(
+            said.put,
+            relay=relay,
+            address=address,
+            opener=opener,
+            cluster=CLUSTER,
+            recent=lambda: recent,
+        )
+        try:
+            yield Scheduler(port, said)
+        finally:
+            port.close()
+
+
+def logged_keys(path: Path) -> set[int]:
+    with Database(path) as database:
+        return {int(one.key.removeprefix(b"log/")) for one in database.newest(b"log/")}
+
+
+def stored(folder: Path, *segments: Segment) -> Callable[[], Target]:
+    folder.mkdir()
+    backups = Backups(DirectoryTarget(folder))
+    backup = backups.add(b"unused" + hashlib.sha256(b"unused").digest(), revision=30)
+    for one in segments:
+        backups.library.log.write(backup.name, one)
+    return lambda: DirectoryTarget(folder)
+
+
+def test_a_target_that_hangs_does_not_delay_what_is_in_memory(snapshot, tmp_path) -> None:
+    released, before = threading.Event(), snapshot.read_bytes()
+
+    def hanging() -> Target:
+        released.wait(LIMIT)
+        raise TargetFailed("timed out")
+
+    with scheduler(hanging, segment(20, 90, size=100_000)) as here:
+        here.port.submit(FindStoredChanges(cluster_id=ID, after=LAST))
+        found = here.asks(FindChanges(cluster_id=ID, after=LAST)).found
+        assert (found.last, found.end, found.stored) == (90, 90, False)
+        whole = here.extends(snapshot, 90, tmp_path / "whole")
+        small = here.extends(snapshot, 90, tmp_path / "small", largest=1)
+        released.set()
+        assert here.said.get(timeout=LIMIT).reason == "timed out"
+    assert logged_keys(whole) == logged_keys(small) == set(range(LAST + 1, 91))
+    assert (facts_of(whole).compacted, facts_of(small).compacted) == (20, 90)
+    assert snapshot.read_bytes() == before
+
+
+def test_the_target_has_what_memory_lacks(snapshot, tmp_path) -> None:
+    opener = stored(tmp_path / "target", segment(30, 50), segment(50, 70))
+    with scheduler(opener, segment(65, 90)) as here:
+        found = here.asks(FindChanges(cluster_id=ID, after=LAST)).found
+        assert (found.last, found.end) == (LAST, 90)
+        found = here.asks(FindStoredChanges(cluster_id=ID, after=LAST)).found
+        assert (found.last, found.end, found.damage) == (90, 90, "")
+        assert logged_keys(here.extends(snapshot, 90, tmp_path)) == set(range(LAST + 1, 91))
+        assert here.asks(FindChanges(cluster_id="other", after=70)).found.end == 70
+        assert here.asks(FindStoredChanges(cluster_id="other", after=LAST)).found.end == LAST
+
+
+def test_a_damaged_segment_ends_the_log_and_is_named(snapshot, tmp_path) -> None:
+    opener = stored(tmp_path / "target", segment(30, 50), segment(50, 70), segment(70, 80))
+    [file] = (tmp_path / "target").rglob("50-70-*")
+    file.write_bytes(file.read_bytes()[:-1])
+    with scheduler(opener, None) as here:
+        found = here.asks(FindStoredChanges(cluster_id=ID, after=LAST)).found
+        assert (found.last, found.end) == (50, 80)
+        assert f"{file.name} is damaged" in found.damage
+        with pytest.raises(NotInSandbox, match=file.name):
+            here.extends(snapshot, 80, tmp_path)
+        assert list((tmp_path / "reseed/2").iterdir()) == []
+        assert logged_keys(here.extends(snapshot, 50, tmp_path)) == set(range(LAST + 1, 51))
+
+
+def test_a_stream_is_refused_if_it_is_cut_changed_or_of_another_cluster() -> None:
+    revisions = segment(1, 30, size=100_000).revisions
+    sent = b"".join(encode_stream("c1", revisions))
+    blocks = (sent[at : at + 7001] for at in range(0, len(sent), 7001))
+    assert tuple(decode_stream("c1", blocks)) == revisions
+    changed = [sent[:at] + b"\xff" + sent[at + 1 :] for at in (0, 15, 16, 23, 5000)]
+    for cluster_id, data in [("c2", sent), ("c1", sent[:-1]), *(("c1", one) for one in changed)]:
+        with pytest.raises(BadSegment):
+            list(decode_stream(cluster_id, [data]))

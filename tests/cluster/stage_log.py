@@ -1,0 +1,95 @@
+"""The stage's directives for the change log in a reseed: its port and an executor answer."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+from attrs import evolve
+
+from etcdmesos.backups.changes import Extent
+from etcdmesos.backups.moment import Moment
+from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.views import Continuation
+from etcdmesos.follower.model import OpenLog, TailState
+from etcdmesos.protocol.orders import ExecutorState, encode
+from etcdmesos.statemachine.step import Command, Event
+from tests.cluster import backed_up
+
+C = TypeVar("C", bound=Command)
+SEGMENT = "backup.log/105-110-0-0.seg"
+
+
+class LogDirectives:
+    """What a Stage is given in addition; `change_log=10` among its options turns the log on."""
+
+    model: Model | None
+    asked: list[Command]
+
+    def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
+        raise NotImplementedError
+
+    def _awaited(self, kind: type[C]) -> C:
+        assert self.model is not None
+        command = self.model.under_way(kind)
+        assert command is not None, f"no {kind.__name__} is in progress"
+        return command
+
+    def do_followed(self, last: str) -> None:
+        """The follower has every revision up to this one in memory."""
+        tail = TailState(after=1, last=int(last), stored=1, unstored_bytes=1, until=0, users=None)
+        self.feed(e.ChangesRead(cluster_id="c1", tail=tail), last)
+
+    def do_log_opened(self, last: str) -> None:
+        """The stored log continues the newest backup up to this revision."""
+        base = next(one for one in reversed(self.asked) if isinstance(one, OpenLog)).base
+        logs = {base.name: (Extent(after=base.revision, last=int(last), since=0, until=0),)}
+        self.feed(e.LogOpened(cluster_id="c1", backup=base.name, logs=logs, segments=1), last)
+
+    def do_found(self, where: str, last: str, end: str = "") -> None:
+        """`found memory 130`, `found target 130`: the log extends the snapshot so far.  With
+        `found target 105 130` it goes on to 130 after a damaged segment."""
+        stored = where == "target"
+        asked = self._awaited(c.FindStoredChanges if stored else c.FindChanges)
+        found = Continuation(
+            after=asked.after,
+            last=int(last),
+            end=int(end or last),
+            stored=stored,
+            damage=f"{SEGMENT} is damaged" if stored and end else "",
+        )
+        self.feed(e.ChangesFound(cluster_id="c1", found=found), f"{where} {last} {end}".strip())
+
+    def do_changes_published(self) -> None:
+        asked = self._awaited(c.PublishChanges)
+        self.feed(e.ChangesPublished(after=asked.after, last=asked.last, url="http://planted-key"))
+
+    def do_extended(self, name: str, revision: str) -> None:
+        """The member's executor repeats its last report, with a snapshot of that revision."""
+        assert self.model is not None
+        report = self.model.reports[f"{name}-1"]
+        assert report.snapshot is not None
+        made = evolve(report.snapshot, revision=int(revision), sha256=f"{name}+log@{revision}")
+        report = evolve(report, standing=ExecutorState.HELD, extended=made)
+        said = e.ExecutorSaid(agent_id="a", executor_id=report.task_id, data=encode(report))
+        self.feed(said, f"{name} extended to {revision}")
+
+    def do_rebuilt(self, revision: str) -> None:
+        """The backup that is being checked was extended to that revision with its log."""
+        source = self._awaited(c.CheckBackup).source
+        point = Point(
+            name=source.name,
+            revision=int(revision),
+            taken_at=backed_up.READ_AT,
+            size=3,
+            sha256="backup+log",
+            moment=Moment(revision=int(revision)),
+        )
+        self.feed(e.BackupChecked(source=source, point=point), f"at {revision}")
+
+    def do_segment_damaged(self) -> None:
+        """A segment of the backup that is being checked is damaged."""
+        source = self._awaited(c.CheckBackup).source
+        self.feed(e.BackupDamaged(source=source, name=SEGMENT, reason="is damaged"), SEGMENT)
