@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from attrs import evolve, frozen
 
+from etcdmesos.adapters.backups.age import NoKey
 from etcdmesos.adapters.backups.change_log import ChangeLog, path_of
 from etcdmesos.backups import history
 from etcdmesos.backups.changes import SEGMENT, BadSegment, Extent, Revision, Segment, Users
@@ -307,5 +308,5 @@ class Timeline:
         for one in choices:
             try:
                 yield self.read(one)
-            except BadSegment:
+            except (BadSegment, NoKey):
                 continue  # if it is needed, `revisions` names it
