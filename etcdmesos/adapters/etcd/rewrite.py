@@ -158,7 +158,7 @@ def _write(
     revision = min(until or facts.revision, facts.revision)
     newest_entry = _copy_keys(source, keys, revision)
     if revision not in (1, newest_entry, facts.compacted):
-        raise MissingRevision(revision)
+        raise bbolt.damaged(f"it lacks revision {revision}")
     with scratch_table("leases (name BLOB PRIMARY KEY, value)") as table:
         leases = _Leases(table, source)
         if revision < facts.revision:

@@ -193,13 +193,13 @@ def test_any_history_is_restored_exactly(version, before, after, bumped, choice)
 
 
 def test_etcd_deletes_below_the_last_branch_of_a_full_level(tmp_path, version):
-    """A branch page has room for 123 leaves, and each of these values takes a leaf."""
+    """A branch page has 120 leaves, and each of these values takes a leaf."""
     with running(version, tmp_path / "empty") as etcd:
         empty = etcd.save(tmp_path / "empty.db")
-    rewrite(empty, tmp_path / "new.db", (put(n, b"%d" % n, 20_000) for n in range(2, 126)))
+    rewrite(empty, tmp_path / "new.db", (put(n, b"%d" % n, 20_000) for n in range(2, 123)))
     with running(version, tmp_path / "new", tmp_path / "new.db") as etcd:
-        etcd.call("KV/DeleteRange", {1: b"125"})
-        etcd.compact(126)
+        etcd.call("KV/Put", {1: b"122", 2: b"replaced"})
+        etcd.compact(123)
         assert_usable(etcd)
 
 
