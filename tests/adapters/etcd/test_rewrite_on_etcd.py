@@ -200,6 +200,7 @@ def test_etcd_deletes_below_the_last_branch_of_a_full_level(tmp_path, version):
     with running(version, tmp_path / "new", tmp_path / "new.db") as etcd:
         etcd.call("KV/Put", {1: b"122", 2: b"replaced"})
         etcd.compact(123)
+        assert len(etcd.keys()) == 121
         assert_usable(etcd)
 
 
