@@ -1,0 +1,108 @@
+"""Moments as people type them, on a machine in Berlin."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from datetime import datetime
+
+import pytest
+
+from etcdmesos.adapters.moments import ClockChange, bound, moment
+from etcdmesos.backups.moment import END, Moment
+
+
+def unix(text: str) -> float:
+    return datetime.fromisoformat(text).timestamp()
+
+
+NOW = unix("2026-12-24T13:10:00Z")
+
+
+@pytest.fixture(autouse=True)
+def in_berlin() -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
+        time.tzset()
+        yield
+    time.tzset()
+
+
+@pytest.mark.parametrize(
+    ("text", "utc"),
+    [
+        ("-10m", "2026-12-24T13:00:00Z"),
+        ("-1h30m", "2026-12-24T11:40:00Z"),
+        ("2026-12-24 14:02:30", "2026-12-24T13:02:30Z"),
+        ("2026-07-01T14:02", "2026-07-01T12:02:00Z"),
+        ("2026-12-24T14:02:30.25", "2026-12-24T13:02:30.250Z"),
+        ("2026-12-24 14:02:30,123999z", "2026-12-24T14:02:30.123Z"),
+        ("2026-12-24 14:02:30 UTC", "2026-12-24T14:02:30Z"),
+        ("2026-12-24T14:02:30-05:00", "2026-12-24T19:02:30Z"),
+        ("2026-12-24 14:02:30 +0530", "2026-12-24T08:32:30Z"),
+        ("2026-12-24 14:02:30 +530", "2026-12-24T08:32:30Z"),
+        ("2026-12-24 14:02:30.5 +0000 UTC", "2026-12-24T14:02:30.500Z"),
+        ("2026-10-25 02:30+02", "2026-10-25T00:30:00Z"),
+        (" 14:02 ", "2026-12-24T13:02:00Z"),
+        ("9:02:30", "2026-12-24T08:02:30Z"),
+        ("14:11", "2026-12-23T13:11:00Z"),
+        ("14:02Z", "2026-12-23T14:02:00Z"),
+    ],
+)
+def test_times(text: str, utc: str) -> None:
+    typed = moment(text, now=NOW)
+    assert typed.moment == Moment(time=unix(utc))
+    assert utc in typed.meaning
+    assert moment(typed.exact, now=NOW + 1e6).moment == typed.moment
+
+
+def test_the_assumed_zone_is_that_of_the_day() -> None:
+    assert "CET, +01:00" in moment("14:02", now=NOW).meaning
+    assert "CEST, +02:00" in moment("2026-07-01 14:02", now=NOW).meaning
+
+
+def test_revisions_and_the_end() -> None:
+    assert moment("1402").moment == Moment(revision=1402)
+    assert moment("end").moment == END
+    assert [moment(text).exact for text in ("1402", "END")] == ["1402", "end"]
+
+
+def test_the_ends_of_a_period_may_be_durations_and_dates() -> None:
+    assert bound("1h", now=NOW).moment == bound("-1h", now=NOW).moment == Moment(time=NOW - 3600)
+    assert bound("2026-12-24").moment == Moment(time=unix("2026-12-23T23:00:00Z"))
+    assert bound("90").moment == Moment(revision=90)
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("", "is not a moment"),
+        ("yesterday", "is not a moment"),
+        ("-5", "is not a moment"),
+        ("--5m", "is not a moment"),
+        ("14:02 CET", "is not a moment"),
+        ("0", "the first one is 1"),
+        ("9" * 5000, "there is no revision"),
+        ("10m", "write -10m"),
+        ("2026-12-24", "has no time of day"),
+        ("2026-02-30 14:02", "is not a valid time"),
+        ("25:00", "is not a valid time"),
+        ("14:02+25", "offset is too large"),
+        ("1970-01-01T00:00Z", "between the years"),
+        ("0001-01-01 00:00", "is not a valid time"),
+        ("-99999w", "between the years"),
+        ("2026-10-25 02:30", r"occurs twice .* \+02:00 or \+01:00"),
+        ("2026-03-29 02:30", r"does not exist .* \+01:00 or \+02:00"),
+    ],
+    ids=lambda text: text[:24],
+)
+def test_refusals(text: str, said: str) -> None:
+    with pytest.raises(ValueError, match=said):
+        moment(text, now=NOW)
+
+
+def test_a_bare_time_is_unclear_only_after_the_clocks_were_changed() -> None:
+    with pytest.raises(ClockChange):
+        moment("02:30", now=unix("2026-10-25T12:00:00Z"))
+    noon = moment("12:00", now=unix("2026-10-25T08:00:00Z"))
+    assert noon.moment == Moment(time=unix("2026-10-24T10:00:00Z"))

@@ -1,0 +1,181 @@
+"""Backups and a change log of real etcds in a folder, with times that tests can name.
+
+Revision N of the first cluster arrived at `at(N)`.  The second cluster follows it as after a
+restore by a tool that cannot raise revisions, so its numbers repeat; its revision N arrived at
+`at(100 + N)`.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from attrs import define, field
+
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.target import DirectoryTarget
+from etcdmesos.adapters.etcd.database import Database
+from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.watch import Watch
+from etcdmesos.backups.changes import Extent, Revision, Segment
+from etcdmesos.backups.manifest import Encryption, Manifest, encrypted, name_of, origin_of
+from etcdmesos.units import iso, iso_ms
+from tests.end_to_end.acknowledged import call
+from tests.real_etcd import PATIENCE, etcd_cluster, etcdctl
+from tests.waiting import until
+
+VERSION = "3.5.30"
+BINARY_KEY, BINARY_VALUE = b"/orders/\xff\x1b[2J", b"\x00\xfe\n"
+Keys = dict[bytes, bytes]
+
+
+def at(revision: float) -> float:
+    return 1_700_000_000.0 + 10 * revision
+
+
+def when(revision: float) -> str:
+    return iso_ms(at(revision))
+
+
+@define
+class History:
+    """What a client wrote to one etcd, and what a watch and snapshots saw of it."""
+
+    url: str
+    generation: int
+    cluster_id: str
+    states: dict[int, Keys] = field(factory=lambda: {1: {}})
+    revisions: list[Revision] = field(factory=list)
+    snapshots: dict[int, bytes] = field(factory=dict)
+
+    def put(self, key: bytes, value: bytes) -> None:
+        self._did("put", {"key": key, "value": value}, {**self._now, key: value})
+
+    def delete(self, prefix: bytes) -> None:
+        left = {key: value for key, value in self._now.items() if not key.startswith(prefix)}
+        end = prefix[:-1] + bytes([prefix[-1] + 1])
+        self._did("deleterange", {"key": prefix, "range_end": end}, left)
+
+    def snapshot(self, path: Path) -> None:
+        etcdctl(VERSION, self.url, "snapshot", "save", str(path))
+        self.snapshots[max(self.states)] = path.read_bytes()
+
+    @property
+    def _now(self) -> Keys:
+        return self.states[max(self.states)]
+
+    def _did(self, what: str, body: dict[str, bytes], state: Keys) -> None:
+        coded = {name: base64.b64encode(value).decode() for name, value in body.items()}
+        self.states[int(call(self.url, f"/v3/kv/{what}", coded)["header"]["revision"])] = state
+
+    def time_of(self, revision: float) -> float:
+        return at(revision + 100 * (self.generation - 1))
+
+    def name(self, revision: int) -> str:
+        """Of the backup at that revision."""
+        stamp = iso(self.time_of(revision)).replace("-", "").replace(":", "")
+        return name_of(stamp, origin_of("framework"), self.generation, 1)
+
+
+@contextmanager
+def _recorded(folder: Path, generation: int) -> Iterator[History]:
+    with etcd_cluster(VERSION, 1, folder / f"etcd-{generation}") as cluster:
+        url = cluster.members[0].client_url
+        history = History(url, generation, Gateway(url, PATIENCE).status().cluster_id)
+        yield history
+        with closing(Watch(url, history.cluster_id, 1, history.revisions.extend)):
+            until(lambda: len(history.revisions) == len(history.states) - 1, "all were watched")
+
+
+def record(folder: Path) -> tuple[History, History]:
+    """The first has revisions 2 to 12, of which 11 deletes /orders/, and snapshots at 2 and 9.  The
+    second has revisions 2 to 4, and a snapshot at 2."""
+    with _recorded(folder, 1) as first:
+        first.put(b"/config", b"a")
+        first.snapshot(folder / "snapshot")
+        for number in range(3, 9):
+            first.put(b"/orders/%d" % (number % 4), b"secret-%d" % number)
+        first.put(b"/config", b"/orders/ is in this value")
+        first.snapshot(folder / "snapshot")
+        first.put(BINARY_KEY, BINARY_VALUE)
+        first.delete(b"/orders/")
+        first.put(b"/config", b"b")
+    with _recorded(folder, 2) as second:
+        second.put(b"/config", b"c")
+        second.snapshot(folder / "snapshot")
+        second.put(b"/orders/new", b"3")
+        second.put(b"/orders/new", b"4")
+    return first, second
+
+
+class Stored:
+    """Cluster "c" at a target."""
+
+    def __init__(self, target: Path, recipients: Sequence[str] = ()) -> None:
+        self.folder = target / "c"
+        self.folder.mkdir(parents=True)
+        self.flags = (f"-backup-url=file://{target}", "-cluster-name=c")
+        self._recipients = tuple(recipients)
+        self._library = Library(DirectoryTarget(self.folder), "c", lambda: at(0))
+
+    def add_first(self, history: History) -> None:
+        """Its log ends at revision 12, and it was idle until `at(20)`."""
+        self.add(history, 2, (2, 5), (5, 8), (8, 10))
+        self.add(history, 9, (8, 10), (10, 12))
+        self.add_segment(history, 9, Extent(after=12, last=12, since=at(12.5), until=at(20)))
+
+    def add(self, history: History, revision: int, *segments: tuple[int, int]) -> None:
+        """The backup at that revision.  Each segment ends 5 s after its last revision."""
+        content, name = history.snapshots[revision], history.name(revision)
+        manifest = Manifest(
+            name=name,
+            cluster="c",
+            cluster_id=history.cluster_id,
+            generation=history.generation,
+            member="etcd-1",
+            taken_at=history.time_of(revision),
+            revision=revision,
+            term=2,
+            etcd_version=VERSION,
+            size=len(content),
+            sha256=hashlib.sha256(content).hexdigest(),
+            tool="test",
+        )
+        if self._recipients:
+            content = b"".join(age.encrypt([content], len(content), self._recipients)[1])
+            sha256 = hashlib.sha256(content).hexdigest()
+            how = Encryption(recipients=self._recipients, size=len(content), sha256=sha256)
+            manifest = encrypted(manifest, how)
+        (self.folder / f"{name}.db").write_bytes(content)
+        self._library.count(manifest, seconds=PATIENCE)
+        for after, last in segments:
+            since, end = history.time_of(after + 0.5), history.time_of(last + 0.5)
+            self.add_segment(
+                history, revision, Extent(after=after, last=last, since=since, until=end)
+            )
+
+    def add_segment(self, history: History, backup: int, extent: Extent) -> None:
+        wanted = (one for one in history.revisions if extent.after < one.number <= extent.last)
+        revisions = tuple(one._replace(at=history.time_of(one.number)) for one in wanted)
+        segment = Segment(cluster_id=history.cluster_id, extent=extent, revisions=revisions)
+        self._library.log.write(history.name(backup), segment, self._recipients)
+
+    def segments(self, after: int, last: int) -> list[Path]:
+        """Every copy of that segment, oldest backup first."""
+        return sorted(self.folder.glob(f"*.log/{after}-{last}-*"))
+
+
+def damage(file: Path) -> None:
+    content = bytearray(file.read_bytes())
+    content[len(content) // 2] ^= 1
+    file.write_bytes(content)
+
+
+def keys_in(snapshot: Path) -> tuple[int, Keys]:
+    """Its revision, and its keys."""
+    with Database(snapshot) as database:
+        return database.facts.revision, {one.key: one.value for one in database.newest(b"")}

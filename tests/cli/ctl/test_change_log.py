@@ -1,0 +1,311 @@
+"""The commands that read the change log at the target: fetch and verify with -at, list, changes."""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+import shlex
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.cli import ctl
+from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.units import iso
+from tests.adapters.finding.servers import Server
+from tests.age_keys import Key
+from tests.cli.ctl import logged
+from tests.cli.ctl.logged import Stored, at, damage, keys_in, when
+from tests.end_to_end.acknowledged import keys
+from tests.real_etcd import binary, etcd_cluster
+from tests.waiting import LIMIT
+
+pytestmark = pytest.mark.real
+LEADER = {"role": "leader", "why": ""}
+
+
+@pytest.fixture(scope="module")
+def histories(tmp_path_factory):
+    return logged.record(tmp_path_factory.mktemp("etcds"))
+
+
+@pytest.fixture
+def first(histories):
+    return histories[0]
+
+
+@pytest.fixture
+def stored(tmp_path, first):
+    made = Stored(tmp_path / "target")
+    made.add_first(first)
+    return made
+
+
+@pytest.fixture
+def run(capsys, stored):
+    """What a command prints that is given the target."""
+
+    def ran(*words, flags=stored.flags):
+        capsys.readouterr()
+        ctl.run([*words, *flags], {})
+        return capsys.readouterr().out
+
+    return ran
+
+
+@pytest.fixture
+def fetch(run, tmp_path):
+    """The revision and the keys of what is fetched."""
+
+    def fetched(*words, **flags):
+        file = tmp_path / "fetched.db"
+        file.unlink(missing_ok=True)
+        said = run("backup", "fetch", f"-to={file}", *words, **flags)
+        revision, found = keys_in(file)
+        assert f"at revision {revision} in {file}" in said
+        return revision, found
+
+    return fetched
+
+
+def refusal(command, *words, **flags):
+    with pytest.raises(EtcdMesosError) as raised:
+        command(*words, **flags)
+    assert not isinstance(raised.value, BadUsage)
+    return str(raised.value)
+
+
+# Moments
+
+
+def test_every_moment_has_the_keys_of_that_moment(fetch, first):
+    for revision in range(2, 13):
+        wanted = revision, first.states[revision]
+        assert fetch(f"-at={revision}") == wanted
+        assert (
+            fetch("-at", when(revision + 0.5)) == fetch(f"-at={when(revision + 0.999)}") == wanted
+        )
+    assert fetch(f"-at={when(7)}")[0] == 7
+    assert fetch(f"-at={when(20)}")[0] == 12
+
+
+def test_latest_is_the_end_of_the_log_and_a_name_is_its_snapshot(fetch, first):
+    assert fetch() == fetch("latest") == fetch("-at=end") == (12, first.states[12])
+    assert fetch(first.name(2)) == (2, first.states[2])
+    assert fetch(first.name(2), "-at=end") == (12, first.states[12])
+    assert fetch(first.name(9), f"-at={when(4)}") == (4, first.states[4])
+
+
+def test_the_time_in_utc_and_the_revision_are_printed(run, tmp_path, first):
+    said = run("backup", "fetch", f"-to={tmp_path}/a", "-at=2023-11-14 23:14:35+01:00")
+    assert f"is {when(7.5)} (UTC)" in said
+    assert f"revision 7 as of {when(7.5)}, from backup {first.name(2)}" in said
+
+
+@pytest.mark.parametrize("moment", [when(1), when(20.1), "13", "-1s"])
+def test_a_moment_outside_is_refused_with_the_window(fetch, tmp_path, moment):
+    assert f"{when(2.5)} to {when(20)} (revisions 2 to 12)" in refusal(fetch, "-at", moment)
+    assert [one.name for one in tmp_path.iterdir()] == ["target"]
+
+
+def test_a_time_finds_its_cluster_where_revisions_repeat(fetch, stored, histories):
+    first, second = histories
+    stored.add(second, 2, (2, 4))
+    assert fetch(f"-at={when(3)}") == fetch(first.name(9), "-at=3") == (3, first.states[3])
+    assert fetch(f"-at={when(103)}") == fetch("-at=3") == (3, second.states[3])
+    assert fetch("-at=11") == (11, first.states[11])
+    assert fetch() == (4, second.states[4])
+    assert "cannot be restored" in refusal(fetch, f"-at={when(50)}")
+
+
+def test_the_scheduler_knows_that_the_cluster_was_idle(fetch, stored, first):
+    window = {"cluster_id": first.cluster_id, "last_revision": 12, "until": iso(at(30))}
+    log = {"windows": [window], "failure": "", "unstored_seconds": 0}
+    status = {"cluster_name": "c", "serving": False, "members": [], "backups": {"change_log": log}}
+    backups = {"target": f"file://{stored.folder.parent}"}
+    with closing(Server({"/stats": LEADER, "/v1/status": status, "/v1/backups": backups})) as one:
+        flags = [f"-admin={one.address}"]
+        assert fetch(f"-at={when(29)}", flags=flags) == (12, first.states[12])
+        assert fetch(f"-at={when(10.7)}", flags=flags) == (10, first.states[10])
+        assert f"to {when(30)}" in refusal(fetch, f"-at={when(31)}", flags=flags)
+
+
+# Damage
+
+
+@pytest.mark.parametrize("spoil", [damage, Path.unlink])
+@pytest.mark.parametrize("moment", ["end", "12", when(11.2)])
+def test_a_bad_segment_is_named_with_a_command_that_works(
+    fetch, stored, first, tmp_path, spoil, moment
+):
+    spoil(*stored.segments(10, 12))
+    said = refusal(fetch, "-at", moment)
+    assert f"{first.name(9)}.log/10-12-" in said
+    assert ("is damaged" if spoil is damage else "is missing") in said
+    assert f"revision 10, as of {when(10.5)}" in said
+    program, *words = shlex.split(said.partition("run: ")[2])
+    assert program == ctl.PROGRAM
+    ctl.run(words, {})
+    assert keys_in(tmp_path / "fetched.db") == (10, first.states[10])
+
+
+@pytest.mark.parametrize("copy", [0, 1])
+def test_one_sound_copy_of_a_segment_is_enough(fetch, stored, first, copy):
+    damage(stored.segments(8, 10)[copy])
+    damage(*stored.segments(12, 12))
+    assert fetch(f"-at={when(10.2)}") == (10, first.states[10])
+    assert fetch(f"-at={when(15)}") == fetch() == (12, first.states[12])
+
+
+def test_a_newer_backup_has_the_history_behind_a_damaged_segment(fetch, stored, first):
+    damage(*stored.segments(2, 5))
+    assert "is damaged" in refusal(fetch, "-at=7")
+    assert fetch(first.name(9), "-at=7") == (7, first.states[7])
+
+
+def test_verify_reads_the_log_of_its_backup(run, stored, first):
+    assert "undamaged up to revision 12" in run("backup", "verify")
+    tools = ("-restore", f"-etcd-bin={binary(logged.VERSION)}")
+    assert "revision 7 can be restored" in run("backup", "verify", "-at=7", *tools)
+    damage(*stored.segments(5, 8))
+    assert "undamaged up to revision 12" in run("backup", "verify")
+    assert ".log/5-8-" in refusal(run, "backup", "verify", first.name(2))
+    assert ".log/5-8-" in refusal(run, "backup", "verify", "-at=7")
+
+
+def test_list_shows_the_windows(run, stored, capsys):
+    stored.segments(5, 8)[0].unlink()
+    windows = json.loads(run("backup", "list", "-o=json"))["windows"]
+    assert [(one["first_revision"], one["last_revision"]) for one in windows] == [(2, 5), (9, 12)]
+    ctl.run(["backup", "list", *stored.flags], {})
+    assert f"restorable: {when(9)} to {when(20)} (revisions 9 to 12)" in capsys.readouterr().err
+
+
+# Some keys
+
+
+def test_keys_are_put_back_as_they_were_at_a_moment(run, stored, first, tmp_path):
+    with etcd_cluster(logged.VERSION, 1, tmp_path / "etcd") as cluster:
+        url = cluster.members[0].client_url
+        status = {**LEADER, "cluster_name": "c", "members": [{"client_url": url, "serving": True}]}
+        with closing(Server({"/stats": LEADER, "/v1/status": status})) as scheduler:
+            words = ("restore", "-prefix=/orders/", "-delete-newer", f"-admin={scheduler.address}")
+            file = f"file://{stored.folder}/{first.name(9)}.db"
+            plain = tmp_path / "plain.db"
+            plain.write_bytes(first.snapshots[9])
+            for revision, *given in [
+                (4, f"-at={when(4)}"),
+                (9, "latest"),
+                (6, file, f"-at={when(6)}"),
+                (3, f"file://{plain}", "-at=3"),
+            ]:
+                said = run(*words, *given)
+                found = {k.encode(): v.encode() for k, v in keys(url, "/").items()}
+                assert found == {k: v for k, v in first.states[revision].items() if k != b"/config"}
+                assert f"revision {revision}" in said
+                assert ("without -at" in said) == (given == ["latest"])
+            assert "give a revision" in refusal(run, *words, f"file://{plain}", "-at=-1m")
+
+
+@pytest.mark.parametrize("more", [(), ("-dry-run",)])
+def test_an_earlier_scheduler_is_not_asked_for_a_moment(run, more):
+    restore = {"name": "restore", "parameters": {"properties": {"source": {}, "older": {}}}}
+    with closing(Server({"/stats": LEADER, "/v1/operations": {"operations": [restore]}})) as old:
+        said = refusal(run, "restore", "-at=5", *more, flags=[f"-admin={old.address}"])
+    assert "too old for -at" in said
+
+
+# changes
+
+
+def listed(run, *words, **flags):
+    return [json.loads(line) for line in run("changes", "-o=json", *words, **flags).splitlines()]
+
+
+def numbers(items):
+    return [one.get("revision") if "key" in one else one["type"] for one in items]
+
+
+def raw(change, name):
+    coded = change.get(f"{name}_base64")
+    return base64.b64decode(coded) if coded else change[name].encode()
+
+
+def test_the_changes_lead_to_what_clients_wrote(run, first):
+    start, *changes = listed(run, "-values")
+    state = dict(first.states[start["revision"]])
+    for one, following in zip(changes, [*changes[1:], {}], strict=True):
+        if one["type"] == "put":
+            state[raw(one, "key")] = raw(one, "value")
+        else:
+            del state[raw(one, "key")]
+        assert one["time"] == when(one["revision"])
+        if following.get("revision") != one["revision"]:
+            assert state == first.states[one["revision"]]
+    assert state == first.states[12]
+
+
+def test_changes_are_chosen_by_prefix_period_and_limit(run):
+    assert numbers(listed(run, "-prefix=/config")) == ["start", 9, 12]
+    assert numbers(listed(run, "-prefix=/orders/", "-since=8", "-until=10")) == [8, 10]
+    assert numbers(listed(run, f"-since={when(5)}", f"-until={when(6.1)}")) == [5, 6]
+    assert numbers(listed(run, "-since=10", "-limit=3")) == [10, 11, 11]
+    assert listed(run, "-since=1h") == listed(run, "-since=end") == []
+    with pytest.raises(BadUsage, match="before -since"):
+        run("changes", "-since=1h", "-until=2h")
+
+
+def test_values_are_shown_only_on_request_and_never_obeyed(run):
+    assert "secret" not in run("changes") + run("changes", "-o=json") + run("changes", "-o=yaml")
+    said = run("changes", "-values")
+    assert "/orders/3 = secret-3" in said
+    assert r"/orders/\xff\x1b[2J = \x00\xfe\n" in said
+    assert said.replace("\n", "").isprintable()
+
+
+def test_gaps_and_new_clusters_are_shown(run, stored, histories):
+    stored.add(histories[1], 2, (2, 4))
+    stored.segments(2, 5)[0].unlink()
+    damage(*stored.segments(10, 12))
+    damage(stored.segments(8, 10)[0])
+    items = listed(run)
+    assert numbers(items) == ["start", "gap", 6, 7, 8, 9, 10, "gap", "new_cluster", 3, 4]
+    missing, damaged = (one for one in items if one["type"] == "gap")
+    assert (missing["first_revision"], missing["last_revision"], missing["damage"]) == (3, 5, "")
+    assert (damaged["first_revision"], damaged["last_revision"]) == (11, 12)
+    assert ".log/10-12-" in damaged["damage"]
+    assert numbers(listed(run, f"-since={when(6)}", f"-until={when(10)}")) == [6, 7, 8, 9, 10]
+    assert "lacks revisions 11 to 12" in run("changes", f"-since={when(11)}")
+
+
+@pytest.mark.parametrize("last", [4, 11])
+def test_the_hint_leads_to_just_before_the_last_change(run, fetch, stored, histories, last):
+    first, second = histories
+    stored.add(second, 2, (2, 4))
+    said = run("changes", "-prefix=/orders/", f"-until={when(last)}")
+    *_, hint = said.partition("etcd-mesos-ctl restore ")
+    words = [word for word in shlex.split(hint) if word not in ("-prefix=/orders/", "-dry-run")]
+    assert fetch(*words) == (last - 1, first.states[last - 1])
+
+
+def test_an_encrypted_log_needs_the_private_key(run, fetch, first, tmp_path):
+    key = Key.new()
+    secret = Stored(tmp_path / "secret", [key.public])
+    secret.add_first(first)
+    assert "needs a private key" in refusal(run, "changes", flags=secret.flags)
+    flags = (*secret.flags, f"-backup-private-key-file={key.saved(tmp_path / 'key')}")
+    assert listed(run, flags=flags) == listed(run)
+    assert fetch(f"-at={when(7)}", flags=flags) == (7, first.states[7])
+
+
+def test_a_closed_pipe_is_no_error(stored):
+    reading, writing = os.pipe()
+    os.close(reading)
+    command = [Path(sys.executable).parent / ctl.PROGRAM, "changes", *stored.flags]
+    with open(writing, "wb") as pipe:
+        done = subprocess.run(command, stdout=pipe, stderr=subprocess.PIPE, timeout=LIMIT)
+    assert (done.returncode, done.stderr) == (0, b"")
