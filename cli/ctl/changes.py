@@ -15,7 +15,7 @@ from etcdmesos.adapters.etcd.database import entry_in
 from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.keys import Entry
 from etcdmesos.backups.manifest import origin_in
-from etcdmesos.backups.moment import END, Moment
+from etcdmesos.backups.moment import END
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, YELLOW
 from etcdmesos.errors import BadUsage
@@ -44,9 +44,8 @@ def changes(client: AdminClient, values: Values, output: Output) -> None:
     if values["limit"] < 0:
         raise BadUsage("-limit must not be negative")
     period = _period(values, output)
-    present = Moment(time=time.time())  # noqa: TID251
-    wanted = present if period.until in (None, END) else period.until
-    folder = target.open_folder(client, values, output, wanted)
+    future = period.until is None or period.until.time > time.time()  # noqa: TID251
+    folder = target.open_folder(client, values, output, END if future else period.until)
     timeline, newest = folder.timeline, folder.timeline.catalogue.newest
     origin = folder.origin or (origin_in(newest.name) if newest else "")
     found = logs(timeline, origin)
@@ -146,7 +145,7 @@ def _of_a_start(start: Start) -> tuple[dict[str, Any], str]:
         return told, f"the change log begins at {at}, after revision {revision}"
     return told, (
         f"a reseed or restore: the new cluster's log begins at {at}, after revision {revision}; "
-        "it may lack changes above"
+        "that cluster may lack earlier changes"
     )
 
 

@@ -33,8 +33,7 @@ def _during(phase: str) -> Steps:
     """The progress of the operation under way in `phase`; other phases have other operations."""
 
     def steps(status: Status) -> list[str]:
-        doing = status["under_way"] if status["phase"] == phase else None
-        return [] if doing is None else [under_way(doing)]
+        return doing(status) if status["phase"] == phase else []
 
     return steps
 
@@ -103,51 +102,7 @@ def release(client: AdminClient, values: Values, output: Output) -> None:
 
 def restore(client: AdminClient, values: Values, output: Output, told: Mapping[str, Any]) -> None:
     """Restore a cluster from a backup, or show what that would do."""
-    _ask(client, values, output, Asked("restore", told, outcome=_restored, steps=_doing))
-
-
-def restore_to_moment(
-    client: AdminClient, values: Values, output: Output, told: Mapping[str, Any]
-) -> None:
-    """Restore a cluster to the moment in `told`.  Even without -wait it returns only once the
-    scheduler has chosen a revision."""
-    before = client.get("status")
-    said = client.ask_for("restore", told)
-    output.note(said)
-    restored, choice = _restored(before), dict[str, Any]()
-
-    def chosen(status: Status) -> str | None:
-        now = status["restore"] or {}
-        if now.get("stage") == "failed" and now["source"].endswith(f" at {values['at'].moment}"):
-            raise CutShort(now["failure"])
-        if restored(status) is not None:
-            last = status["restores"][-1]
-            now = {
-                "revision": last["revision"],
-                "backup": last["source"],
-                "as_of": last["taken_at"],
-            }
-        elif not now.get("revision") or now == before["restore"]:
-            return None
-        choice.update(
-            {name: now.get(name, "") for name in ("revision", "backup", "as_of", "caveat")}
-        )
-        return "revision {revision} as of {as_of}, from backup {backup}".format_map(choice)
-
-    text = _wait(client, output, chosen, _failed_attempts)
-    lines = [text, *([f"warning: {choice['caveat']}"] if choice["caveat"] else [])]
-    if values["wait"]:
-        for line in lines:
-            output.note(line)
-        said = _wait(client, output, restored, _doing)
-        lines = [said]
-    output.show({"text": said, **choice}, map(Line, lines))
-
-
-def _failed_attempts(status: Status) -> list[str]:
-    now = status["restore"] or {}
-    retried = now.get("stage") == "choosing" and now.get("failure")
-    return [f"the scheduler will try again: {now['failure']}"] if retried else []
+    _ask(client, values, output, Asked("restore", told, outcome=restored, steps=doing))
 
 
 def pause(client: AdminClient, values: Values, output: Output) -> None:
@@ -181,7 +136,7 @@ def replace(client: AdminClient, values: Values, output: Output) -> None:
     """Replace a member by a new one."""
     told = {"member": values["name"], "undo": values["undo"]}
     waited_for = None if values["undo"] else lambda _: _replaced(values["name"])
-    _ask(client, values, output, Asked("replace", told, outcome=waited_for, steps=_doing))
+    _ask(client, values, output, Asked("replace", told, outcome=waited_for, steps=doing))
 
 
 def _replaced(name: str) -> Outcome:
@@ -249,7 +204,7 @@ def rollout(client: AdminClient, values: Values, output: Output) -> None:
 def _rolling(status: Status) -> list[str]:
     """The present step, and what the next one is waiting for."""
     waits = ("waiting_for_backup", "rollout_needs_backup")
-    return [*_doing(status), *(r["text"] for r in status["reasons"] if r["reason"] in waits)]
+    return [*doing(status), *(r["text"] for r in status["reasons"] if r["reason"] in waits)]
 
 
 def resize(client: AdminClient, values: Values, output: Output) -> None:
@@ -265,11 +220,11 @@ def resize(client: AdminClient, values: Values, output: Output) -> None:
         well = status["phase"] == "healthy" and len(status["members"]) == size
         return f"there are {size} members" if well else None
 
-    asked = Asked("resize", {"size": size}, outcome=lambda _: resized, steps=_doing)
+    asked = Asked("resize", {"size": size}, outcome=lambda _: resized, steps=doing)
     _ask(client, values, output, asked)
 
 
-def _doing(status: Status) -> list[str]:
+def doing(status: Status) -> list[str]:
     """The present step, whatever the phase."""
     return [] if status["under_way"] is None else [under_way(status["under_way"])]
 
@@ -277,7 +232,7 @@ def _doing(status: Status) -> list[str]:
 def move_in(client: AdminClient, values: Values, output: Output) -> None:
     """Have members here take the place of those outside."""
 
-    _ask(client, values, output, Asked("move-in", {}, outcome=lambda _: _inside, steps=_doing))
+    _ask(client, values, output, Asked("move-in", {}, outcome=lambda _: _inside, steps=doing))
 
 
 def _inside(status: Status) -> str | None:
@@ -311,7 +266,7 @@ def move_out(client: AdminClient, values: Values, output: Output) -> None:
         return str(command) if f"--name={name}" in shlex.split(command) else None
 
     complain(client.ask_for("move-out", told))
-    command = _wait(client, output, listed, lambda _: [])
+    command = await_outcome(client, output, listed, lambda _: [])
     if first := (client.get("status")["outside"] or {"certificate": ""})["certificate"]:
         complain(f"copy ca.crt there, and what this makes: {first}")
     if output.form != "table":
@@ -375,7 +330,7 @@ def _ask(client: AdminClient, values: Values, output: Output, asked: Asked) -> N
     said = client.ask_for(asked.operation, asked.told)
     if asked.outcome is not None and waits:
         output.note(said)
-        said = _wait(client, output, asked.outcome(before), asked.steps)
+        said = await_outcome(client, output, asked.outcome(before), asked.steps)
     output.show({"text": said}, [Line(said)])
 
 
@@ -421,7 +376,7 @@ def _in_a_query(told: Mapping[str, Any]) -> dict[str, Any]:
     return {name: str(v).lower() if isinstance(v, bool) else v for name, v in told.items()}
 
 
-def _wait(client: AdminClient, output: Output, outcome: Outcome, steps: Steps) -> str:
+def await_outcome(client: AdminClient, output: Output, outcome: Outcome, steps: Steps) -> str:
     """The result; prints the progress in the meantime."""
     said = set[str]()
     for message in client.follow("status"):
@@ -439,7 +394,8 @@ def _wait(client: AdminClient, output: Output, outcome: Outcome, steps: Steps) -
     raise AssertionError("a stream of statuses has no end")
 
 
-def _restored(before: Status) -> Outcome:
+def restored(before: Status) -> Outcome:
+    """The end of a restore that was requested after the status `before`."""
     began = []
     abandoned: list[str] = []
 

@@ -14,13 +14,13 @@ from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.adapters.etcd.keys import Keys, put_back
 from etcdmesos.backups.keys import Kind, Progress, Wanted
-from etcdmesos.backups.source import LATEST, NoSuchBackup, Unsound
+from etcdmesos.backups.source import LATEST
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import complain
-from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.errors import BadUsage
 
-from . import operations, target
-from .client import AdminClient, Refused
+from . import operations
+from .client import AdminClient
 from .keys import (
     ACCESS_FLAGS,
     NotPutBack,
@@ -29,9 +29,9 @@ from .keys import (
     named_keys,
     names_of,
     snapshot_file,
-    snapshot_named,
 )
 from .output import Line, Output
+from .restore_at import restore_at
 
 Values = Mapping[str, Any]
 
@@ -69,52 +69,7 @@ def restore(client: AdminClient, values: Values, output: Output) -> None:
     told = {"source": values["source"] or LATEST, "older": values["older"]}
     if values["over_living"]:
         told["over_living"] = True  # schedulers of earlier versions do not know the field
-    if values["at"] is None:
-        operations.restore(client, values, output, told)
-        return
-    _require_moments(client)
-    at = target.at_of(values, output)
-    told["at"] = values["at"].exact
-    if values["dry_run"]:
-        _dry_run(client, values, output, told)
-        return
-    if at is not None and at.time and "://" not in told["source"]:
-        target.await_log(client, at, output)
-    operations.restore_to_moment(client, values, output, told)
-
-
-def _require_moments(client: AdminClient) -> None:
-    """An earlier scheduler would ignore `at` in a dry run, and describe another restore."""
-    offered = client.get("operations")["operations"]
-    fields = (one["parameters"]["properties"] for one in offered if one["name"] == "restore")
-    if "at" not in next(fields, ()):
-        raise Refused(
-            "this scheduler is too old for -at: upgrade it, or write a snapshot with `backup fetch "
-            "-at` and restore that file"
-        )
-
-
-def _dry_run(client: AdminClient, values: Values, output: Output, told: Mapping[str, Any]) -> None:
-    """The scheduler's dry run, and the revision, for which the target has to be read."""
-    found = operations.dry_run(client, "restore", told)
-    at, revision, lines = values["at"].moment, None, found["lines"]
-    if not found["refused"] and snapshot_named(told["source"], values) is None:
-        try:
-            place, name = target.of_source(client, values, told["source"])
-            folder = target.open_folder(client, place, output, at)
-            source = target.source_named(name, at)
-            route = folder.timeline.route(source, "" if source.name else folder.origin)
-        except (NoSuchBackup, Unsound):
-            with target.with_advice(values):
-                raise
-        except EtcdMesosError as error:
-            lines = [f"the revision is not known, as this machine cannot tell: {error}", *lines]
-        else:
-            revision = route.revision or route.base.revision
-            found["backup"], lines = route.base.name, [target.chosen(route, at), *lines]
-    output.show({**found, "revision": revision, "lines": lines}, map(Line, lines))
-    if found["refused"]:
-        raise Refused(f"{at} would not be restored")
+    (restore_at if values["at"] else operations.restore)(client, values, output, told)
 
 
 def _put_back(client: AdminClient, values: Values, output: Output) -> None:

@@ -122,10 +122,11 @@ def _until(window: Mapping[str, Any]) -> float:
     return datetime.fromisoformat(window["until"]).timestamp()
 
 
-def await_log(client: AdminClient, at: Moment | None, output: Output) -> Status:
+def await_log(client: AdminClient, at: Moment, output: Output) -> Status:
     """The scheduler's status, once the stored change log reaches `at` or is not about to."""
     began, noted = time.monotonic(), False
-    while _on_its_way(status := client.get("status"), at):
+    now = time.time()  # noqa: TID251
+    while _on_its_way(status := client.get("status"), at, now):
         waited = time.monotonic() - began
         if waited > LOG_WAIT:
             break
@@ -136,19 +137,19 @@ def await_log(client: AdminClient, at: Moment | None, output: Output) -> Status:
     return dict(status)
 
 
-def _on_its_way(status: Status, at: Moment | None) -> bool:
+def _on_its_way(status: Status, at: Moment, now: float) -> bool:
     log = log_of(status)
-    if at is None or log is None or log["failure"] or not log["windows"]:
+    if log is None or log["failure"] or not log["windows"] or at.time > now:
         return False
-    newest, unstored = log["windows"][-1], log["unstored_seconds"] > 0
-    if at.revision:
-        seen = (member.get("revision") or 0 for member in status["members"])
-        written = unstored or max(seen, default=0) >= at.revision
-        return bool(at.revision > newest["last_revision"] and written)
-    if not at.time:
-        return bool(unstored)
-    past = at.time <= time.time() + 1  # noqa: TID251
-    return bool(past and _until(newest) < at.time and (status["serving"] or unstored))
+    return bool(status["serving"] or log["unstored_seconds"]) and not _reaches(log, at, now)
+
+
+def _reaches(log: Mapping[str, Any], at: Moment, now: float) -> bool:
+    """Whether the stored log has all that was written by `at`, or else by `now`."""
+    return any(
+        0 < at.revision <= newest["last_revision"] or _until(newest) >= min(at.time or now, now)
+        for newest in log["windows"][-1:]
+    )
 
 
 # What is at the target
@@ -162,6 +163,14 @@ class Folder:
     timeline: Timeline
     origin: str = ""
     """The framework of the scheduler, if it has backups here; else ""."""
+    behind: bool = False
+    """Whether the scheduler has writes up to the wanted moment that it could not store yet."""
+
+    def route(self, source: Source, *, snapshot_alone: bool = False) -> Route:
+        """Without a moment, the newest backup is extended to the end of the change log, unless the
+        `snapshot_alone` is wanted.  Raises as `Timeline.route` does."""
+        way = self.timeline.snapshot if snapshot_alone and not source.at else self.timeline.route
+        return way(source, "" if source.name else self.origin)
 
 
 def open_folder(client: AdminClient, values: Values, output: Output, at: Moment | None) -> Folder:
@@ -169,19 +178,25 @@ def open_folder(client: AdminClient, values: Values, output: Output, at: Moment 
 
     Only the scheduler knows that nothing was written since the last segment.
     """
-    place = located(client, values)
+    place, now = located(client, values), time.time()  # noqa: TID251
     status = None if values["backup_url"] or at is None else await_log(client, at, output)
     library = opened(place)
     timeline = Timeline(library.log, library.catalogue())
     if not (timeline.catalogue.backups or timeline.catalogue.broken):
         raise NoBackup(f"there is no backup of {place['cluster_name']} at {place['backup_url']}")
-    if status is None:
+    if status is None or at is None:
         return Folder(library=library, timeline=timeline)
-    for window in (log_of(status) or {"windows": []})["windows"][-1:]:
-        timeline.note_idle(window["cluster_id"], window["last_revision"], _until(window))
     origin = origin_of(status.get("framework_id") or "")
     known = any(origin_in(one.name) == origin for one in timeline.catalogue.backups)
-    return Folder(library=library, timeline=timeline, origin=origin if known else "")
+    behind = False
+    if (log := log_of(status)) is not None:
+        for window in log["windows"][-1:]:
+            timeline.note_idle(window["cluster_id"], window["last_revision"], _until(window))
+        if behind := log["unstored_seconds"] > 0 and at.time <= now and not _reaches(log, at, now):
+            why = f": {log['failure']}" if log["failure"] else ""
+            seconds = log["unstored_seconds"]
+            output.note(f"warning: the last {seconds:.0f} s of writes are not stored yet{why}")
+    return Folder(library=library, timeline=timeline, origin=origin if known else "", behind=behind)
 
 
 def at_of(values: Values, output: Output, flag: str = "at") -> Moment | None:
@@ -241,12 +256,10 @@ def chosen(route: Route, at: Moment | None) -> str:
 def find(
     client: AdminClient, values: Values, output: Output, name: str, *, snapshot_alone: bool = False
 ) -> tuple[Folder, Route]:
-    """The way to the backup `name` at the moment of -at, which is printed.  Without -at the newest
-    backup is extended to the end of the change log, unless the `snapshot_alone` is wanted."""
+    """The way to the backup `name` at the moment of -at, which is printed."""
     source = source_named(name, at_of(values, output))
     folder = open_folder(client, values, output, source.at)
-    way = folder.timeline.snapshot if snapshot_alone and not source.at else folder.timeline.route
-    route = way(source, "" if source.name else folder.origin)
+    route = folder.route(source, snapshot_alone=snapshot_alone)
     output.note(chosen(route, source.at))
     return folder, route
 

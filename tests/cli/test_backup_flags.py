@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source
 from etcdmesos.cli import backup_flags, ctl
@@ -118,9 +119,18 @@ def test_what_is_restored_is_what_the_core_is_told() -> None:
     assert restoring("-backup-url=s3://b", "-restore-policy=auto").automatic
 
 
+def test_the_moment_of_a_new_cluster() -> None:
+    given = ("-backup-url=s3://b", "-restore-from=latest")
+    assert restoring(*given, "-restore-at=7").source == Source(at=Moment(revision=7))
+    assert restoring(*given, "-restore-at=").source == Source()
+    assert "10m before now is" in restoring(*given, "-restore-at", "-10m").meaning
+    assert restoring("-restore-at=-10m") == RestoreSettings()
+
+
 @pytest.mark.parametrize(
     ("arguments", "says"),
     [
+        (["-restore-from=file:///x", "-restore-at=soon"], "-restore-at: 'soon' is not a moment"),
         (["-restore-from=latest"], "-restore-from=latest: must be the address of a backup"),
         ([f"-restore-from=https://a:planted@h/c/{NAME}"], f"***@h/c/{NAME}: contains credentials"),
         (

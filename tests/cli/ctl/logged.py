@@ -24,6 +24,7 @@ from etcdmesos.adapters.etcd.watch import Watch
 from etcdmesos.backups.changes import Extent, Revision, Segment
 from etcdmesos.backups.manifest import Encryption, Manifest, encrypted, name_of, origin_of
 from etcdmesos.units import iso, iso_ms
+from tests.adapters.backups.places import CLUSTER
 from tests.end_to_end.acknowledged import call
 from tests.real_etcd import PATIENCE, etcd_cluster, etcdctl
 from tests.waiting import until
@@ -113,14 +114,14 @@ def record(folder: Path) -> tuple[History, History]:
 
 
 class Stored:
-    """Cluster "c" at a target."""
+    """A cluster's folder at a target."""
 
     def __init__(self, target: Path, recipients: Sequence[str] = ()) -> None:
-        self.folder = target / "c"
+        self.folder = target / CLUSTER
         self.folder.mkdir(parents=True)
-        self.flags = (f"-backup-url=file://{target}", "-cluster-name=c")
+        self.flags = (f"-backup-url=file://{target}", f"-cluster-name={CLUSTER}")
         self._recipients = tuple(recipients)
-        self._library = Library(DirectoryTarget(self.folder), "c", lambda: at(0))
+        self._library = Library(DirectoryTarget(self.folder), CLUSTER, lambda: at(0))
 
     def add_first(self, history: History) -> None:
         """Its log ends at revision 12, and it was idle until `at(20)`."""
@@ -133,7 +134,7 @@ class Stored:
         content, name = history.snapshots[revision], history.name(revision)
         manifest = Manifest(
             name=name,
-            cluster="c",
+            cluster=CLUSTER,
             cluster_id=history.cluster_id,
             generation=history.generation,
             member="etcd-1",

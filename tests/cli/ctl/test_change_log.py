@@ -13,14 +13,18 @@ from pathlib import Path
 
 import pytest
 
+from etcdmesos.adapters.backups.target import DirectoryTarget
+from etcdmesos.backups.source import Source
 from etcdmesos.cli import ctl
+from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import iso
 from tests.adapters.finding.servers import Server
+from tests.adapters.restore.lending import scheduler
 from tests.age_keys import Key
 from tests.cli.ctl import logged
 from tests.cli.ctl.logged import Stored, at, damage, keys_in, when
-from tests.end_to_end.acknowledged import keys
+from tests.end_to_end.acknowledged import keys, put
 from tests.real_etcd import binary, etcd_cluster
 from tests.waiting import LIMIT
 
@@ -125,7 +129,12 @@ def test_a_time_finds_its_cluster_where_revisions_repeat(fetch, stored, historie
 def test_the_scheduler_knows_that_the_cluster_was_idle(fetch, stored, first):
     window = {"cluster_id": first.cluster_id, "last_revision": 12, "until": iso(at(30))}
     log = {"windows": [window], "failure": "", "unstored_seconds": 0}
-    status = {"cluster_name": "c", "serving": False, "members": [], "backups": {"change_log": log}}
+    status = {
+        "cluster_name": logged.CLUSTER,
+        "serving": False,
+        "members": [],
+        "backups": {"change_log": log},
+    }
     backups = {"target": f"file://{stored.folder.parent}"}
     with closing(Server({"/stats": LEADER, "/v1/status": status, "/v1/backups": backups})) as one:
         flags = [f"-admin={one.address}"]
@@ -191,9 +200,13 @@ def test_list_shows_the_windows(run, stored, capsys):
 def test_keys_are_put_back_as_they_were_at_a_moment(run, stored, first, tmp_path):
     with etcd_cluster(logged.VERSION, 1, tmp_path / "etcd") as cluster:
         url = cluster.members[0].client_url
-        status = {**LEADER, "cluster_name": "c", "members": [{"client_url": url, "serving": True}]}
-        with closing(Server({"/stats": LEADER, "/v1/status": status})) as scheduler:
-            words = ("restore", "-prefix=/orders/", "-delete-newer", f"-admin={scheduler.address}")
+        status = {
+            **LEADER,
+            "cluster_name": logged.CLUSTER,
+            "members": [{"client_url": url, "serving": True}],
+        }
+        with closing(Server({"/stats": LEADER, "/v1/status": status})) as leader:
+            words = ("restore", "-prefix=/orders/", "-delete-newer", f"-admin={leader.address}")
             file = f"file://{stored.folder}/{first.name(9)}.db"
             plain = tmp_path / "plain.db"
             plain.write_bytes(first.snapshots[9])
@@ -209,6 +222,57 @@ def test_keys_are_put_back_as_they_were_at_a_moment(run, stored, first, tmp_path
                 assert f"revision {revision}" in said
                 assert ("without -at" in said) == (given == ["latest"])
             assert "give a revision" in refusal(run, *words, f"file://{plain}", "-at=-1m")
+
+
+def test_what_the_log_has_recovered_is_no_lost_write(run, first, tmp_path):
+    """The former member stopped at revision 2, and the cluster was restored at revision 3."""
+    (tmp_path / "former.db").write_bytes(first.snapshots[2])
+    leftover = {"member": "etcd-1", "revision": 2, "base_revision": 3, "backup": ""}
+    with etcd_cluster(logged.VERSION, 1, tmp_path / "etcd") as cluster:
+        url = cluster.members[0].client_url
+        for key, value in first.states[3].items():
+            put(url, key.decode(), value.decode())
+        members = [{"client_url": url, "serving": True}]
+        status = {
+            **LEADER,
+            "cluster_name": logged.CLUSTER,
+            "members": members,
+            "leftovers": [leftover],
+        }
+        with closing(Server({"/stats": LEADER, "/v1/status": status})) as leader:
+            flags = [f"-admin={leader.address}", f"-snapshot={tmp_path}/former.db"]
+            assert json.loads(run("lost-writes", "etcd-1", "-o=json", flags=flags))["writes"] == []
+
+
+# What the scheduler chooses
+
+
+@pytest.fixture
+def port(stored):
+    with scheduler(lambda: DirectoryTarget(stored.folder)) as made:
+        yield made
+
+
+def test_older_goes_on_to_the_last_moment_before_the_damage(port, stored):
+    assert port.sound().revision == 12
+    damage(*stored.segments(10, 12))
+    refused = port.checks()
+    assert (".log/10-12-" in refused.name, refused.sound_until) == (True, 10)
+    assert port.sound(None, refused.name).revision == 10
+    stored.segments(10, 12)[0].unlink()
+    assert port.sound(None, port.checks().name).revision == 10
+
+
+def test_an_older_backup_reaches_the_end_of_the_log(port, stored, first):
+    damage(stored.folder / f"{first.name(9)}.db")
+    point = port.sound(None, port.checks().name)
+    assert (point.name, point.revision) == (first.name(2), 12)
+
+
+def test_a_living_cluster_goes_back_to_the_newest_snapshot(port, first):
+    asked = CheckBackup(source=Source(), origin="", refused=(), seconds=LIMIT, with_log=False)
+    point = port.asks(asked).point
+    assert (point.name, point.revision, point.moment) == (first.name(9), 9, None)
 
 
 @pytest.mark.parametrize("more", [(), ("-dry-run",)])

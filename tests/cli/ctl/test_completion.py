@@ -37,6 +37,7 @@ def script(capsys, path, shell):
         ("status -output = j", "json"),  # so bash takes -output=j
         ("-output json backup ", "list now verify fetch"),
         ("backup now -w", "-work-dir -wait"),
+        ("changes -v", "-values"),
         ("explain nospa", "nospace"),
         ("uninstall ", ""),
         ("-token-file {folder}/comp", "{folder}/completion"),

@@ -74,7 +74,7 @@ running etcd-1 etcd-2 etcd-3 reconciled
 tick 2"""
 
 
-@pytest.mark.parametrize("waited_for", [operations._restored, operations._reseeded])
+@pytest.mark.parametrize("waited_for", [operations.restored, operations._reseeded])
 def test_what_ended_with_its_scheduler_is_not_waited_for(waited_for: Any) -> None:
     """The next one may have taken over before anything was seen of it."""
     stage = Stage()

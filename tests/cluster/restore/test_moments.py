@@ -1,0 +1,133 @@
+"""What the scheduler answers and reports when the operator names a moment."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.backups.changes import Extent
+from etcdmesos.backups.moment import END, Moment
+from etcdmesos.backups.source import Source
+from etcdmesos.cluster.restore.record import Point, Restored, with_caveat, with_refused
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.settings import RestoreSettings
+from etcdmesos.cluster.status import v1
+from etcdmesos.cluster.status.dry_runs import dry_run_of_restore
+from etcdmesos.cluster.status.recovery import of_a_restore
+from etcdmesos.units import iso
+from tests.cluster import backed_up
+from tests.cluster.stage import Stage
+
+TAKEN, UNTIL = backed_up.READ_AT - 60, backed_up.READ_AT
+LOSS = "failed etcd-1 etcd-2 etcd-3\ntick 5"
+
+
+def logged() -> Stage:
+    """A healthy cluster with a backup of revision 50, and a minute of log up to revision 130."""
+    stage = Stage()
+    stage.play("given healthy backups=yes change_log=10\ncatalogue 60@50\nfollowed 130")
+    name = backed_up.name_at(60)
+    logs = {name: (Extent(after=50, last=130, since=TAKEN, until=UNTIL),)}
+    stage.feed(e.LogOpened(cluster_id="c1", backup=name, logs=logs, segments=1))
+    return stage
+
+
+def lost() -> Stage:
+    stage = logged()
+    stage.play(LOSS)
+    assert stage.model is not None
+    assert stage.model.phase == "lost"
+    return stage
+
+
+def answer(stage: Stage, **told: Any) -> c.AnswerOperator:
+    stage.feed(e.RestoreAsked(number=1, **told))
+    return last(stage, c.AnswerOperator)
+
+
+def last(stage: Stage, kind: Any) -> Any:
+    return next(one for one in reversed(stage.asked) if isinstance(one, kind))
+
+
+def status(stage: Stage) -> dict[str, Any]:
+    assert stage.model is not None
+    return v1.status(stage.model, stage.now)
+
+
+@pytest.mark.parametrize(
+    "at", [Moment(time=TAKEN - 1), Moment(time=UNTIL + 1), Moment(revision=131)], ids=str
+)
+def test_a_moment_outside_is_refused_at_once(at: Moment) -> None:
+    stage = lost()
+    assert stage.model is not None
+    record, said = stage.model.record, answer(stage, at=at)
+    assert not said.accepted
+    assert f"{iso(TAKEN)} to {iso(UNTIL)} (revisions 50 to 130)" in said.text
+    assert stage.model.record == record
+    assert dry_run_of_restore(stage.model, now=stage.now, at=at)["refused"] == said.text
+
+
+@pytest.mark.parametrize("at", [Moment(time=TAKEN), Moment(revision=7), END], ids=str)
+def test_a_damaged_segment_comes_with_a_command(at: Moment) -> None:
+    """Revision 7 may be in the backup's own history."""
+    stage = lost()
+    assert answer(stage, at=at).accepted
+    stage.play("tick 1")
+    source = last(stage, c.CheckBackup).source
+    assert source == Source(at=at)
+    stage.feed(e.BackupDamaged(source=source, name="a.seg", reason="is damaged", sound_until=99))
+    assert status(stage)["restore"]["failure"].endswith("run: etcd-mesos-ctl restore -at=99")
+
+
+def test_the_dry_run_counts_what_the_log_has() -> None:
+    stage = lost()
+    assert stage.model is not None
+    assert "extends it to revision 130" in dry_run_of_restore(stage.model)["lines"][1]
+    named = dry_run_of_restore(stage.model, backed_up.name_at(60))
+    assert named["lines"][1] == "-at=end would extend it to revision 130"
+
+
+@pytest.mark.parametrize("at", [None, END], ids=str)
+def test_a_living_cluster_uses_the_log_only_for_a_moment(at: Moment | None) -> None:
+    stage = logged()
+    said = answer(stage, over_living=True, at=at)
+    stage.play("tick 1")
+    assert last(stage, c.CheckBackup).with_log == (at is not None)
+    assert ("the newest snapshot is used" in said.text) == (at is None)
+
+
+def test_the_history_has_the_moment_and_the_caveat() -> None:
+    point = Point(name="b", revision=9, taken_at=UNTIL, size=1, sha256="", caveat="other users")
+    why = with_caveat("it was ordered", evolve(point, moment=Moment(revision=9)))
+    restored = Restored(
+        generation=2,
+        at=UNTIL,
+        source="b",
+        taken_at=TAKEN,
+        revision=9,
+        bump=1,
+        highest_revision=0,
+        why=with_refused(why, {"a": "is damaged"}),
+        by_operator=True,
+        member="etcd-4",
+        past=(),
+    )
+    said = of_a_restore(restored)
+    assert f"restored to revision 9 as of {iso(TAKEN)}, from b, as the operator asked" in said
+    assert said.endswith("; warning: other users; skipped: a is damaged")
+
+
+def test_an_unclear_time_restores_no_new_cluster() -> None:
+    stage = Stage()
+    stage.play("start backups=yes restore-from=latest")
+    assert stage.model is not None
+    unclear = RestoreSettings(source=Source(at=Moment(time=TAKEN)), refusal="it occurs twice")
+    stage.model = evolve(stage.model, settings=evolve(stage.model.settings, restore=unclear))
+    stage.play("record none\nsubscribed fw-1\nstate\noffers a b c\ntick 2")
+    told = status(stage)
+    assert (told["restore"]["stage"], told["restore"]["failure"]) == ("failed", "it occurs twice")
+    assert not told["members"]
+    assert not any(isinstance(one, c.CheckBackup) for one in stage.asked)

@@ -1,0 +1,56 @@
+"""An operator finds a mistake in the change log, and goes back to the moment before it."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import time
+from pathlib import Path
+
+from etcdmesos.units import iso_ms
+from tests.end_to_end.acknowledged import call, coded, keys, put
+from tests.end_to_end.schedulers import VERSION, healthy
+from tests.end_to_end.stand import get, until
+from tests.end_to_end.test_restore import another, restores
+
+
+def test_a_mistake_is_found_and_undone(tmp_path: Path) -> None:
+    """For some keys, and in a new cluster, whose scheduler restarts with the same flags."""
+    target = f"file://{tmp_path}/backups"
+    with restores(tmp_path, target, 1, VERSION, "-change-log-interval=2") as here:
+        admin, url = here.scheduler.admin, healthy(here.scheduler)["members"][0]["clientURL"]
+        until(lambda: here.scheduler.stats()["backups"]["change_log"]["windows"], "a window")
+        good = put(url, "key-1", "newer than any backup")
+        wanted = keys(url, "key-")
+        assert f"revision {good} as of" in here.ctl("backup", "verify", f"-at={good}")
+        moment = iso_ms(time.time() + 0.001)
+        here.ctl("backup", "verify", f"-at={moment}")
+        call(url, "/v3/kv/deleterange", {"key": coded("key-1"), "range_end": coded("key-2")})
+
+        listed = here.ctl("changes", "-prefix=key-1", f"-since={moment}", "-o=json").splitlines()
+        deleted = {one["key"] for one in map(json.loads, listed) if one["type"] == "delete"}
+        assert deleted == wanted.keys() - keys(url, "key-").keys() != set()
+
+        for dry_run in ((), ("-dry-run",)):
+            said = here.ctl("restore", "-over-living", "-at", "-1h", *dry_run, status=1)
+            assert "restorable is" in said or "would not be restored" in said
+        assert "restorable is" in here.ctl("restore", "-over-living", "-at=9999", status=1)
+        assert get(admin, "/v1/operations/restore/dry-run?at=soon")[0] == 400
+        said = here.ctl("restore", "-over-living", f"-at={moment}", "-dry-run")
+        assert f"revision {good} as of {moment}" in said
+        assert healthy(here.scheduler)["generation"] == 1
+
+        hint = here.ctl("changes", "-prefix=key-", "-since=1h").rpartition("etcd-mesos-ctl ")[2]
+        here.ctl(*(word for word in shlex.split(hint) if word != "-dry-run"))
+        assert keys(url, "key-") == wanted
+
+        put(url, "key-1", "after the moment")
+        here.ctl("backup", "verify", "-at=end")
+        flags = (*here.flags, *another(tmp_path, 2), "-restore-from=latest")
+        new = here.stand.scheduler(*flags, f"-restore-at={moment}", artifact_port=0)
+        stats = healthy(new)
+        assert keys(stats["members"][0]["clientURL"], "key-") == wanted
+        assert f"restored to revision {good} as of" in stats["restores"][-1]["text"]
+        new.kill()
+        again = here.stand.scheduler(*flags, "-restore-at=-10m", artifact_port=0)
+        assert healthy(again)["restores"] == stats["restores"]
