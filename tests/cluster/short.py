@@ -10,6 +10,7 @@ from etcdmesos.cluster.reseed.record import Reseed
 from etcdmesos.cluster.restore.record import Restore
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.record import Change, Leftover, Member, Origin, Record
+from etcdmesos.follower.model import StoreSegment
 from etcdmesos.protocol.orders import (
     Backup,
     CancelBackup,
@@ -61,6 +62,8 @@ def record(saved: Record) -> str:
         parts.append(f"leftovers: {' '.join(map(leftover, saved.leftovers))}")
     if saved.pause is not None:
         parts.append(f"paused: {saved.pause.reason}")
+    if saved.closure is not None:
+        parts.append(f"closure: {saved.closure.stage.value} at {saved.closure.revision}")
     if saved.move is not None:
         invited = saved.move.invited
         parts.append(f"moving {saved.move.stage.value}" + (f" {invited.name}" if invited else ""))
@@ -187,6 +190,9 @@ _WORDS: dict[type[Command], Callable[[Any], str]] = {
         + (f"without history before {a.revision}" if a.revision else "keeping its history")
     ),
     c.DisarmAlarm: lambda a: f"disarm {a.alarm.kind} of {a.alarm.member_id}",
+    c.StopWrites: lambda a: f"stop writes with alarm {a.alarm.member_id} through {a.member}",
+    c.AllowWrites: lambda a: f"allow writes: disarm {a.alarm.member_id} through {a.member}",
+    StoreSegment: lambda a: f"store a segment{', closed' if a.closed else ''}",
     c.ReadCatalogue: lambda _: "read what is backed up",
     c.PrepareUpload: lambda a: f"open a backup of {a.size} bytes",
     c.VerifyBackup: lambda a: f"count the backup of {a.manifest.member} at {a.manifest.revision}",

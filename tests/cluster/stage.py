@@ -32,6 +32,7 @@ from etcdmesos.cluster.status.progress import dry_run_of_rollout as rollout_dry_
 from etcdmesos.cluster.status.report import health as healthz
 from etcdmesos.cluster.status.report import stats
 from etcdmesos.cluster.status.why import reasons
+from etcdmesos.follower.model import FollowerCommand, OpenLog, ReadChanges
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Unavailability
 from etcdmesos.mesos.resources import Resource, as_volume, reserved
 from etcdmesos.mesos.tasks import TaskState
@@ -48,6 +49,7 @@ from etcdmesos.statemachine.controller import event_name
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import make, short
 from tests.cluster.stage_backups import BackupDirectives, backup_settings
+from tests.cluster.stage_closing import ClosingDirectives
 from tests.cluster.stage_defrag import DefragDirectives
 from tests.cluster.stage_etcd import RECURRING, Etcd
 from tests.cluster.stage_log import LogDirectives
@@ -61,7 +63,7 @@ OF_THE_EXECUTOR = ("sandbox", "ended", "draining", "loading", "down")
 """What an executor attaches to its word."""
 
 
-class Stage(BackupDirectives, LogDirectives, DefragDirectives, MovingDirectives, RestoreDirectives):
+class Stage(BackupDirectives, ClosingDirectives, LogDirectives, DefragDirectives, MovingDirectives, RestoreDirectives):
     """One script being played."""
 
     def __init__(self) -> None:
@@ -112,7 +114,7 @@ class Stage(BackupDirectives, LogDirectives, DefragDirectives, MovingDirectives,
         assert step.wake_at is None or step.wake_at > self.now, "would wake at once, for ever"
         self.model, self.wake_at = step.model, step.wake_at
         fails = step.save is not None and self.store != "ok"
-        silent = (*RECURRING, c.ReadMaintenance)
+        silent = (*RECURRING, c.ReadMaintenance, ReadChanges, OpenLog)
         shown = [short.command(x) for x in step.commands if not isinstance(x, silent)]
         shown = [line for line in shown if " describe_copy " not in line]
         if step.save is not None:
@@ -131,7 +133,7 @@ class Stage(BackupDirectives, LogDirectives, DefragDirectives, MovingDirectives,
             return
         self.asked += step.commands
         self.ended = any(isinstance(command, c.Exit) for command in step.commands)
-        self.probes += [x for x in step.commands if isinstance(x, RECURRING)]
+        self.probes += [x for x in step.commands if isinstance(x, (*RECURRING, FollowerCommand))]
         self.reads_schedule |= any(isinstance(x, c.ReadMaintenance) for x in step.commands)
         self._show_schedule()
         self._answer_probes()
@@ -144,6 +146,9 @@ class Stage(BackupDirectives, LogDirectives, DefragDirectives, MovingDirectives,
     def _answer_probes(self) -> None:
         while self.etcd is not None and self.probes:
             probe = self.probes.pop(0)
+            if isinstance(probe, FollowerCommand):
+                self.feed(self.answer_follower(probe), quiet=True)
+                continue
             self.feed(self.etcd.answer(probe), getattr(probe, "member", ""), quiet=True)
 
     def _save_failed(self, dropped: tuple[Command, ...]) -> None:
@@ -191,6 +196,7 @@ class Stage(BackupDirectives, LogDirectives, DefragDirectives, MovingDirectives,
                 **others,
             )
         self.model, self.ended = make.CONTROLLER.start(self.settings), False
+        self.following = None
         self.feed(e.TimerFired())
 
     def do_given(self, what: str, *options: str) -> None:

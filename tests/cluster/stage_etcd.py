@@ -36,6 +36,8 @@ class Etcd:
     """The last leader that anybody named, by its id."""
     fsyncs: dict[str, Fsyncs] = field(factory=dict)
     """By member: its totals."""
+    raised: frozenset[Alarm] = frozenset()
+    """The alarms that a scheduler has raised."""
 
     @classmethod
     def of_gang(cls, record: Record) -> Etcd:
@@ -119,6 +121,10 @@ class Etcd:
             )
         elif isinstance(command, c.RemoveMember):
             self.members = tuple(entry for entry in self.members if entry.id != command.id)
+        elif isinstance(command, c.StopWrites):
+            self.raised |= {command.alarm}
+        elif isinstance(command, c.AllowWrites):
+            self.raised -= {command.alarm}
         elif isinstance(command, c.MoveLeader):
             self.options = {**self.options, "leader": command.member, "term": "3"}
 
@@ -141,7 +147,7 @@ class Etcd:
             commit_index=self.committed,
             applied_index=self.stuck.get(probe.member, self.committed),
             revision=int(self.options.get("revision", 1)),
-            alarms=self._alarms(),
+            alarms=(*self._alarms(), *sorted(self.raised)),
             version=self.options.get("runs", "3.5.30"),
             **self._sizes(probe.member),
         )

@@ -15,6 +15,7 @@ from hypothesis.stateful import initialize
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.source import Source
+from etcdmesos.cluster.closing.alarm import closing_alarm
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -159,6 +160,9 @@ STORIES: dict[str, str] = {
     "last one outside": "given-outside a",
     "moving out": "given healthy\nmove-out x=http://x:2380",
     "to be started outside": "given healthy\nmove-out x=http://x:2380\noutcome done add x",
+    "closing": "given-logged\nclose",
+    "closed": "given-logged\nclose\nstopped\ntick 3",
+    "reopening": "given-logged\nclose\nstopped\ntick 3\nreopen\ntick 1",
     "removal unknown": "given healthy\nfailed etcd-2\noutcome unknown remove",
 }
 
@@ -210,6 +214,8 @@ def commands_of(model: Model) -> Iterator[Command]:
     yield c.MoveLeader(member=member.name, id=member.id, client_url="")
     yield c.Defragment(member=member.name, client_url="", revision=1)
     yield c.DisarmAlarm(member=member.name, client_url="", alarm=Alarm("id-77", "NOSPACE"))
+    yield c.StopWrites(member=member.name, client_url="", alarm=closing_alarm("c1"))
+    yield c.AllowWrites(member=member.name, client_url="", alarm=closing_alarm("c1"))
     yield c.ReadCatalogue()
     yield c.PrepareUpload(origin="0a0b0c0d", generation=1, epoch=1, size=1, seconds=1)
     for name in (BACKUP, backed_up.name_at(1)):
@@ -323,6 +329,11 @@ def events_of(model: Model) -> Iterator[Event]:
     yield e.StopAsked()
     yield from reports_of(model)
     yield e.BackupAsked(number=1)
+    yield e.CloseAsked(number=1)
+    yield e.ReopenAsked(number=1)
+    yield e.ReopenAsked(number=1, force=True)
+    for cluster_id, revision in (("c1", 1), ("c1", 99), ("c9", 9)):
+        yield e.WritesStopped(cluster_id=cluster_id, revision=revision)
     yield e.DefragAsked(number=1)
     yield e.PauseAsked(number=1, seconds=60, reason="switches")
     yield e.ResumeAsked(number=1)

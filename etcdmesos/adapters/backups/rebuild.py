@@ -87,9 +87,8 @@ def _other_users(route: Route, facts: Facts) -> bool:
     users = route.users
     if users is None or users == facts.users:
         return False
-    return route.exact or (
-        route.revision > facts.revision and users.revision >= facts.users.revision
-    )
+    newer = route.revision > facts.revision and users.revision >= facts.users.revision
+    return route.exact or route.closed or newer
 
 
 def _donor(

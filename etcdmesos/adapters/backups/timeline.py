@@ -203,8 +203,8 @@ class Timeline:
         stored = max((one[0] for one in ends if one[1]), key=lambda one: one.until, default=None)
         at = max(extent.until for extent, _ in ends)
         closed = stored is not None and stored.closed
-        if last == base.revision:
-            return Route(base=base, at=max(at, base.taken_at), closed=closed)
+        if last == base.revision and not closed:  # a closed one must have the last users, too
+            return Route(base=base, at=max(at, base.taken_at))
         return Route(base=base, revision=last, at=at, users=self._users(ends, at), closed=closed)
 
     def _usable(

@@ -84,7 +84,7 @@ def _sound(
         raise Unsound(base.name, NO_WHOLE) from error
     except (Damaged, NotRestorable) as error:
         raise Unsound(base.name, str(error).removeprefix(f"{base.name} ")) from error
-    return evolve(point_of(base), closed=route.closed)
+    return point_of(base)
 
 
 def moved(route: Route, made: Rebuilt) -> Point:

@@ -1,0 +1,208 @@
+"""The stage's directives for closing a cluster.  The change log's port and its folder are real."""
+
+from __future__ import annotations
+
+import shutil
+import tempfile
+import weakref
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from attrs import evolve
+
+from etcdmesos.adapters.backups.change_log import ChangeLog
+from etcdmesos.adapters.backups.following import Following
+from etcdmesos.adapters.backups.target import DirectoryTarget
+from etcdmesos.adapters.backups.timeline import Timeline
+from etcdmesos.adapters.restore.checking import point_of
+from etcdmesos.backups.changes import Change, Revision, Users
+from etcdmesos.backups.manifest import Catalogue, Manifest
+from etcdmesos.backups.source import Source
+from etcdmesos.cluster.closing.alarm import closing_alarm
+from etcdmesos.cluster.closing.requests import dry_run_of_close, dry_run_of_reopen
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import decode
+from etcdmesos.cluster.state.record import encode as encode_record
+from etcdmesos.cluster.status.recovery import of_a_restore
+from etcdmesos.errors import EtcdMesosError
+from etcdmesos.follower.model import FollowerCommand, StoreSegment
+from etcdmesos.protocol.orders import Sending, encode
+from etcdmesos.statemachine.step import Command, Event
+from tests.cluster import backed_up
+from tests.cluster.stage_etcd import Etcd
+
+
+class _Watch:
+    """Sends one put for each of the stage's revisions."""
+
+    def __init__(self, stage: ClosingDirectives, after: int, take: Callable[..., None]) -> None:
+        self._stage, self._after, self._take = stage, after, take
+
+    def look(self) -> tuple[int, Users]:
+        etcd = self._stage.etcd
+        if etcd is None or not etcd.up:
+            raise EtcdMesosError("connection refused")
+        revision, put = int(etcd.options.get("revision", 1)), (Change(False, b"x"),)
+        numbers = range(self._after + 1, revision + 1)
+        self._take([Revision(number, self._stage.unix_time(), put) for number in numbers])
+        self._after = revision
+        return revision, Users(int(etcd.options.get("auth-revision", 1)), True)
+
+    def close(self) -> None:
+        pass
+
+
+class ClosingDirectives:
+    """What a Stage is given in addition."""
+
+    model: Model | None
+    asked: list[Command]
+    etcd: Etcd | None
+    now: float
+    lines: list[str]
+    muted: bool
+
+    following: Following | None = None
+    """The port of the present scheduler process."""
+    folder: Path | None = None
+    stored_backups: tuple[Manifest, ...] = ()
+    target = "up"
+
+    def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
+        raise NotImplementedError
+
+    def say(self, line: str) -> None:
+        raise NotImplementedError
+
+    def play(self, block: str) -> str:
+        raise NotImplementedError
+
+    def unix_time(self) -> float:
+        return backed_up.READ_AT + self.now
+
+    def _target(self) -> DirectoryTarget:
+        if self.folder is None:
+            self.folder = Path(tempfile.mkdtemp(prefix="stage-"))
+            weakref.finalize(self, shutil.rmtree, self.folder)
+        return DirectoryTarget(self.folder)
+
+    def answer_follower(self, command: FollowerCommand) -> Event:
+        """How one of the follower's commands ends."""
+
+        def watch(_: Command, after: int, take: Callable[[Sequence[Revision]], None]) -> _Watch:
+            return _Watch(self, after, take)
+
+        self.following = self.following or Following(watch, self._target, self.unix_time)
+        if not isinstance(command, StoreSegment) or self.target == "up":
+            return self.following.carry_out(command)
+        if self.target == "mute":
+            self.following.carry_out(command)
+            return e.CommandUnknown(command=command, reason="the answer was lost")
+        return e.CommandFailed(command=command, reason="no space left")
+
+    def do_target(self, how: str) -> None:
+        """From here on it is `up`, `down`, or `mute`: it takes segments, and does not say so."""
+        self.target = how
+
+    def do_listed(self) -> None:
+        """The backups that `backed-up` has stored are listed."""
+        catalogue = Catalogue(backups=self.stored_backups, read_at=self.unix_time())
+        self.feed(e.CatalogueRead(catalogue=catalogue), quiet=True)
+
+    def do_backed_up(self) -> None:
+        """The backup that was begun goes through all its steps."""
+        assert self.model is not None
+        assert self.etcd is not None
+        run, name = self.model.backups.run, backed_up.name_at(-self.now)
+        assert run is not None
+        opened = e.UploadPrepared(name=name, taken_at=self.unix_time(), way=backed_up.WAY)
+        self.feed(opened, quiet=True)
+        revision, epoch = int(self.etcd.options.get("revision", 1)), self.model.record.epoch
+        sent = backed_up.report(
+            name, Sending.SENT, task_id=run.task_id, epoch=epoch, revision=revision
+        )
+        self.feed(e.ExecutorSaid(agent_id="a", executor_id=run.task_id, data=encode(sent)))
+        manifest = next(x for x in reversed(self.asked) if isinstance(x, c.VerifyBackup)).manifest
+        self.stored_backups = (manifest, *self.stored_backups)
+        self.feed(e.BackupVerified(manifest=manifest))
+        self.do_listed()
+
+    def do_given_logged(self) -> None:
+        """Shortcut, unseen: a healthy cluster at revision 9 with a backup and its log."""
+        lines = self.lines
+        self.play("given healthy backups=yes change_log=10 wall_clock=1795000000.0")
+        self.lines = lines
+        self._unseen("etcd etcd-1 etcd-2 etcd-3 revision=9\ntick 3\nlisted\nbacked-up\ntick 2")
+
+    def do_failover(self, *members: str) -> None:
+        """Another scheduler takes over, and Mesos reports these members, or all, as running."""
+        running = " ".join(members or ("etcd-1", "etcd-2", "etcd-3"))
+        self._unseen(f"start\nrecord stored\nsubscribed fw-1\nrunning {running} reconciled\nstate")
+        self.say("another scheduler has taken over")
+        self.do_listed()
+
+    def _unseen(self, block: str) -> None:
+        lines, self.muted = self.lines, True
+        self.play(block)
+        self.lines, self.muted = lines, False
+
+    def do_close(self, dry_run: str = "") -> None:
+        """Asked over the admin interface; `close dry-run`."""
+        assert self.model is not None
+        if not dry_run:
+            self.feed(e.CloseAsked(number=1))
+            return
+        for line in dry_run_of_close(self.model, self.now)["lines"]:
+            self.say(f"dry run: {line}")
+
+    def do_reopen(self, how: str = "") -> None:
+        """Asked over the admin interface; `reopen force`, `reopen dry-run`."""
+        assert self.model is not None
+        if how != "dry-run":
+            self.feed(e.ReopenAsked(number=1, force=how == "force"))
+            return
+        for line in dry_run_of_reopen(self.model, force=False)["lines"]:
+            self.say(f"dry run: {line}")
+
+    def do_stopped(self, unheard: str = "") -> None:
+        """etcd applies the alarm that was asked for; `stopped unheard`: its answer never comes."""
+        assert self.etcd is not None
+        asked = next(x for x in reversed(self.asked) if isinstance(x, c.StopWrites))
+        self.etcd.apply(asked)
+        if not unheard:
+            revision = int(self.etcd.options.get("revision", 1))
+            self.feed(e.WritesStopped(cluster_id=self.etcd.cluster, revision=revision))
+
+    def do_disarmed_by_hand(self) -> None:
+        """`etcdctl alarm disarm` is run."""
+        assert self.etcd is not None
+        self.etcd.raised = frozenset()
+
+    def do_inherited_alarm(self) -> None:
+        """etcd has the alarm of another cluster, as it came with a snapshot."""
+        assert self.etcd is not None
+        self.etcd.raised = frozenset({closing_alarm("c0")})
+
+    def do_other_site(self) -> None:
+        """What a restore would find at the target, and whether etcd takes writes."""
+        assert self.etcd is not None
+        catalogue = Catalogue(backups=self.stored_backups, read_at=self.unix_time())
+        route = Timeline(ChangeLog(self._target()), catalogue).route(Source())
+        users = route.base.users.revision if route.base.users else "unknown"
+        found = f"revision {route.revision or route.base.revision}, users {users}"
+        writes = "rejects" if self.etcd.raised else "takes"
+        mark = "closed" if route.closed else "not closed"
+        self.say(f"the target has {found}, {mark}; etcd {writes} writes")
+
+    def do_checked_log(self, closed: str = "") -> None:
+        """`-restore-from` has found the end of a log, which may be `closed`."""
+        check = next(x for x in reversed(self.asked) if isinstance(x, c.CheckBackup))
+        point = evolve(point_of(backed_up.manifest(backed_up.name_at(0))), closed=bool(closed))
+        self.feed(e.BackupChecked(source=check.source, point=point))
+
+    def do_last_restore(self) -> None:
+        """What the status says about it, by the stored record."""
+        assert self.model is not None
+        self.say(of_a_restore(decode(encode_record(self.model.record)).restores[-1]))
