@@ -51,9 +51,10 @@ def why_backup(follower: Follower, *, closing: bool = False) -> str:
         return f"the revisions after {follower.end} could not be stored"
     if follower.base_users not in (None, tail.users) and tail.users is not None:
         return "users or roles have changed"
-    if (closing or follower.situation.closed_at) and follower.base.users is None:
+    closing = closing or bool(follower.situation.closed_at)
+    if closing and follower.base.users is None:
         return "the users in the last backup are not known"
-    return "the log is long" if follower.segments >= MOST_SEGMENTS else ""
+    return "the log is long" if follower.segments >= MOST_SEGMENTS and not closing else ""
 
 
 def marked(follower: Follower, revision: int) -> bool:
@@ -316,6 +317,8 @@ def _store_at(model: Follower, tail: TailState, closed: bool, now: float) -> flo
     if model.unstored_since is not None:
         urgent = cut_off or tail.unstored_bytes >= SEGMENT_BYTES
         return now if urgent else model.unstored_since + STORE_AFTER * situation.interval
+    if closed:
+        return None
     idle = tail.until - max(run.until for run in runs)
     return now if idle >= (situation.interval if cut_off else IDLE_EVERY) else None
 
@@ -328,9 +331,10 @@ def request_backup(context: Context) -> Context:
         return context
     if model.store_failure or _restarting(model):
         return context
-    lately = context.now < model.requested_at + 2 * REQUEST_MOST and not model.situation.closed_at
+    lately = context.now < model.requested_at + 2 * REQUEST_MOST
     requests = model.requests if lately else 0
-    due_at = model.requested_at + doubling(REQUEST_FIRST, REQUEST_MOST, requests)
+    most = REQUEST_FIRST if model.situation.closed_at else REQUEST_MOST  # clients are waiting
+    due_at = model.requested_at + doubling(REQUEST_FIRST, most, requests)
     if context.now < due_at:
         return context.wake_by(due_at)
     return context.update(requests=requests + 1, requested_at=context.now).ask(RequestBackup())
