@@ -189,9 +189,10 @@ class ClosingDirectives:
         """What a restore would find at the target, and whether etcd takes writes."""
         assert self.etcd is not None
         catalogue = Catalogue(backups=self.stored_backups, read_at=self.unix_time())
-        route = Timeline(ChangeLog(self._target()), catalogue).route(Source())
+        timeline = Timeline(ChangeLog(self._target()), catalogue)
+        route = timeline.route(Source())
         users = route.base.users.revision if route.base.users else "unknown"
-        found = f"revision {route.revision or route.base.revision}, users {users}"
+        found = f"revision {timeline.reach(route.base, route.base.revision)}, users {users}"
         writes = "rejects" if self.etcd.raised else "takes"
         mark = "closed" if route.closed else "not closed"
         self.say(f"the target has {found}, {mark}; etcd {writes} writes")
