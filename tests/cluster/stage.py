@@ -63,7 +63,14 @@ OF_THE_EXECUTOR = ("sandbox", "ended", "draining", "loading", "down")
 """What an executor attaches to its word."""
 
 
-class Stage(BackupDirectives, ClosingDirectives, LogDirectives, DefragDirectives, MovingDirectives, RestoreDirectives):
+class Stage(
+    BackupDirectives,
+    ClosingDirectives,
+    LogDirectives,
+    DefragDirectives,
+    MovingDirectives,
+    RestoreDirectives,
+):
     """One script being played."""
 
     def __init__(self) -> None:
@@ -114,7 +121,7 @@ class Stage(BackupDirectives, ClosingDirectives, LogDirectives, DefragDirectives
         assert step.wake_at is None or step.wake_at > self.now, "would wake at once, for ever"
         self.model, self.wake_at = step.model, step.wake_at
         fails = step.save is not None and self.store != "ok"
-        silent = (*RECURRING, c.ReadMaintenance, ReadChanges, OpenLog)
+        silent = (*RECURRING, c.ReadMaintenance, *((ReadChanges, OpenLog) if self.logged else ()))
         shown = [short.command(x) for x in step.commands if not isinstance(x, silent)]
         shown = [line for line in shown if " describe_copy " not in line]
         if step.save is not None:
@@ -133,7 +140,8 @@ class Stage(BackupDirectives, ClosingDirectives, LogDirectives, DefragDirectives
             return
         self.asked += step.commands
         self.ended = any(isinstance(command, c.Exit) for command in step.commands)
-        self.probes += [x for x in step.commands if isinstance(x, (*RECURRING, FollowerCommand))]
+        answered = (*RECURRING, FollowerCommand) if self.logged else RECURRING
+        self.probes += [x for x in step.commands if isinstance(x, answered)]
         self.reads_schedule |= any(isinstance(x, c.ReadMaintenance) for x in step.commands)
         self._show_schedule()
         self._answer_probes()

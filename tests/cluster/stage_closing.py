@@ -64,6 +64,8 @@ class ClosingDirectives:
     lines: list[str]
     muted: bool
 
+    logged = False
+    """Whether the follower's commands are carried out without a directive."""
     following: Following | None = None
     """The port of the present scheduler process."""
     folder: Path | None = None
@@ -131,8 +133,8 @@ class ClosingDirectives:
 
     def do_given_logged(self) -> None:
         """Shortcut, unseen: a healthy cluster at revision 9 with a backup and its log."""
-        lines = self.lines
-        self.play("given healthy backups=yes log=10 wall_clock=1795000000.0")
+        lines, self.logged = self.lines, True
+        self.play("given healthy backups=yes change_log=10 wall_clock=1795000000.0")
         self.lines = lines
         self._unseen("etcd etcd-1 etcd-2 etcd-3 revision=9\ntick 3\nlisted\nbacked-up\ntick 2")
 

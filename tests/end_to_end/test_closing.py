@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.certificates.contents import members_name
 from tests import real_zookeeper
 from tests.end_to_end.operators import token_file
 from tests.end_to_end.schedulers import OF_SESSION, Stand, stand
@@ -36,7 +37,7 @@ class Site:
         run(CTL, "ca", "init", *ca)
         run(CTL, "client-cert", "app", f"-into={self.folder}", *ca)
         files = [str(self.folder / file) for file in ("ca.crt", "app.crt", "app.key")]
-        self.who = of_files(*files)
+        self.who = of_files(*files, members_name(f"etcd-{name}"))
         self.tls = [f"--{x}={y}" for x, y in zip(("cacert", "cert", "key"), files, strict=True)]
         self._flags = (
             f"-cluster-name={name}",
