@@ -119,6 +119,8 @@ def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
         "3. the log is marked as closed, so that -restore-from can tell that it has every write",
         "no member is replaced and nothing is reseeded or restored until etcd-mesos-ctl reopen",
     ]
+    if follower.tail is not None and follower.tail.users and follower.tail.users.enabled:
+        lines.append("warning: under this alarm etcd lets every client change users and roles")
     return {"refused": "", "lines": lines}
 
 

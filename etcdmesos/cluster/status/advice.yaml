@@ -157,6 +157,11 @@ findings:
     do: >-
       Start the scheduler with the former role.  To change it, [roll members
       on](operating.md#roll-members-on-to-something-new) while all of them serve
+  closed:
+    means: Writes are stopped for a [move to another data centre](disaster-recovery.md), or a restored snapshot had that alarm
+    do: >-
+      Restore the cluster at the other site, or run `etcd-mesos-ctl reopen`.  The scheduler disarms the alarm of a
+      snapshot by itself
   lost_writes:
     means: A member of the former cluster has returned with writes that the reseed or restore left behind
     do: "[List them, and put back the ones you need](reseeding.md#recover-lost-writes), within a day"
@@ -189,6 +194,7 @@ events:
   change: A change of etcd's member list began, or is over.
   reseed: A new cluster is started from a survivor.
   restore: The cluster is made from a backup.
+  closure: The cluster is closed for a move to another data centre, or reopened.
   leftover: A former member has returned after a reseed or restore, or its data is no longer kept.
   backup: A backup was completed, failed or was deleted; or the change log needs one, or cannot be stored.
   defrag: Space was freed in etcd.

@@ -9,19 +9,21 @@ const known = fixed("v1/operations");
 
 const LABELS = {
   backup: "Back up now",
+  close: "Stop writes for a move",
   defrag: "Free space",
   "declare-dead": "Declare members dead",
   forget: "Forget the cluster",
   "move-in": "Move into Mesos",
   "move-leader": "Make it the leader",
   "move-out": "Move out of Mesos",
+  reopen: "Allow writes again",
   reseed: "Start anew from a survivor",
   resize: "Change the size",
   restore: "Restore a backup",
   rollout: "Update members",
 };
 const OF_A_MEMBER = ["restart", "replace", "move-leader"];
-const DANGEROUS = ["declare-dead", "release", "reseed", "restore", "forget", "uninstall"];
+const DANGEROUS = ["close", "declare-dead", "release", "reopen", "reseed", "restore", "forget", "uninstall"];
 const CHANGING = ["healthy", "degraded", "reconfiguring"]; // phases in which members can be changed
 
 /** Without a quorum etcd takes no changes. */
@@ -71,6 +73,7 @@ export function remedies({ status, acts }, redraw) {
   const stuck = !status.serving && [...CHANGING, "reseeding"].includes(status.phase);
   const found = [
     status.phase === "paused" && order("resume", redraw),
+    status.phase === "closed" && order("reopen", redraw),
     status.phase === "lost" && order("restore", redraw),
     stuck && order("reseed", redraw),
     stuck && order("declare-dead", redraw),
@@ -84,7 +87,7 @@ export const backUp = ({ status, acts }, redraw) => acts && status.serving && or
 export function actions({ status, acts }, redraw) {
   if (!acts || known.value === null) return null; // at a standby: the leader's own page has them
   const elsewhere = [...OF_A_MEMBER, ...DANGEROUS, "backup", "resume"];
-  if (status.phase === "paused") elsewhere.push("pause");
+  if (["paused", "closed"].includes(status.phase)) elsewhere.push("pause");
   if (!changeable(status)) elsewhere.push("rollout", "resize", "defrag", "move-out");
   if (status.outside === null) elsewhere.push("move-in");
   const names = known.value.operations.map((one) => one.name);
