@@ -39,13 +39,17 @@ __all__ = [
     "Fact",
     "LeaderElected",
     "LearnerCaughtUp",
+    "LogAtRest",
     "LossAccepted",
     "MembersChanged",
+    "MomentBuilt",
     "Obeyed",
     "RecordReplaced",
     "Released",
     "SandboxCollected",
     "SchedulerStarted",
+    "SegmentArrived",
+    "SegmentsRemoved",
     "Settled",
     "Stepped",
     "Stored",
@@ -430,6 +434,9 @@ class BackupCounts(Fact):
     comparable: bool = False
     """Since before the snapshot, nothing has kept the scheduler from comparing that member with a
     sound majority."""
+    now: float = 0.0
+    calm_since: float = 0.0
+    """Since then, nothing has given the follower of the change log a reason to request one."""
 
 
 @frozen(kw_only=True)
@@ -451,6 +458,70 @@ class BackupRemoved(Fact):
     """It was given up on the way, and is none of the old ones."""
     left: tuple[Manifest, ...]
     """Of all that count and were sound when they began to."""
+
+
+# The change log.  Times are the world's.
+
+
+@frozen(kw_only=True)
+class SegmentArrived(Fact):
+    """A complete segment has arrived at the target."""
+
+    backup: str
+    backup_cluster: str
+    """The id of the cluster that the backup is of; "" if it does not count any more."""
+    cluster: str
+    written: Mapping[int, str]
+    """Its keys, by revision."""
+    committed: Mapping[int, str]
+    """What the cluster really wrote at those revisions."""
+    now: float = 0.0
+    calm_since: float = 0.0
+    """Since then, nothing has given the follower a reason to store a segment early."""
+
+
+@frozen(kw_only=True)
+class SegmentsRemoved(Fact):
+    """The product deletes a backup's folder of segments."""
+
+    folder: str
+    lost: tuple[str, ...]
+    """The keys that the newest backup can be extended with only as long as the folder exists."""
+
+
+@frozen(kw_only=True)
+class MomentBuilt(Fact):
+    """A scheduler or an operator has got a snapshot to restore, in a world with a change log."""
+
+    backup: str
+    cluster: str
+    sha256: str = ""
+    revision: int
+    keys: frozenset[str]
+    committed: frozenset[str]
+    """The keys that the cluster really had at that revision; none if it is not of this world."""
+    asked_revision: int = 0
+    asked_time: float | None = None
+    stated_time: float | None = None
+    """The time that the restore says the snapshot is of, if the change log was used."""
+    begun_at: Mapping[str, float] = {}
+    """When a client sent each of its keys."""
+    delivered_at: Mapping[str, float] = {}
+    """By key, when a watch last handed it to a scheduler."""
+    logged: Mapping[int, str] = {}
+    """If the end of the log was requested: the keys in undamaged segments that continue `backup`."""
+
+
+@frozen(kw_only=True)
+class LogAtRest(Fact):
+    """All faults have stopped, the cluster is healthy, and the follower has access to everything."""
+
+    served: frozenset[str]
+    restorable: frozenset[str]
+    """The keys in the newest backup and its log, including those that faults have damaged there."""
+    has_users: bool = True
+    """Whether the newest backup has the cluster's users."""
+    now: float
 
 
 # The end

@@ -109,6 +109,14 @@ class Invariant(enum.Enum):
         deleted only after that. One at a time, of a voter that has all that was published; a
         failing one blocks nothing else.""",
     )
+    CHANGE_LOG = (
+        "12.1",
+        """The change log holds exactly what the cluster committed. A restored moment has every
+        write up to it and none after it. A restore of the newest backup, and a reseed, lose no write
+        that the log has. No segment is deleted that the newest backup needs. Once faults stop,
+        every acknowledged write becomes restorable. An undisturbed follower stores few empty
+        segments and requests few backups.""",
+    )
     SERVING = (
         "14",
         """A member that serves is not removed because Mesos lost sight of it. Nothing this product

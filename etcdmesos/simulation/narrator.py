@@ -12,6 +12,7 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.why import why
+from etcdmesos.follower.model import ReadChanges
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.virtual_world import Trace
@@ -26,8 +27,10 @@ QUIET_EVENTS = (
     e.ProgressMade,
     e.MaintenanceRead,
     e.CommandDone,
+    e.ChangesRead,
+    e.SegmentStored,
 )
-QUIET_COMMANDS = (c.ProbeMember, c.ProbeProgress, c.ReadMaintenance)
+QUIET_COMMANDS = (c.ProbeMember, c.ProbeProgress, c.ReadMaintenance, ReadChanges)
 
 
 class Narrator:
@@ -48,6 +51,8 @@ class Narrator:
         for command in step.commands:
             if not isinstance(command, QUIET_COMMANDS):
                 self._trace.say(who, f"asks  {_command(command)}")
+        if step.model.follower.phase != before.follower.phase:
+            self._trace.say(who, f"follower {before.follower.phase} -> {step.model.follower.phase}")
         if step.model.phase != before.phase:
             sentence = why(step.model, now)
             self._trace.say(who, f"{before.phase} -> {step.model.phase}: {sentence}")
@@ -84,7 +89,8 @@ def _event(event: Event) -> str:
     if isinstance(event, e.BackupVerified):
         return f"{event.manifest.name} counts"
     if isinstance(event, e.BackupChecked):
-        return f"{event.point.name} is sound"
+        moment = f" at {event.point.moment}" if event.point.moment is not None else ""
+        return f"{event.point.name}{moment} is sound"
     if isinstance(event, e.BackupDamaged):
         return f"{event.name} {event.reason}".strip()
     if isinstance(event, e.MembersHashed):

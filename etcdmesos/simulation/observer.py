@@ -21,6 +21,7 @@ from etcdmesos.executor.settings import Settings
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import DOWN, Down
 from etcdmesos.simulation import facts as f
+from etcdmesos.simulation.backups.segments import Filed
 from etcdmesos.simulation.backups.storage import Taken
 from etcdmesos.simulation.copy_watch import CopyWatch
 from etcdmesos.simulation.damage_watch import DamageWatch
@@ -31,6 +32,7 @@ from etcdmesos.simulation.etcd.members import hexadecimal
 from etcdmesos.simulation.executor_host import find_data
 from etcdmesos.simulation.hosts import Host
 from etcdmesos.simulation.invariants import Invariant, Violation
+from etcdmesos.simulation.log_watch import LogWatch
 from etcdmesos.simulation.member_watch import MemberWatch
 from etcdmesos.simulation.mesos.master import Call
 from etcdmesos.simulation.options import Cores
@@ -82,6 +84,7 @@ class Observer:
         self._members = MemberWatch(world)
         self.copies = CopyWatch(world, self._members)
         self.damage = DamageWatch(world, self._members)
+        self.log = LogWatch(world)
         self._newest = 0
         """The highest generation of which an etcd was started."""
         self._generations: dict[str, int] = {}
@@ -193,6 +196,8 @@ class Observer:
                 learner=taken is not None and taken.learner,
                 damaged=self.damage.owner(taken.snapshot) if taken is not None else "",
                 comparable=taken is not None and self.damage.comparable_since(taken.at),
+                now=self._world.clock.now,
+                calm_since=self.log.calm_since(),
             )
         )
 
@@ -205,6 +210,14 @@ class Observer:
         what = "given up" if removed.abandoned else "deleted"
         self._world.say("backups", f"{removed.name} is {what}")
         self._world.see(removed)
+
+    def segment_stored(self, filed: Filed) -> None:
+        """A complete segment has arrived."""
+        self.log.segment_stored(filed)
+
+    def folder_removed(self, folder: str) -> None:
+        """A folder of segments is about to be deleted."""
+        self.log.folder_removed(folder)
 
     # etcd
 
@@ -256,6 +269,7 @@ class Observer:
         """A member has applied an entry."""
         token = self._token_of(process)
         self.copies.applied(process)
+        self.log.applied(process, entry)
         if entry.kind is Kind.PUT and (key := entry.data[0]) not in self._entries:
             cluster = hexadecimal(process.cluster_id)
             write = f.WriteAcknowledged(key=key, token=token, index=index, cluster=cluster)

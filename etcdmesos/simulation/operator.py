@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import evolve
 
+from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.etcd.gateway import GatewayError
 from etcdmesos.backups.manifest import Manifest, origin_of
+from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cluster.membership.newcomers import too_old_for
 from etcdmesos.cluster.placement.places import choose
@@ -18,6 +20,8 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.events import (
     BackupAsked,
+    BackupChecked,
+    BackupDamaged,
     MoveLeaderAsked,
     PauseAsked,
     ReplaceAsked,
@@ -34,6 +38,9 @@ from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.cluster.tasks.launch import new_member, server_task
+from etcdmesos.simulation.accidents import chosen
+from etcdmesos.simulation.backups.rebuild import find_moment
+from etcdmesos.simulation.backups.storage import CLUSTER, UNIX_START, TargetFrom
 from etcdmesos.simulation.etcd import EtcdClient, EtcdProcess
 from etcdmesos.simulation.etcd.members import hexadecimal
 from etcdmesos.simulation.etcd.options import Version
@@ -68,6 +75,8 @@ class Workload:
     def __init__(self, world: World, pause: float) -> None:
         self.sent = 0
         self.acknowledged = 0
+        self.sent_at: dict[str, float] = {}
+        """By key."""
         self._world = world
         self._pause = pause
         self._client = EtcdClient(world.network, PARTY, TIMEOUT, user=True)
@@ -88,6 +97,7 @@ class Workload:
             return
         self.sent += 1
         key = f"key-{self.sent}"
+        self.sent_at[key] = world.clock.now
 
         def answered(answer: Any) -> None:
             if not isinstance(answer, GatewayError):
@@ -141,6 +151,8 @@ RESTORE_WAITED_FOR = {
     Code.RESTORE_GIVEN_UP,
 }
 REBUILD_WAITED_FOR = {Code.FRAMEWORK_NAME_TAKEN, Code.RECORD_OUTDATED, Code.CLUSTER_EXISTED}
+NEAR = (-5.0, -0.2, 0.0, 0.2, 1.5, 5.0, 30.0)
+"""Seconds from a write to the moments that an operator goes back to."""
 AGAIN = 5.0
 """Seconds between two attempts to disarm an alarm."""
 
@@ -285,12 +297,31 @@ class Operator:
         self._world.scheduler.post(BackupAsked(number=self._asked))
 
     def restore(
-        self, source: str = LATEST, *, older: bool = False, over_living: bool = False
+        self,
+        source: str = LATEST,
+        *,
+        older: bool = False,
+        over_living: bool = False,
+        at: Moment | None = None,
     ) -> None:
         """`POST /restore`, whatever comes of it."""
         self._asked += 1
-        asked = RestoreAsked(number=self._asked, source=source, older=older)
+        asked = RestoreAsked(number=self._asked, source=source, older=older, at=at)
         self._world.scheduler.post(evolve(asked, over_living=over_living))
+
+    def moment(self, pick: int) -> Moment:
+        """The revision of an acknowledged write, or a time near it."""
+        write = chosen(list(self._world.books.acknowledged.values()), pick // 8)
+        if pick % 8 == 0:
+            return Moment(revision=write.revision)
+        return Moment(time=UNIX_START + write.at + NEAR[pick % 8 - 1])
+
+    def fetch(self, at: Moment | None = None) -> BackupChecked | BackupDamaged:
+        """`backup fetch latest`, with `-at` or without.  Raises TargetFailed."""
+        world, storage = self._world, self._world.storage
+        assert storage is not None
+        library = Library(TargetFrom(storage, PARTY), CLUSTER, lambda: storage.unix_time)
+        return find_moment(world, world.observer.log.newest_wanted(at), library)[0]
 
     def restorable(self) -> tuple[Manifest, ...]:
         """The backups that could be restored: those that `backup verify` finds whole, oldest first.

@@ -8,10 +8,14 @@ from typing import Any
 
 from attrs import evolve, frozen
 
+from etcdmesos.adapters.backups.following import Following
+from etcdmesos.adapters.backups.tail import TAIL_BYTES
+from etcdmesos.adapters.restore.checking import checked
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.placement.constraints import parse
+from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import (
@@ -65,6 +69,10 @@ class Cores:
     executor_start: Callable[..., ExecutorModel]
     etcd_client: type[EtcdClient] = EtcdClient
     """What the scheduler asks etcd through."""
+    following: type[Following] = Following
+    """What carries out the commands of the change log's follower."""
+    checked: Callable[..., BackupChecked | BackupDamaged] = checked
+    """What finds the backup or moment to restore."""
 
 
 @cache
@@ -126,6 +134,10 @@ class Options(Course):
     """Whether the target keeps what was cut off half-way."""
     backups_lost: bool = False
     """Whether the target never takes anything again once all else is healed."""
+    change_log_interval: float = 0.0
+    """Within which a write is stored; 0: there is no change log."""
+    tail_bytes: int = TAIL_BYTES
+    """How much of the change log a scheduler keeps in memory."""
     restore_from: bool = False
     """Whether a new cluster is to begin from the newest backup that lies there."""
     restore_automatic: bool = False
@@ -214,6 +226,7 @@ class Options(Course):
             tool="etcd-mesos simulated",
             interval=self.backup_interval,
             keep=Keep(count=self.backup_keep),
+            change_log_interval=self.change_log_interval,
             again_first=BACKUP_AGAIN,
         )
 

@@ -18,9 +18,10 @@ from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.invariants import ImpossibleWorld, Runaway, Violation
 from etcdmesos.simulation.options import Cores, Options
+from etcdmesos.simulation.oracles.change_log import unstored
 from etcdmesos.simulation.oracles.corruption import unrepaired
 from etcdmesos.simulation.oracles.writes import unfinished
-from etcdmesos.simulation.virtual_world import break_down
+from etcdmesos.simulation.virtual_world import PICKS, break_down
 from etcdmesos.simulation.world import World
 
 __all__ = ["Outcome", "Report", "healthy", "judged", "run", "settle", "uninstall"]
@@ -33,6 +34,8 @@ SETTLES_WITHIN = 1500.0
 with the pauses in between (up to 120 s), and agents that are waited for (600 s)."""
 LOOKS_EVERY = 1.0
 UNINSTALLED_WITHIN = 600.0
+MOMENTS = 8
+"""How many the operator fetches at the end."""
 AT_REST_FOR = 4.0
 """For so long what is found at rest must stay so."""
 
@@ -145,6 +148,16 @@ def settle(world: World, within: float = SETTLES_WITHIN) -> None:
         world.say("at rest", f"{settled.model.phase}: {why(settled.model, settled.now)}")
     world.see(world.observer.data_at_rest())
     world.see(settled)
+    if (log := world.observer.log.at_rest()) is not None:
+        world.see(log)
+        _fetch_moments(world)
+
+
+def _fetch_moments(world: World) -> None:
+    """Have the oracles judge the end of the change log, and some moments of the past."""
+    world.operator.fetch()
+    for _ in range(MOMENTS if world.books.acknowledged else 0):
+        world.operator.fetch(world.operator.moment(world.observer.log.random.randrange(PICKS)))
 
 
 def _move_in(world: World) -> None:
@@ -181,6 +194,8 @@ def _at_rest(world: World) -> bool:
     if settled.lost_majority and outsiders(model.record):
         return False  # the operator may declare them dead a moment after they have ended
     if settled.leaders != 1:
+        return False
+    if (log := world.observer.log.at_rest()) is not None and unstored(world.books, log):
         return False
     strays = [one for one in settled.alive if model.record.owner(one) is None]
     return (model.store.rebuilding or not strays) and not settled.unsaid

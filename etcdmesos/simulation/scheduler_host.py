@@ -22,14 +22,16 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.executor.commands import InstallCertificate, MakeKey
 from etcdmesos.executor.events import KeyMade
+from etcdmesos.follower.model import ReadChanges
 from etcdmesos.simulation import facts as f
+from etcdmesos.simulation.backups.ports import BackupPort, ChangeLogPort, Process, RestorePort
 from etcdmesos.simulation.backups.storage import UNIX_START
 from etcdmesos.simulation.clock import Clock, ProcessClock
 from etcdmesos.simulation.core_host import CoreHost
 from etcdmesos.simulation.hosts import Host, Supervised
 from etcdmesos.simulation.invariants import Invariant, Runaway, Violation
 from etcdmesos.simulation.mesos.agent import Container
-from etcdmesos.simulation.ports import BackupPort, EtcdPort, RestorePort
+from etcdmesos.simulation.ports import EtcdPort
 from etcdmesos.simulation.zookeeper.record_store import Election, ZooKeeperRecord
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event, Step
@@ -99,7 +101,7 @@ class IdentityPort:
         """Nothing is held open."""
 
 
-PROBES = (ProbeMember, ProbeProgress)
+PROBES = (ProbeMember, ProbeProgress, ReadChanges)
 
 
 class _Answers:
@@ -123,6 +125,8 @@ class SchedulerHost(Supervised[Model, Record]):
         super().__init__(world, host)
         self._watches: list[Callable[[Command], bool]] = []
         self._claim: Callable[[], None] | None = None
+        self.change_log: ChangeLogPort | None = None
+        """Of the latest process, if backups are taken."""
         self._claims = False
         """Whether what the last step saves is the first record of its epoch."""
 
@@ -157,10 +161,11 @@ class SchedulerHost(Supervised[Model, Record]):
         core.attach(_Answers())
         core.attach(AuthorityPort(world.clock, core.post))
         if world.storage is not None:
-            for port in (BackupPort, RestorePort):
-                core.attach(
-                    port(world.storage, clock, self.host.name, core.post, self._framework_id)
-                )
+            process = Process(world, clock, self.host.name, core.post, self._framework_id)
+            self.change_log = ChangeLogPort(process)
+            core.attach(self.change_log)
+            core.attach(BackupPort(process))
+            core.attach(RestorePort(process, self.change_log.following.recent))
         for mesos_port in world.mesos_ports(self.host.name, core.post):
             core.attach(mesos_port)
         return core

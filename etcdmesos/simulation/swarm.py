@@ -6,6 +6,8 @@ from collections.abc import Collection
 from random import Random
 from typing import Any
 
+from attrs import evolve
+
 from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.simulation.faults import recoveries, registered
 from etcdmesos.simulation.options import Options
@@ -63,6 +65,11 @@ WITH_OUTAGES = 0.12
 """How many have long outages and staggered power cuts."""
 COMPARED, DAMAGED = 0.35, 0.5
 """How many compare the members' data, and in how many of these a member's data changes."""
+LOGGED, SMALL_MEMORY = 0.8, 0.3
+"""How many of the worlds with backups have a change log, and how many of those keep little of it in
+memory."""
+REVISION_BYTES = 310
+"""What a simulated write takes there."""
 FLAG_FORGOTTEN = 0.3
 """In how many of the worlds with -adopt or -restore-from a scheduler's successor lacks the flag."""
 SET_BACK = 0.3
@@ -105,7 +112,7 @@ def draw(
     outages = _sometimes(seed, "outages", WITH_OUTAGES, groups["outages"])
     flag_faults = _sometimes(seed, "flags", FLAG_FORGOTTEN, groups["flags"])
     comparing, damage = _comparing(seed, groups["damage"], unhurried)
-    return Options(
+    options = Options(
         seed=seed,
         cluster_size=size,
         agents=agents,
@@ -157,6 +164,20 @@ def draw(
         **comparing,
         etcd_user=etcd_user,
     )
+    return _with_change_log(options, groups["change_log"]) if backing_up else options
+
+
+def _with_change_log(options: Options, names: list[str]) -> Options:
+    """Most worlds with backups have a change log; the others stay what they were."""
+    random = Random(f"change log {options.seed}")  # noqa: S311 (nothing secret)
+    if random.random() >= LOGGED:
+        return options
+    interval = max(10.0, 4 * options.probe_interval)
+    if random.random() < SMALL_MEMORY:  # enough for two intervals
+        revisions = 4 + round(2 * interval / options.write_pause)
+        options = evolve(options, tail_bytes=revisions * REVISION_BYTES)
+    faults = {name: OFTEN for name in names if random.random() < 0.5}
+    return evolve(options, change_log_interval=interval, faults={**options.faults, **faults})
 
 
 def _sometimes(seed: int, subject: str, share: float, names: list[str]) -> dict[str, float]:

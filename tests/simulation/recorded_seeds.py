@@ -10,7 +10,8 @@ from etcdmesos.simulation.swarm import draw
 
 
 def without_comparisons(seed: int) -> Options:
-    """Comparisons shift the timing of a whole world, so that it would no longer show what its seed
-    was recorded for."""
-    faults = [name for name, kind in registered().items() if kind.group != "damage"]
-    return evolve(draw(seed, faults), compare_interval=0.0)
+    """Comparisons and the change log shift the timing of a whole world, so that it would no longer
+    show what its seed was recorded for."""
+    later = ("damage", "change_log")
+    faults = [name for name, kind in registered().items() if kind.group not in later]
+    return evolve(draw(seed, faults), compare_interval=0.0, change_log_interval=0.0)

@@ -10,6 +10,7 @@ import contextlib
 import hashlib
 import time
 from collections.abc import Iterator
+from functools import lru_cache
 from random import Random
 from typing import Protocol
 
@@ -28,6 +29,7 @@ from etcdmesos.backups.manifest import (
     stem,
 )
 from etcdmesos.protocol.orders import Means, UploadTarget
+from etcdmesos.simulation.backups.segments import Filed, Segments
 from etcdmesos.simulation.clock import Clock, ProcessClock
 from etcdmesos.simulation.etcd.data_directory import Snapshot
 from etcdmesos.simulation.etcd.state import State
@@ -67,6 +69,13 @@ class Loan:
     until: float
     clock: ProcessClock
     """Of the scheduler's process."""
+    made: Snapshot | None = None
+    """What the scheduler has made of the backup with the change log, and lends instead."""
+
+
+@lru_cache(maxsize=1024)
+def _decoded(content: bytes, name: str) -> Manifest:
+    return decode(content, CLUSTER, name)
 
 
 class StorageWatcher(Protocol):
@@ -82,6 +91,14 @@ class StorageWatcher(Protocol):
 
     def backup_removed(self, removed: BackupRemoved) -> None:
         """A backup stops counting, or a snapshot goes that never did."""
+        ...
+
+    def segment_stored(self, filed: Filed) -> None:
+        """A complete segment has arrived."""
+        ...
+
+    def folder_removed(self, folder: str) -> None:
+        """A folder of segments is about to be deleted."""
         ...
 
 
@@ -110,9 +127,10 @@ class Storage:
     """It does what is asked, and its answer is often lost."""
     loans: dict[str, Loan] = field(factory=dict)
     """By address: what schedulers lend to executors."""
+    built: set[str] = field(factory=set)
+    """The SHA-256 of each snapshot that was made of a backup with the change log."""
+    segments: Segments = field(factory=Segments)
     _files: dict[str, bytes] = field(factory=dict)
-    folders: dict[str, dict[str, bytes]] = field(factory=dict)
-    """The files of each subfolder.  An empty one does not exist."""
     _taken: dict[str, Taken] = field(factory=dict)
     _removed: set[str] = field(factory=set)
     """Backups that counted once."""
@@ -176,21 +194,27 @@ class Storage:
 
     def sound_ones(self, origin: str = "") -> tuple[Manifest, ...]:
         """Those that count and are whole, oldest first; of one framework, or of all ("")."""
-        ours = [m for m in self._manifests() if origin in ("", origin_in(m.name))]
+        ours = [m for m in self.manifests() if origin in ("", origin_in(m.name))]
         return tuple(manifest for manifest in ours if self._sound(manifest))
 
     def snapshots(self) -> dict[str, Snapshot]:
         """By name, what those hold that count and are whole."""
-        sound = ((manifest.name, self._sound(manifest)) for manifest in self._manifests())
+        sound = ((manifest.name, self._sound(manifest)) for manifest in self.manifests())
         return {name: taken.snapshot for name, taken in sound if taken is not None}
 
     def was_sent(self, snapshot: Snapshot) -> bool:
-        """Whether a backup was made of this snapshot."""
-        return snapshot.sha256 in self._taken
+        """Whether a backup was made of this snapshot, or it of a backup and the change log."""
+        return snapshot.sha256 in self._taken or snapshot.sha256 in self.built
 
-    def _manifests(self) -> list[Manifest]:
+    def counted(self) -> list[tuple[Manifest, Snapshot]]:
+        """The backups that count, with what they held then, even if a fault has damaged them."""
+        known = (one for one in self.manifests() if one.sha256 in self._taken)
+        return [(one, self._taken[one.sha256].snapshot) for one in known]
+
+    def manifests(self) -> list[Manifest]:
+        """Of all backups that count, oldest first."""
         names = sorted(name for file in self._files if (name := stem(file, MANIFEST)))
-        return [decode(self._files[name + MANIFEST], CLUSTER, name) for name in names]
+        return [_decoded(self._files[name + MANIFEST], name) for name in names]
 
     def spoil(self, name: str, *, gone: bool) -> None:
         """A snapshot that counts is gone, or is not any more what was put there."""
@@ -266,7 +290,7 @@ class Storage:
                     abandoned=abandoned,
                     left=tuple(
                         one
-                        for one in self._manifests()
+                        for one in self.manifests()
                         if one.name in self._spoiled or self._sound(one)
                     ),
                 )
@@ -321,7 +345,9 @@ class TargetFrom:
 
     def delete_folder(self, folder: str) -> None:
         self.storage.reach(self.party)
-        if self.storage.folders.pop(folder, None):
+        if folder in self.storage.segments.files:
+            self.storage.watcher.folder_removed(folder)
+            self.storage.segments.remove_folder(folder)
             self.storage.answer()
 
 
@@ -333,12 +359,12 @@ class FolderFrom(TargetFrom):
 
     def files(self) -> tuple[str, ...]:
         self.storage.reach(self.party)
-        return tuple(self.storage.folders.get(self.folder, ()))
+        return tuple(self.storage.segments.files.get(self.folder, ()))
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
         self.storage.reach(self.party)
-        content = self.storage.folders.get(self.folder, {}).get(file)
+        content = self.storage.segments.files.get(self.folder, {}).get(file)
         if content is None:
             raise NotThere(f"reading {file}: refused with 404")
         yield iter((content,))
@@ -349,10 +375,11 @@ class FolderFrom(TargetFrom):
         if storage.full:
             raise TargetFailed("refused with 507")
         kept = content[: len(content) // 2] if storage.truncating else content
-        storage.folders.setdefault(self.folder, {})[file] = kept
+        if (filed := storage.segments.put(self.folder, file, kept)) is not None:
+            storage.watcher.segment_stored(filed)
         storage.answer()
 
     def delete(self, file: str) -> None:
         self.storage.reach(self.party)
-        self.storage.folders.get(self.folder, {}).pop(file, None)
+        self.storage.segments.remove(self.folder, file)
         self.storage.answer()

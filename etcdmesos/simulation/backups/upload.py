@@ -268,7 +268,7 @@ def _flows(storage: Storage, loan: Loan, party: str) -> bool:
 
 def _whole(command: FetchSnapshot, storage: Storage, loan: Loan) -> Snapshot:
     try:
-        content = storage.content(loan.name + SNAPSHOT)
+        content = loan.made.content if loan.made else storage.content(loan.name + SNAPSHOT)
     except TargetFailed as error:
         raise OfflineFailure(f"the scheduler answered 502: {error}") from error
     if len(content) != command.size:
@@ -276,4 +276,4 @@ def _whole(command: FetchSnapshot, storage: Storage, loan: Loan) -> Snapshot:
     sha256 = hashlib.sha256(content).hexdigest()
     if sha256 != command.sha256:
         raise OfflineFailure(f"the backup came with another SHA-256: {sha256}")
-    return storage.snapshot(content)
+    return loan.made or storage.snapshot(content)

@@ -194,6 +194,7 @@ def restore(
         raise OfflineFailure(f"couldn't find local name {name!r} in the initial cluster")
     state = _restored_state(snapshot.state, members)
     state.revision += bump_revision
+    state.compacted = state.revision if bump_revision else state.compacted
     index = len(members)
     return DataDirectory(
         log=RaftLog(state, base_index=index, base_term=1),

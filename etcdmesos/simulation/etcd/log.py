@@ -33,6 +33,10 @@ class Kind(enum.IntEnum):
     REMOVE = 7
     USERS = 8
     """From here on etcd answers its users alone, or everybody."""
+    PASSWORD = 9
+    """A user's password changes."""
+    COMPACT = 10
+    """The history before the newest revision is dropped."""
 
 
 CONFIGURATION_KINDS = (Kind.ADD, Kind.PROMOTE, Kind.REMOVE)

@@ -6,6 +6,7 @@ Nothing here knows of time, chance, the network or the disk.
 
 from __future__ import annotations
 
+import itertools
 import zlib
 from typing import Any, NamedTuple
 
@@ -39,6 +40,7 @@ class State:
         "alarms",
         "applied",
         "applied_term",
+        "compacted",
         "db_size",
         "flips",
         "keys",
@@ -48,6 +50,7 @@ class State:
         "removed",
         "revision",
         "users",
+        "users_revision",
         "voters",
     )
 
@@ -57,6 +60,8 @@ class State:
         self.kv_index = 0
         """The backend's consistent index: entries up to here don't change keys again."""
         self.revision = 1
+        self.compacted = 0
+        """No earlier revision can be read or watched."""
         self.keys: dict[str, int] = {}
         self.flips: frozenset[Flip] = frozenset()
         """The wrong values.  They are in every copy of the backend, and never in the log."""
@@ -68,6 +73,7 @@ class State:
         self.learners: tuple[int, ...] = ()
         self.users = False
         """Whether it answers its users alone."""
+        self.users_revision = 1
 
     def copy(self) -> State:
         """An independent copy."""
@@ -91,6 +97,20 @@ class State:
         wrong = sorted(flip for flip in self.flips if flip.key in keys)
         return zlib.crc32(repr((sorted(keys.items()), wrong)).encode())
 
+    def written_after(self, revision: int) -> dict[int, str]:
+        """By revision, the keys that were written after that one, oldest first."""
+        newer = itertools.takewhile(lambda one: one[1] > revision, reversed(self.keys.items()))
+        return dict(sorted((written, key) for key, written in newer))
+
+    def moved_to(self, revision: int, written: dict[int, str]) -> State:
+        """A copy at an earlier revision, or at a later one with the keys `written` since."""
+        moved = self.copy()
+        moved.keys = {key: at for key, at in self.keys.items() if at <= revision}
+        moved.keys |= {key: at for at, key in written.items()}
+        moved.flips = frozenset(flip for flip in self.flips if flip.key in moved.keys)
+        moved.revision = revision
+        return moved
+
     def damage(self, cluster_id: int) -> frozenset[Flip]:
         """The wrong values, except those that all members of the cluster have from its seed."""
         return frozenset(flip for flip in self.flips if flip.cluster_id == cluster_id)
@@ -113,6 +133,12 @@ class State:
             return self._publish(*entry.data)
         if kind is Kind.USERS:
             self.users = entry.data
+            return None
+        if kind is Kind.PASSWORD:
+            self.users_revision += 1
+            return None
+        if kind is Kind.COMPACT:
+            self.compacted = self.revision
             return None
         result = self._change_members(kind, entry.data)
         self._count()

@@ -5,6 +5,7 @@ accepts and one that it refuses in `tests/simulation/oracles`.
 """
 
 from etcdmesos.simulation.oracles import (  # noqa: F401 - their oracles register themselves
+    change_log,
     corruption,
     data,
     links,

@@ -23,7 +23,12 @@ from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.judging import Fact, Oracle
 from etcdmesos.simulation.oracles.damage_books import DamageBooks
 from etcdmesos.simulation.oracles.data_books import DataBooks
-from etcdmesos.simulation.oracles.restore_books import TOLD_OF_RESTORES, BackupBooks, RestoreBooks
+from etcdmesos.simulation.oracles.restore_books import (
+    TOLD_OF_RESTORES,
+    BackupBooks,
+    LogBooks,
+    RestoreBooks,
+)
 from etcdmesos.simulation.oracles.told import RECONFIGURES, Told, hear
 
 USES = (c.Launch, c.DestroyVolumes, c.Decline)
@@ -118,6 +123,7 @@ class Books:
     damage: DamageBooks = field(factory=DamageBooks)
     backups: BackupBooks = field(factory=BackupBooks)
     restores: RestoreBooks = field(factory=RestoreBooks)
+    log: LogBooks = field(factory=LogBooks)
     checks: dict[str, int] = field(factory=dict)
     """How often each oracle judged."""
     phases: dict[str, int] = field(factory=dict)
@@ -318,6 +324,7 @@ def _moved(books: Books, fact: f.DataMoved) -> None:
 
 
 def _backup_counts(books: Books, fact: f.BackupCounts) -> None:
+    books.log.backed_up_at.append(fact.now)
     if fact.sound:
         books.restores.counting[fact.manifest.name] = fact.manifest
     if fact.manifest.survivor:
@@ -331,6 +338,15 @@ def _backup_found(books: Books, fact: f.BackupFound) -> None:
 
 def _backup_removed(books: Books, fact: f.BackupRemoved) -> None:
     books.restores.counting.pop(fact.name, None)
+
+
+def _segment_arrived(books: Books, fact: f.SegmentArrived) -> None:
+    if not fact.written:
+        books.log.empty_at.setdefault(fact.backup, []).append(fact.now)
+
+
+def _moment_built(books: Books, fact: f.MomentBuilt) -> None:
+    books.log.built[fact.sha256] = fact
 
 
 def _restored(books: Books, fact: f.DataRestored) -> None:
@@ -359,6 +375,8 @@ _NOTES: dict[type[f.Fact], Callable[[Books, Any], None]] = {
     f.BackupFound: _backup_found,
     f.BackupRemoved: _backup_removed,
     f.DataRestored: _restored,
+    f.SegmentArrived: _segment_arrived,
+    f.MomentBuilt: _moment_built,
 }
 
 

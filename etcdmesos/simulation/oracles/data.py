@@ -14,7 +14,7 @@ An acknowledged write may be missing only in these cases:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from etcdmesos.simulation.facts import (
     ClusterAnnounced,
@@ -38,7 +38,7 @@ def leaders_hold_every_write(books: Books, fact: LeaderElected) -> Iterator[str]
     writes = books.acknowledged.values()
     ours = (one.key for one in writes if (one.token, one.cluster) == (fact.token, fact.cluster))
     if lost := [key for key in ours if key not in fact.keys]:
-        yield f"the new leader of {fact.token} lacks {_named(lost)}"
+        yield f"the new leader of {fact.token} lacks {named(lost)}"
 
 
 @oracle(Invariant.NEWEST_COPY, ClusterAnnounced, WriteAcknowledged, CopyDestroyed, DataAtRest)
@@ -171,13 +171,14 @@ def volumes_of_members_stay(books: Books, fact: CopyDestroyed) -> Iterator[str]:
     lacking = [one.key for one in writes if one.key in fact.copy.keys and data.is_given_up(one)]
     lacking = [key for key in lacking if not any(key in other.keys for other in fact.others)]
     if lacking and fact.now - data.announced.now < books.settings.keep_for:
-        yield f"the volume with {fact.copy.name} is destroyed; the cluster lacks {_named(lacking)}"
+        yield f"the volume with {fact.copy.name} is destroyed; the cluster lacks {named(lacking)}"
 
 
 def _share(books: Books, keys: list[str]) -> str:
-    return f"{len(keys)} of {len(books.acknowledged)} acknowledged writes ({_named(keys)})"
+    return f"{len(keys)} of {len(books.acknowledged)} acknowledged writes ({named(keys)})"
 
 
-def _named(keys: list[str]) -> str:
+def named(keys: Sequence[str]) -> str:
+    """The first few keys, for a message."""
     more = f" and {len(keys) - SHOWN} more" if len(keys) > SHOWN else ""
     return ", ".join(keys[:SHOWN]) + more

@@ -13,13 +13,14 @@ from etcdmesos.cluster.state.commands import AbandonBackup, Command, PrepareUplo
 from etcdmesos.cluster.state.events import BackupChecked, RestoreAsked
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.protocol import orders
-from etcdmesos.simulation.facts import DataRestored, Released, Stepped
+from etcdmesos.simulation.facts import DataRestored, MomentBuilt, Released, Stepped
 
 __all__ = [
     "TOLD_OF_RESTORES",
     "Attempt",
     "BackupBooks",
     "Grown",
+    "LogBooks",
     "RestoreBooks",
     "backup_order",
     "under_way",
@@ -156,6 +157,17 @@ class BackupBooks:
         """This one is under way no more."""
         if self.under_way.get(process) == name:
             del self.under_way[process]
+
+
+@define
+class LogBooks:
+    """Of the change log."""
+
+    empty_at: dict[str, list[float]] = field(factory=dict)
+    """By backup, when segments without a write arrived in its folder."""
+    backed_up_at: list[float] = field(factory=list)
+    built: dict[str, MomentBuilt] = field(factory=dict)
+    """By SHA-256, the snapshots that were made for restores."""
 
 
 def backup_order(command: Command) -> orders.Backup | None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.backups.manifest import origin_in, origin_of
+from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.restore.record import Point, Restore, RestoreStage
 from etcdmesos.cluster.state.commands import Launch
@@ -91,12 +91,22 @@ def only_what_was_read_back_is_restored(books: Books, fact: Stored) -> Iterator[
     made = books.restores.counting.get(point.name)
     if made is None:
         yield f"{point.name} is to be restored, and does not count"
-    elif (made.sha256, made.size, made.revision) != (point.sha256, point.size, point.revision):
+    elif point.moment is not None:
+        built = books.log.built.get(point.sha256)
+        if built is None or built.revision != point.revision:
+            yield f"{point.name} is to be restored at {point.moment}, and no such snapshot was made"
+    elif (made.sha256, made.size) != (point.sha256, point.size) or not _has(books, made, point):
         yield f"{point.name} is to be restored as something that it is not"
     if point.sha256 not in books.restores.checked.get(fact.process, ()):
         yield f"{point.name} is to be restored, and was not read back"
     if restore.source.name not in ("", point.name):
         yield f"{point.name} is to be restored, and {restore.source.name} was named"
+
+
+def _has(books: Books, made: Manifest, point: Point) -> bool:
+    """Whether the point has the manifest's revision, or the one that the snapshot really has."""
+    built = books.log.built.get(point.sha256)
+    return point.revision in (made.revision, built.revision if built is not None else None)
 
 
 @oracle(Invariant.RESTORE, Stored)
@@ -211,7 +221,9 @@ def restores_are_on_record(books: Books, fact: DataRestored) -> Iterator[str]:
     restore = attempt.restore
     if restore.point is None or fact.sha256 != restore.point.sha256:
         yield "another snapshot is restored than the one on record"
-    if not any(fact.sha256 == one.sha256 for one in books.restores.counting.values()):
+    built, counting = books.log.built.get(fact.sha256), books.restores.counting
+    moved = built is not None and built.backup in counting
+    if not moved and not any(fact.sha256 == one.sha256 for one in counting.values()):
         yield "what is restored is no backup that counts"
     if fact.bump != restore.bump:
         yield f"revisions are raised by {fact.bump}, and {restore.bump} is on record"

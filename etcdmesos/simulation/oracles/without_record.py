@@ -22,6 +22,7 @@ __all__ = ["needs_no_record"]
 INVARIANTS = (
     Invariant.WRITES,
     Invariant.NEWEST_COPY,
+    Invariant.CHANGE_LOG,
     Invariant.FAILED_OVER,
     Invariant.HEALTHY,
     Invariant.LIVENESS,

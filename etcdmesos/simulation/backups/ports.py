@@ -1,0 +1,237 @@
+"""A scheduler's ports to the backup target, in the simulation.
+
+The real `carry_out`, `checked` and `Following` do the work: one command after the other, each at one
+moment of the time that it takes, so a process that dies has done all or nothing.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from attrs import evolve, frozen
+
+from etcdmesos.adapters.backups.library import BackupPort as RealPort
+from etcdmesos.adapters.backups.library import Library, carry_out
+from etcdmesos.adapters.backups.target import SHORT, TargetFailed
+from etcdmesos.backups.changes import Segment
+from etcdmesos.backups.manifest import origin_of
+from etcdmesos.backups.source import NoSuchBackup, Source
+from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.state.commands import (
+    CheckBackup,
+    PublishSnapshot,
+    UnpublishSnapshot,
+    VerifyBackup,
+)
+from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged, SnapshotPublished
+from etcdmesos.errors import EtcdMesosError
+from etcdmesos.follower.model import OpenLog, ReadChanges, StoreSegment
+from etcdmesos.simulation.backups.rebuild import find_moment
+from etcdmesos.simulation.backups.storage import CLUSTER, Loan, TargetFrom
+from etcdmesos.simulation.backups.watch import Watch, is_silent
+from etcdmesos.simulation.clock import ProcessClock
+from etcdmesos.simulation.etcd.data_directory import Snapshot
+from etcdmesos.simulation.invariants import ImpossibleWorld, Violation
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+__all__ = ["BackupPort", "ChangeLogPort", "Process", "RestorePort"]
+
+_TALKING = (0.01, 0.3)
+_READING = (0.1, 3.0)
+"""Seconds that a call, and reading a snapshot back, take."""
+_LOOKS_EVERY = 1.0
+_MEMBER_TIMEOUT = 5.0
+"""Seconds until a look at a silent member fails."""
+_KEY_BITS = 64
+
+
+@frozen
+class Process:
+    """The scheduler process that a port belongs to."""
+
+    world: World
+    clock: ProcessClock
+    party: str
+    post: Post[Event]
+    framework_id: Callable[[], str]
+
+
+class _TargetPort:
+    """A CommandPort that carries out one command after the other."""
+
+    reads: tuple[type, ...] = ()
+    """Commands for which a snapshot is read."""
+
+    def __init__(self, process: Process) -> None:
+        assert process.world.storage is not None
+        self._process = process
+        self._storage = storage = process.world.storage
+        self._clock = process.clock
+        self._target = TargetFrom(storage, process.party)
+        self._library = Library(self._target, CLUSTER, lambda: storage.unix_time)
+        self._waiting: deque[Command] = deque()
+        self._closed = False
+
+    def submit(self, command: Command, /) -> None:
+        """Begin it when what came before is done."""
+        self._waiting.append(command)
+        if len(self._waiting) == 1:
+            self._begin()
+
+    def close(self) -> None:
+        """The process ends; what it has not done is not done any more."""
+        self._closed = True
+
+    def _answer(self, command: Command) -> Event:
+        """What comes of it.  Raises EtcdMesosError."""
+        raise NotImplementedError
+
+    def _begin(self) -> None:
+        reads = isinstance(self._waiting[0], self.reads)
+        seconds = self._storage.random.uniform(*(_READING if reads else _TALKING))
+        self._clock.call_after(seconds, self._carry_out, 0.0)
+
+    def _carry_out(self, waited: float) -> None:
+        if self._closed:
+            return
+        if self._storage.stalled and waited < SHORT.idle:
+            self._clock.call_after(_LOOKS_EVERY, self._carry_out, waited + _LOOKS_EVERY)
+            return
+        command = self._waiting[0]
+        self._storage.begin(origin_of(self._process.framework_id()))
+        try:
+            if self._storage.stalled:
+                raise TargetFailed("does not answer")
+            event = self._answer(command)
+        except (Violation, ImpossibleWorld):
+            raise
+        except EtcdMesosError as error:
+            self._process.world.observer.log.disturbed()
+            event = CommandFailed(command=command, reason=str(error))
+        self._clock.call_after(self._storage.random.uniform(*_TALKING), self._answered, event)
+
+    def _answered(self, event: Event) -> None:
+        if self._closed:
+            return
+        self._waiting.popleft()
+        self._process.post(event)
+        if self._waiting:
+            self._begin()
+
+
+class BackupPort(_TargetPort):
+    """For everything that is asked of the target while backups are taken."""
+
+    carries_out = RealPort.carries_out
+    reads = (VerifyBackup,)
+
+    def _answer(self, command: Command) -> Event:
+        return carry_out(command, self._target, self._library)
+
+
+class ChangeLogPort(_TargetPort):
+    """For the follower's commands.  Its watch does not wait for the target."""
+
+    carries_out: tuple[type, ...] = (ReadChanges, OpenLog, StoreSegment)
+
+    def __init__(self, process: Process) -> None:
+        super().__init__(process)
+        world = process.world
+        self.following = world.cores.following(
+            partial(Watch, world, process.clock, process.party),
+            lambda: self._target,
+            lambda: self._storage.unix_time,
+            tail_bytes=world.options.tail_bytes,
+        )
+
+    def submit(self, command: Command, /) -> None:
+        """Begin it.  A look at a member takes up to a probe interval, which keeps long worlds
+        cheap."""
+        if not isinstance(command, ReadChanges):
+            super().submit(command)
+            return
+        world = self._process.world
+        seconds = world.observer.log.random.uniform(0.0, world.options.probe_interval)
+        self._clock.call_after(0.0 if command.restart_at else seconds, self._look, command, 0.0)
+
+    def close(self) -> None:
+        super().close()
+        self.following.stop_watch()
+
+    def _look(self, command: ReadChanges, waited: float) -> None:
+        process = self._process
+        if self._closed:
+            return
+        if waited < _MEMBER_TIMEOUT and is_silent(process.world, process.party, command.client_url):
+            self._clock.call_after(_LOOKS_EVERY, self._look, command, waited + _LOOKS_EVERY)
+            return
+        seconds = process.world.observer.log.random.uniform(*_TALKING)
+        self._clock.call_after(seconds, process.post, self.following.carry_out(command))
+
+    def _answer(self, command: Command) -> Event:
+        return self.following.carry_out(command)
+
+
+class RestorePort(_TargetPort):
+    """For the backup that is restored: found, read back, and lent, one at a time."""
+
+    carries_out: tuple[type, ...] = (CheckBackup, PublishSnapshot, UnpublishSnapshot)
+    reads = (CheckBackup,)
+
+    def __init__(self, process: Process, recent: Callable[[], Segment | None]) -> None:
+        """`recent` gives the part of the change log that is in memory."""
+        super().__init__(process)
+        self._recent = recent
+        self._lent = ""
+        self._made: tuple[Point, Snapshot] | None = None
+
+    def close(self) -> None:
+        super().close()
+        self._storage.loans.pop(self._lent, None)
+
+    def _answer(self, command: Command) -> Event:
+        if isinstance(command, PublishSnapshot):
+            return self._lend(command)
+        if isinstance(command, UnpublishSnapshot):
+            self._storage.loans.pop(self._lent, None)
+            return CommandDone(command=command)
+        assert isinstance(command, CheckBackup)
+        return self._check(command)
+
+    def _check(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
+        self._made = None
+        if self._storage.cutting:
+            raise TargetFailed("the connection was cut")
+        answer, made = find_moment(self._process.world, command, self._library, self._recent())
+        if made is not None and isinstance(answer, BackupChecked):
+            self._made = answer.point, made
+        return answer
+
+    def _lend(self, command: PublishSnapshot) -> Event:
+        storage, party = self._storage, self._process.party
+        point, made = self._moved(command) if command.point.moment else (command.point, None)
+        storage.loans.pop(self._lent, None)
+        self._lent = f"http://{party}:12300/restore/{storage.random.getrandbits(_KEY_BITS):016x}"
+        until = storage.clock.now + command.seconds
+        storage.loans[self._lent] = Loan(
+            name=point.name, lender=party, until=until, clock=self._clock, made=made
+        )
+        return SnapshotPublished(point=point, url=self._lent)
+
+    def _moved(self, command: PublishSnapshot) -> tuple[Point, Snapshot]:
+        """The snapshot of a moment.  If another scheduler has checked it, it is made again."""
+        point, known = command.point, self._made[0] if self._made is not None else None
+        if known is None or (known.name, known.moment) != (point.name, point.moment):
+            source = Source(name=point.name, at=point.moment)
+            again = CheckBackup(source=source, origin="", refused=(), seconds=command.seconds)
+            if isinstance(answer := self._check(again), BackupDamaged):
+                raise NoSuchBackup(f"{answer.name} {answer.reason}".strip())
+        assert self._made is not None
+        return evolve(self._made[0], closed=point.closed), self._made[1]

@@ -1,0 +1,60 @@
+"""Makes the simulated snapshot of a moment: the counterpart of `adapters.backups.rebuild`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from attrs import evolve
+
+from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.rebuild import Rebuilt
+from etcdmesos.adapters.backups.timeline import Route, Timeline
+from etcdmesos.backups.changes import Segment
+from etcdmesos.backups.manifest import SNAPSHOT, origin_in
+from etcdmesos.backups.moment import Moment
+from etcdmesos.cluster.state.commands import CheckBackup
+from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
+from etcdmesos.simulation.backups.segments import keys_in
+from etcdmesos.simulation.backups.storage import Storage
+from etcdmesos.simulation.etcd.data_directory import Snapshot
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+__all__ = ["find_moment"]
+
+
+def find_moment(
+    world: World, command: CheckBackup, library: Library, recent: Segment | None = None
+) -> tuple[BackupChecked | BackupDamaged, Snapshot | None]:
+    """The real answer to `command`, and the snapshot that was made for it with the change log, if
+    one was.  Raises TargetFailed."""
+    assert world.storage is not None
+    builder = _Builder(world.storage, library)
+    answer = world.cores.checked(command, library, built=builder, recent=recent)
+    world.observer.log.checked(command, answer, builder.made)
+    return answer, builder.made
+
+
+class _Builder:
+    """A Builder.  The users stay as they are in the backup."""
+
+    def __init__(self, storage: Storage, library: Library) -> None:
+        self._storage = storage
+        self._library = library
+        self.made: Snapshot | None = None
+
+    def __call__(self, timeline: Timeline, route: Route, seconds: float) -> Rebuilt:
+        """Raises Damaged, LogBroken, NoSuchBackup and TargetFailed."""
+        base, storage = route.base, self._storage
+        self._library.check(base, seconds=seconds)
+        self.made = snapshot = storage.snapshot(storage.content(base.name + SNAPSHOT))
+        revision = route.revision if route.exact else max(route.revision, snapshot.revision)
+        if revision == snapshot.revision:
+            return Rebuilt(revision=revision, size=base.size, sha256=base.sha256)
+        if revision < snapshot.state.compacted:
+            raise timeline.outside(Moment(revision=route.revision), origin_in(base.name))
+        written = keys_in(timeline.revisions(base, snapshot.revision, revision))
+        self.made = made = evolve(snapshot, state=snapshot.state.moved_to(revision, written))
+        storage.built.add(made.sha256)
+        return Rebuilt(revision=revision, size=len(made.content), sha256=made.sha256, changed=True)

@@ -1,0 +1,108 @@
+"""Faults that meet the change log, and the operator who goes back to a moment."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+
+from etcdmesos.backups.moment import Moment
+from etcdmesos.simulation.backups.storage import PARTY
+from etcdmesos.simulation.etcd.log import Kind
+from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.faults.recoveries import kill_everybody
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+GROUP = "change_log"
+NOTICED_AFTER = 15.0
+"""Seconds until an operator has seen that all members are dead."""
+
+
+def _serves(world: World) -> bool:
+    return any(one.ready for one in world.etcd.processes)
+
+
+def _propose(world: World, pick: int, kind: Kind) -> None:
+    member = chosen([one for one in world.etcd.processes if one.ready], pick)
+    member.do(member.server.propose_and, (kind, None, lambda _: None))
+
+
+@frozen(kw_only=True)
+class HistoryCompacted(Fault):
+    """`etcdctl compact` up to the newest revision, at once or after the schedulers have been cut
+    off from all members for a while."""
+
+    group = GROUP
+
+    def available(self, world: World) -> bool:
+        return _serves(world)
+
+    def inject(self, world: World) -> None:
+        schedulers = [one.host.name for one in world.schedulers] if self.pick % 2 else []
+        pairs = [(one, agent) for one in schedulers for agent in world.mesos.agents]
+        for pair in pairs:
+            world.network.cut(*pair)
+
+        def compact() -> None:
+            if _serves(world):
+                _propose(world, self.pick // 2, Kind.COMPACT)
+            for pair in pairs:
+                world.network.heal(*pair)
+
+        world.undo_after(self.seconds if pairs else 0.0, compact)
+
+
+@frozen(kw_only=True)
+class PasswordChanged(Fault):
+    """`etcdctl user passwd`, which no watch shows."""
+
+    group = GROUP
+
+    def available(self, world: World) -> bool:
+        return _serves(world)
+
+    def inject(self, world: World) -> None:
+        _propose(world, self.pick, Kind.PASSWORD)
+
+
+@frozen(kw_only=True)
+class SegmentRots(Fault):
+    """One of the newest segments is damaged, or gone.  Sometimes all members are killed then."""
+
+    group = GROUP
+
+    def available(self, world: World) -> bool:
+        return world.storage is not None and bool(world.storage.segments.sound())
+
+    def inject(self, world: World) -> None:
+        assert world.storage is not None
+        filed = chosen(world.storage.segments.sound()[-4:], self.pick // 6)
+        world.storage.segments.spoil(filed, gone=self.pick % 2 == 0)
+        world.say(PARTY, f"{filed.folder}/{filed.file} is damaged")
+        if self.pick % 3 == 0:
+            kill_everybody(world, 0.0)
+
+
+@frozen(kw_only=True)
+class OperatorGoesBack(Fault):
+    """The operator restores to a past time or revision: over the living cluster, or after all
+    members were killed."""
+
+    group = GROUP
+
+    def available(self, world: World) -> bool:
+        return bool(world.books.acknowledged) and bool(world.operator.restorable())
+
+    def inject(self, world: World) -> None:
+        at = world.operator.moment(self.pick // 2)
+        if self.pick % 2:
+            world.operator.restore(over_living=True, at=at)
+        else:
+            kill_everybody(world, 0.0)
+            world.clock.call_after(NOTICED_AFTER, self._restore, world, at)
+
+    def _restore(self, world: World, at: Moment) -> None:
+        if not world.healed:
+            world.operator.restore(at=at)
