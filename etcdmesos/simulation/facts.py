@@ -509,12 +509,12 @@ class MomentBuilt(Fact):
     delivered_at: Mapping[str, float] = {}
     """By key, when a watch last handed it to a scheduler."""
     logged: Mapping[int, str] = {}
-    """If the end of the log was requested: the keys in undamaged segments that continue `backup`."""
+    """If the end of the log was requested: the keys in sound segments that continue `backup`."""
 
 
 @frozen(kw_only=True)
 class LogAtRest(Fact):
-    """All faults have stopped, the cluster is healthy, and the follower has access to everything."""
+    """All faults have stopped, the cluster is healthy, and the follower can reach all it needs."""
 
     served: frozenset[str]
     restorable: frozenset[str]
@@ -522,6 +522,7 @@ class LogAtRest(Fact):
     has_users: bool = True
     """Whether the newest backup has the cluster's users."""
     now: float
+    healed_at: float = 0.0
 
 
 # The end

@@ -112,9 +112,9 @@ class Invariant(enum.Enum):
     CHANGE_LOG = (
         "12.1",
         """The change log holds exactly what the cluster committed. A restored moment has every
-        write up to it and none after it. A restore of the newest backup, and a reseed, lose no write
-        that the log has. No segment is deleted that the newest backup needs. Once faults stop,
-        every acknowledged write becomes restorable. An undisturbed follower stores few empty
+        write up to it and none after it. A restore of the newest backup, and a reseed, lose no
+        write that the log has. No segment is deleted that the newest backup needs. Once faults
+        stop, every acknowledged write becomes restorable. An undisturbed follower stores few empty
         segments and requests few backups.""",
     )
     SERVING = (

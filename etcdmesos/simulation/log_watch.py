@@ -190,7 +190,9 @@ class LogWatch:
         if not world.options.change_log_interval or self._storage.refusing:
             return None
         voters = world.observer.damage.voters()
-        if model is None or model.phase != "healthy" or not voters:
+        # Only executors take backups, and a log needs one to follow.
+        ours = any(one.etcd in voters for one in world.executors.running)
+        if model is None or model.phase != "healthy" or not ours:
             return None
         state = max((one.raft.state for one in voters), key=lambda one: one.applied)
         if state.users and not world.options.etcd_user:
@@ -203,6 +205,7 @@ class LogWatch:
             has_users=saved is not None
             and (saved.users_revision, saved.users) == (state.users_revision, state.users),
             now=world.clock.now,
+            healed_at=world.healed_at,
         )
 
 

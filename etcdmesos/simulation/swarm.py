@@ -172,7 +172,7 @@ def _with_change_log(options: Options, names: list[str]) -> Options:
     random = Random(f"change log {options.seed}")  # noqa: S311 (nothing secret)
     if random.random() >= LOGGED:
         return options
-    interval = max(10.0, 4 * options.probe_interval)
+    interval = max(5.0, 2 * options.probe_interval)
     if random.random() < SMALL_MEMORY:  # enough for two intervals
         revisions = 4 + round(2 * interval / options.write_pause)
         options = evolve(options, tail_bytes=revisions * REVISION_BYTES)

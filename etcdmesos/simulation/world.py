@@ -62,6 +62,7 @@ class World(VirtualWorld):
         self.options = options
         self.cores = cores or real_cores()
         self.settings = options.settings()
+        self.healed_at = 0.0
         self.narrator = Narrator(self.trace)
         self.books = Books(self.settings)
         self._judge = Judge(self.books, registered())
@@ -190,6 +191,7 @@ class World(VirtualWorld):
 
     def heal(self) -> None:
         """End all faults: whatever can run, runs, and everybody reaches everybody."""
+        self.healed_at = self.clock.now
         self._end_faults()
         self.zookeeper.come_back()
         self.zookeeper.fate, self.zookeeper.stall = None, 0.0

@@ -1,7 +1,7 @@
 """A scheduler's ports to the backup target, in the simulation.
 
-The real `carry_out`, `checked` and `Following` do the work: one command after the other, each at one
-moment of the time that it takes, so a process that dies has done all or nothing.
+The real `carry_out`, `checked` and `Following` do the work: one command after the other, each at
+one moment of the time that it takes, so a process that dies has done all or nothing.
 """
 
 from __future__ import annotations
