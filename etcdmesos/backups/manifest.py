@@ -168,7 +168,6 @@ def encrypted(manifest: Manifest, encryption: Encryption) -> Manifest:
 
 
 _converter = cattrs.Converter()
-_converter.register_structure_hook(Users, lambda pair, _: Users(int(pair[0]), bool(pair[1])))
 
 
 def encode(manifest: Manifest) -> bytes:

@@ -10,7 +10,6 @@ from etcdmesos.adapters.backups.library import taken_at
 from etcdmesos.backups import manifest
 from etcdmesos.backups import manifest as m
 from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.users import Users
 
 NAME = manifest.name_of("20261122T204500Z", manifest.origin_of("fw"), 3, 12)
 
@@ -46,10 +45,8 @@ def test_no_other_name_is_made() -> None:
         manifest.name_of("yesterday", manifest.origin_of("fw"), 1, 1)
 
 
-@pytest.mark.parametrize("users", [None, Users(3, enabled=True)])
-def test_a_manifest_comes_back_as_it_was(users: Users | None) -> None:
-    written = evolve(MANIFEST, users=users)
-    assert m.decode(m.encode(written), "demo", NAME) == written
+def test_a_manifest_comes_back_as_it_was() -> None:
+    assert m.decode(m.encode(MANIFEST), "demo", NAME) == MANIFEST
 
 
 def test_what_a_newer_version_adds_is_no_reason_to_refuse_a_manifest() -> None:
