@@ -508,6 +508,8 @@ class MomentBuilt(Fact):
     """When a client sent each of its keys."""
     delivered_at: Mapping[str, float] = {}
     """By key, when a watch last handed it to a scheduler."""
+    late: frozenset[str] = frozenset()
+    """The keys that a watched member lacked for a second or more after they were committed."""
     logged: Mapping[int, str] = {}
     """If the end of the log was requested: the keys in sound segments that continue `backup`."""
 

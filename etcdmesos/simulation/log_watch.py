@@ -30,6 +30,9 @@ if TYPE_CHECKING:
 
 __all__ = ["LogWatch"]
 
+LAGS_AFTER = 1.0
+"""Seconds."""
+
 
 def continued(revision: int, segments: Iterable[Segment], cluster: str) -> dict[int, str]:
     """The writes of `cluster` in `segments` that follow `revision` without a gap, by revision."""
@@ -50,6 +53,8 @@ class LogWatch:
         self.watches: list[Watch] = []
         self._history: defaultdict[str, dict[int, str]] = defaultdict(dict)
         """By cluster and revision, the key that was written."""
+        self._committed_at: dict[str, float] = {}
+        self._late: set[str] = set()
         self._delivered: dict[str, float] = {}
         """By key, when a watch last handed it to a scheduler."""
         self._disturbed_at = 0.0
@@ -71,10 +76,22 @@ class LogWatch:
             history.update(state.written_after(0))
         if entry.kind is Kind.PUT and (key := entry.data[0]) in state.keys:
             history[state.keys[key]] = key
+            self._committed_at.setdefault(key, self._world.clock.now)
         elif entry.kind in (Kind.USERS, Kind.PASSWORD):
             self.disturbed()
         for watch in self.watches:
             watch.applied(process)
+
+    def watched(self, process: EtcdProcess) -> None:
+        """A watch has heard from this member, which may lag."""
+        revision, history = (
+            process.raft.state.revision,
+            self._history[hexadecimal(process.cluster_id)],
+        )
+        due = self._world.clock.now - LAGS_AFTER
+        while (revision := revision + 1) in history:
+            if self._committed_at.get(history[revision], math.inf) < due:
+                self._late.add(history[revision])
 
     def delivered(self, keys: Iterable[str]) -> None:
         """A watch hands these writes to a scheduler."""
@@ -166,6 +183,7 @@ class LogWatch:
                 stated_time=_virtual(point.taken_at) if point.moment is not None else None,
                 begun_at={key: sent_at[key] for key in snapshot.state.keys if key in sent_at},
                 delivered_at=dict(self._delivered),
+                late=frozenset(self._late),
                 logged=continued(taken.revision, self._readable(), base.cluster_id)
                 if to_the_end and not base.leftover
                 else {},

@@ -75,20 +75,16 @@ class Watch:
             return EtcdMesosError("the member belongs to another cluster")
         if process.member_id in process.raft.state.learners:
             return EtcdMesosError("the member is a learner")
-        return self._no_access(process)
-
-    def _no_access(self, process: EtcdProcess) -> EtcdMesosError | None:
         refused = process.raft.state.users and not self._world.options.etcd_user
         return EtcdMesosError("etcdserver: user name is empty") if refused else None
 
     def look(self) -> tuple[int, Users]:
         """The member's revision and users.  Raises Missed and other EtcdMesosErrors."""
         process = self._connected()
-        failure = self._ended if process is None else self._no_access(process)
-        if failure is not None:
+        if process is None:
+            assert self._ended is not None
             self._world.observer.log.disturbed()
-            raise failure
-        assert process is not None
+            raise self._ended
         self.applied(process)  # it may have received the leader's snapshot
         state = process.raft.state
         return state.revision, Users(state.users_revision, state.users)
@@ -111,7 +107,10 @@ class Watch:
         process = self._process
         if process is None or not process.running or is_silent(self._world, self._party, self._url):
             self._end(EtcdMesosError("the connection was cut"))
-        return process if self._ended is None else None
+        if process is None or self._ended is not None:
+            return None
+        self._world.observer.log.watched(process)
+        return process
 
     def _send_soon(self) -> None:
         if not self._sending:
@@ -124,8 +123,8 @@ class Watch:
         if process is None:
             return
         state, now = process.raft.state, UNIX_START + self._clock.now
-        if self._sent + 1 < state.compacted:
-            self._end(Missed(f"revision {self._sent + 1} is compacted"))
+        if self._sent < state.compacted:
+            self._end(Missed(f"the member has compacted its history to {state.compacted}"))
             return
         written = state.written_after(self._sent)
         self._sent = max(self._sent, state.revision)

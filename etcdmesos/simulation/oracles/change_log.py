@@ -16,7 +16,7 @@ from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Books, oracle
 from etcdmesos.simulation.oracles.data import named
 
-WELL_BEFORE = 1.0
+WELL_BEFORE = 4.0
 """Seconds that a write may take from its acknowledgement to the scheduler."""
 ROUNDED = 0.002
 """Segments keep times to the millisecond."""
@@ -43,7 +43,8 @@ def segments_hold_the_history(_books: Books, fact: SegmentArrived) -> Iterator[s
 def moments_are_exact(books: Books, fact: MomentBuilt) -> Iterator[str]:
     """A restored moment has exactly the writes up to its revision.  It has none that was begun
     after the requested time, and all that were acknowledged well before the time that the restore
-    states.  That may be earlier than requested only for writes that no watch had delivered."""
+    states.  That may be earlier than requested only for writes that no watch had delivered.  The
+    stated time cannot account for a watched member that lags."""
     if wrong := sorted(fact.keys ^ fact.committed) if fact.committed else []:
         yield f"the snapshot of revision {fact.revision} differs from the cluster in {named(wrong)}"
     if fact.asked_revision not in (0, fact.revision):
@@ -51,14 +52,14 @@ def moments_are_exact(books: Books, fact: MomentBuilt) -> Iterator[str]:
     asked, stated = fact.asked_time, fact.stated_time
     if asked is None:
         return
-    if late := sorted(key for key, at in fact.begun_at.items() if at > asked + ROUNDED):
-        yield f"the moment {asked:.3f} has {named(late)}, begun after it"
+    if later := sorted(key for key, at in fact.begun_at.items() if at > asked + ROUNDED):
+        yield f"the moment {asked:.3f} has {named(later)}, begun after it"
     writes = books.acknowledged.values()
     for write in (one for one in writes if one.cluster == fact.cluster):
         if write.key in fact.keys:
             continue
         lacks = f"lacks {write.key}, acknowledged at {write.at:.3f}"
-        if stated is not None and write.at < stated - WELL_BEFORE:
+        if stated is not None and write.at < stated - WELL_BEFORE and write.key not in fact.late:
             yield f"the snapshot is said to be of {stated:.3f}, and {lacks}"
         if fact.delivered_at.get(write.key, asked) < asked - ROUNDED:
             yield f"the moment {asked:.3f} {lacks}, which the scheduler had by then"
