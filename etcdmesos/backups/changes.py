@@ -90,6 +90,9 @@ class Segment:
     revisions: Sequence[Revision] = ()
     users: tuple[tuple[float, Users], ...] = ()
     """Since when the users have been in which state, oldest first."""
+    unwatched: tuple[tuple[float, float], ...] = ()
+    """From when to when no member answered, if revisions arrived afterwards.  Those may have been
+    written at any time in between."""
 
 
 class Missed(EtcdMesosError):
@@ -116,6 +119,7 @@ def encode(segment: Segment) -> bytes:
         "cluster_id": segment.cluster_id,
         "file": segment.extent.file,
         "users": [[at, *users] for at, users in segment.users],
+        "unwatched": segment.unwatched,
     }
     parts = [json.dumps(header).encode(), b"\n"]
     for _, at, changes, leases in segment.revisions:
@@ -140,11 +144,14 @@ def decode(data: bytes, cluster_id: str, extent: Extent) -> Segment:
         if (header["cluster_id"], header["file"]) != (cluster_id, extent.file):
             raise BadSegment("is damaged: it holds another segment")
         users = tuple((float(at), Users(int(n), bool(on))) for at, n, on in header["users"])
+        unwatched = tuple((float(a), float(b)) for a, b in header.get("unwatched", ()))
         offsets = _offsets(data, start, extent.last - extent.after)
     except (ValueError, KeyError, TypeError, RecursionError, struct.error):
         raise BadSegment("is damaged: it cannot be read") from None
     revisions = _Stored(data, range(extent.after + 1, extent.last + 1), offsets)
-    return Segment(cluster_id=cluster_id, extent=extent, revisions=revisions, users=users)
+    return Segment(
+        cluster_id=cluster_id, extent=extent, revisions=revisions, users=users, unwatched=unwatched
+    )
 
 
 def _offsets(data: bytes, at: int, count: int) -> list[int]:

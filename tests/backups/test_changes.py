@@ -33,7 +33,9 @@ def segments(draw):
         after=after, last=after + count, since=1.001, until=99.999, closed=draw(st.booleans())
     )
     users = ((1.0, Users(3, True)),)
-    return Segment(cluster_id="c1", extent=extent, revisions=revisions, users=users)
+    return Segment(
+        cluster_id="c1", extent=extent, revisions=revisions, users=users, unwatched=((2.0, 5.0),)
+    )
 
 
 @given(segments())

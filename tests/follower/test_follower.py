@@ -15,6 +15,8 @@ from etcdmesos.adapters.backups.target import DirectoryTarget, TargetFailed
 from etcdmesos.adapters.backups.timeline import Timeline
 from etcdmesos.backups.changes import Change, Missed, Revision, Users
 from etcdmesos.backups.manifest import Catalogue
+from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.source import Source
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.follower.controller import BACKLOG, MOST_SEGMENTS, controller
 from etcdmesos.follower.model import Follower, RequestBackup, Situation, Watched
@@ -333,3 +335,15 @@ def test_segments_are_encrypted_for_the_public_keys(tmp_path):
     assert site.restorable(keys=age.PrivateKeys(read=lambda: [str(key)])) == site.etcd.revision
     with pytest.raises(age.NoKey):
         site.restorable()
+
+
+def test_a_moment_in_an_outage_shows_the_earlier_time_that_it_restores(site):
+    site.run(10, writes_per_tick=1)
+    site.etcd.up, seen, cut_at = False, site.etcd.revision, site.unix_time()
+    site.run(30, writes_per_tick=1)
+    site.etcd.up = True
+    site.run(20, writes_per_tick=1)
+    route = site.timeline().route(Source(at=Moment(time=cut_at + 20)))
+    assert route.revision == seen
+    assert route.at <= cut_at + 0.01
+    assert site.timeline().route(Source(at=Moment(time=cut_at + 35))).at == cut_at + 35

@@ -15,6 +15,9 @@ from etcdmesos.backups.changes import Extent, Revision, Segment, Users
 from etcdmesos.follower.model import SEGMENT_BYTES, TailState
 
 TAIL_BYTES = 64 * 1024 * 1024
+UNWATCHED = 2.5
+"""The member is asked every second.  After so many seconds without an answer, a revision may be
+much older than its arrival."""
 _TICK = 0.001
 """Segments' times are kept to the millisecond."""
 
@@ -35,6 +38,7 @@ class Tail:
         """Where the next segment begins."""
         self._unstored_bytes = 0
         self._users: list[tuple[float, Users]] = []
+        self._unwatched: deque[tuple[float, float]] = deque()
 
     def add(self, revisions: Sequence[Revision]) -> None:
         """Append those that continue it."""
@@ -44,6 +48,8 @@ class Tail:
                     continue
                 if revision.at < self._until:  # the clock was set back
                     revision = revision._replace(at=self._until)
+                elif revision.at > self._until + UNWATCHED:
+                    self._unwatched.append((self._until, revision.at))
                 self._revisions.append(revision)
                 self._last, self._until, size = revision.number, revision.at, revision.size
                 self._bytes += size
@@ -59,6 +65,8 @@ class Tail:
             self._stored, self._stored_until = oldest.number, oldest.at
             self._unstored_bytes -= size
         self._users = list(self._users_between(self._since, float("inf")))
+        if self._unwatched and self._unwatched[0][1] <= self._since:
+            self._unwatched.popleft()
 
     def confirm(self, revision: int, users: Users, at: float) -> None:
         """A member that was asked at `at` had this revision and these users."""
@@ -119,9 +127,12 @@ class Tail:
             until=round(until, 3),
             closed=closed,
         )
-        users = self._users_between(since, until)
         return Segment(
-            cluster_id=self.cluster_id, extent=extent, revisions=tuple(revisions), users=users
+            cluster_id=self.cluster_id,
+            extent=extent,
+            revisions=tuple(revisions),
+            users=self._users_between(since, until),
+            unwatched=tuple(one for one in self._unwatched if since < one[1] <= until),
         )
 
     def _users_between(self, since: float, until: float) -> tuple[tuple[float, Users], ...]:

@@ -282,11 +282,12 @@ class Timeline:
         sound = [*self._sound([one for one in across if one[0].after < one[0].last])]
         for segment in sound:
             arrived = sum(revision.at <= at for revision in segment.revisions)
-            found = max(found, (segment.extent.after + arrived, at))
+            known = next((since for since, until in segment.unwatched if since < at < until), at)
+            found = max(found, (segment.extent.after + arrived, known))
         for extent, _ in across:
             if extent.after == extent.last:
                 found = max(found, (extent.last, at))
-        if across and found[1] < at:  # all that cover the moment are damaged
+        if across and not sound and found[1] < at:  # all that cover the moment are damaged
             first = min(extent for extent, _ in across)
             self._any_sound(across, first.after, first.since)
         return found
