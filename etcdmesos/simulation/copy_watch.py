@@ -131,7 +131,9 @@ class CopyWatch:
         """A command has left a scheduler."""
         order = orders.decode(command.data) if isinstance(command, c.SendMessage) else None
         if isinstance(order, orders.Seed) and order.token not in self._choices:
-            self._choices[order.token] = self.census()
+            census = self.census()
+            logged = tuple(self._with_the_log())
+            self._choices[order.token] = evolve(census, copies=(*census.copies, *logged))
         for task in command.tasks if isinstance(command, c.Launch) else ():
             if (token := MemberSpec.from_json(task.data).token) not in self._launched:
                 self._launched.append(token)
@@ -277,16 +279,36 @@ class CopyWatch:
         return data.cluster_id in current and self._members.lists(data.cluster_id, data.member_id)
 
     def _copies(self) -> Iterator[f.Copy]:
+        return (copy for copy, _ in self._copies_by_cluster())
+
+    def _copies_by_cluster(self) -> Iterator[tuple[f.Copy, int]]:
         for stored in (*self._on_disks(), *self._destroyed):
             sound = not _has_wrong_values(stored.data)
             if sound and self._in_use(stored.data) and self._can_be_found(stored):
-                yield self._copy(stored)
+                yield self._copy(stored), stored.data.cluster_id
         storage = self._world.storage
         if storage is None:
             return
         for name, snapshot in storage.snapshots().items():
             if taken_at(name) - UNIX_START < self._forgotten_since:
-                yield self._at(BACKUPS, f"the backup {name}", frozenset(snapshot.state.keys))
+                keys = frozenset(snapshot.state.keys)
+                yield self._at(BACKUPS, f"the backup {name}", keys), snapshot.cluster_id
+
+    def _with_the_log(self) -> Iterator[f.Copy]:
+        """Each copy as far as the change log continues it.  The stored log needs the target."""
+        if not self._world.options.change_log_interval:
+            return
+        log, target = self._world.observer.log, self.reach.absence(BACKUPS)
+        for copy, cluster in self._copies_by_cluster():
+            keys = log.extended(copy.keys, hexadecimal(cluster), stored=False)
+            yield evolve(copy, name=f"{copy.name} with the scheduler's change log", keys=keys)
+            yield evolve(
+                copy,
+                name=f"{copy.name} with the stored change log",
+                keys=log.extended(copy.keys, hexadecimal(cluster), stored=True),
+                reachable=copy.reachable and not target.lasts,
+                away=max(copy.away, target.seconds),
+            )
 
     def _copy(self, stored: _Stored) -> f.Copy:
         """A member holds only what it knows to be committed: no seed gets more from it."""

@@ -24,11 +24,18 @@ from etcdmesos.executor.commands import (
     RestoreSeed,
     RunCopy,
     SaveSnapshot,
+    WriteExtended,
 )
-from etcdmesos.executor.events import CopyRead, LogRead, SeedRestored, SnapshotSaved
+from etcdmesos.executor.events import (
+    CopyRead,
+    LogRead,
+    SeedRestored,
+    SnapshotExtended,
+    SnapshotSaved,
+)
 from etcdmesos.executor.model import LogEnd
 from etcdmesos.protocol.orders import SavedSnapshot
-from etcdmesos.simulation.backups.upload import download
+from etcdmesos.simulation.backups.upload import download, download_changes
 from etcdmesos.simulation.etcd.data_directory import (
     DataDirectory,
     OfflineFailure,
@@ -92,6 +99,7 @@ class ReseedPort:
         ReadLog,
         RunCopy,
         FetchSnapshot,
+        WriteExtended,
         RestoreSeed,
         PutBack,
         RemoveKept,
@@ -127,6 +135,8 @@ class ReseedPort:
                 self._work(command, self._run_copy(command))
             case FetchSnapshot():
                 self._work(command, self._fetch(command))
+            case WriteExtended():
+                self._work(command, self._extend(command))
             case RestoreSeed():
                 self._work(command, self._restore(command))
             case PutBack():
@@ -261,6 +271,20 @@ class ReseedPort:
         kept = self.keep(command.path, snapshot, 0)
         saved = evolve(kept, size=command.size, revision=command.revision)
         self.tell(SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved))
+
+    def _extend(self, command: WriteExtended) -> Iterator[float]:
+        yield self._takes(_READING)
+        assert self._storage is not None, "a change log is offered where there is none"
+        order, party, go_on = command.order, self._host.name, self._still_wanted
+        written = yield from download_changes(order, self._storage, party, go_on)
+        own = self._host.disk.read(self._path(command.snapshot.path))
+        if not isinstance(own, Snapshot):
+            raise OfflineFailure(f"{command.snapshot.path} cannot be read")
+        if list(written) != list(range(own.revision + 1, order.revision + 1)):
+            raise OfflineFailure(f"the change log broke off before revision {order.revision}")
+        extended = evolve(own, state=own.state.moved_to(order.revision, written))
+        saved = self.keep(command.path, extended, command.snapshot.applied_index)
+        self.tell(SnapshotExtended(snapshot=saved))
 
     def _restore(self, command: RestoreSeed) -> Iterator[float]:
         yield self._takes(_FETCHING)

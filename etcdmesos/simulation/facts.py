@@ -46,6 +46,7 @@ __all__ = [
     "Obeyed",
     "RecordReplaced",
     "Released",
+    "ReopenForced",
     "SandboxCollected",
     "SchedulerStarted",
     "SegmentArrived",
@@ -508,10 +509,17 @@ class MomentBuilt(Fact):
     """When a client sent each of its keys."""
     delivered_at: Mapping[str, float] = {}
     """By key, when a watch last handed it to a scheduler."""
+    closed: bool = False
+    """The restore says that no write is missing, as the cluster was closed."""
     late: frozenset[str] = frozenset()
     """The keys that a watched member lacked for a second or more after they were committed."""
     logged: Mapping[int, str] = {}
     """If the end of the log was requested: the keys in sound segments that continue `backup`."""
+
+
+@frozen(kw_only=True)
+class ReopenForced(Fact):
+    """The operator orders `reopen -force`, which may leave the closed mark at the target."""
 
 
 @frozen(kw_only=True)

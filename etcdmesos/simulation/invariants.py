@@ -115,7 +115,7 @@ class Invariant(enum.Enum):
         write up to it and none after it. A restore of the newest backup, and a reseed, lose no
         write that the log has. No segment is deleted that the newest backup needs. Once faults
         stop, every acknowledged write becomes restorable. An undisturbed follower stores few empty
-        segments and requests few backups.""",
+        segments and requests few backups. A log that is marked as closed lacks no write.""",
     )
     SERVING = (
         "14",

@@ -53,6 +53,8 @@ class LogWatch:
         self.watches: list[Watch] = []
         self._history: defaultdict[str, dict[int, str]] = defaultdict(dict)
         """By cluster and revision, the key that was written."""
+        self._began_at: dict[str, int] = {}
+        """By cluster, its first revision."""
         self._committed_at: dict[str, float] = {}
         self._late: set[str] = set()
         self._delivered: dict[str, float] = {}
@@ -72,7 +74,8 @@ class LogWatch:
         if not self._world.options.change_log_interval:
             return
         state, history = process.raft.state, self._history[hexadecimal(process.cluster_id)]
-        if not history:
+        if hexadecimal(process.cluster_id) not in self._began_at:
+            self._began_at[hexadecimal(process.cluster_id)] = state.revision
             history.update(state.written_after(0))
         if entry.kind is Kind.PUT and (key := entry.data[0]) in state.keys:
             history[state.keys[key]] = key
@@ -140,7 +143,7 @@ class LogWatch:
         """The backup of the newest cluster that has most, even if a fault has damaged it since."""
         taken = self._storage.counted()
         order = self._world.books.data.position
-        ours = [one for one in taken if one[0].cluster_id in self._history and not one[0].leftover]
+        ours = [one for one in taken if one[0].cluster_id in self._began_at and not one[0].leftover]
         return max(ours, key=lambda one: (order(one[0].cluster_id), one[1].revision), default=None)
 
     def _restorable(self, filed: Iterable[Filed]) -> set[str]:
@@ -155,6 +158,16 @@ class LogWatch:
         """The undamaged segments beside backups that count and are whole."""
         folders = {one.name + LOG for one in self._storage.sound_ones()}
         return [one.segment for one in self._storage.segments.sound() if one.folder in folders]
+
+    def extended(self, keys: frozenset[str], cluster: str, *, stored: bool) -> frozenset[str]:
+        """The keys of a copy of that cluster's data, and those that continue them in the acting
+        scheduler's memory; if `stored`, also at the target."""
+        port = self._world.scheduler.change_log
+        recent = port.following.recent() if port is not None else None
+        segments = [*(self._readable() if stored else ()), *([recent] if recent else ())]
+        revision = max((at for at, key in self._history[cluster].items() if key in keys), default=0)
+        revision = max(revision, self._began_at.get(cluster, 0))
+        return keys.union(continued(revision, segments, cluster).values())
 
     # What is made of it
 
@@ -183,6 +196,7 @@ class LogWatch:
                 stated_time=_virtual(point.taken_at) if point.moment is not None else None,
                 begun_at={key: sent_at[key] for key in snapshot.state.keys if key in sent_at},
                 delivered_at=dict(self._delivered),
+                closed=point.closed,
                 late=frozenset(self._late),
                 logged=continued(taken.revision, self._readable(), base.cluster_id)
                 if to_the_end and not base.leftover

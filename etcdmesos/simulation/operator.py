@@ -45,7 +45,7 @@ from etcdmesos.simulation.etcd import EtcdClient, EtcdProcess
 from etcdmesos.simulation.etcd.members import hexadecimal
 from etcdmesos.simulation.etcd.options import Version
 from etcdmesos.simulation.etcd.world import Alarm
-from etcdmesos.simulation.facts import NAMESAKE
+from etcdmesos.simulation.facts import NAMESAKE, ReopenForced
 from etcdmesos.simulation.mesos.options import FrameworkInfo
 from etcdmesos.simulation.network import address_of
 from etcdmesos.statemachine.step import Event
@@ -151,6 +151,7 @@ RESTORE_WAITED_FOR = {
     Code.RESTORE_GIVEN_UP,
 }
 REBUILD_WAITED_FOR = {Code.FRAMEWORK_NAME_TAKEN, Code.RECORD_OUTDATED, Code.CLUSTER_EXISTED}
+REOPEN_ATTEMPTS = 10
 NEAR = (-5.0, -0.2, 0.0, 0.2, 1.5, 5.0, 30.0)
 """Seconds from a write to the moments that an operator goes back to."""
 AGAIN = 5.0
@@ -322,6 +323,23 @@ class Operator:
         assert storage is not None
         library = Library(TargetFrom(storage, PARTY), CLUSTER, lambda: storage.unix_time)
         return find_moment(world, world.observer.log.newest_wanted(at), library)[0]
+
+    def close(self) -> None:
+        """`POST /close`, whatever comes of it."""
+        self._asked += 1
+        self._world.scheduler.post(e.CloseAsked(number=self._asked))
+
+    def reopen(self, attempts: int = 0) -> None:
+        """From now on `POST /reopen` whenever the cluster is closed; at last with force."""
+        world, model = self._world, self._world.scheduler.model
+        closed = model is not None and model.record.closure is not None
+        world.clock.call_after(LOOKS_EVERY, self.reopen, attempts + 1 if closed else 0)
+        if not closed:
+            return
+        if force := attempts >= REOPEN_ATTEMPTS:
+            world.see(ReopenForced())
+        self._asked += 1
+        world.scheduler.post(e.ReopenAsked(number=self._asked, force=force))
 
     def restorable(self) -> tuple[Manifest, ...]:
         """The backups that could be restored: those that `backup verify` finds whole, oldest first.

@@ -14,6 +14,7 @@ from attrs import define, evolve, field
 from etcdmesos.adapters.etcd.gateway import GatewayError
 from etcdmesos.cluster.state.commands import (
     AddLearner,
+    AllowWrites,
     Defragment,
     DisarmAlarm,
     FindOutsiders,
@@ -24,6 +25,7 @@ from etcdmesos.cluster.state.commands import (
     ProbeProgress,
     PromoteLearner,
     RemoveMember,
+    StopWrites,
 )
 from etcdmesos.cluster.state.events import (
     MemberDefragmented,
@@ -31,6 +33,7 @@ from etcdmesos.cluster.state.events import (
     MembersListed,
     OutsidersFound,
     ProgressMade,
+    WritesStopped,
 )
 from etcdmesos.cluster.state.views import Defragmented
 from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember, MemberHealth, MemberList
@@ -71,6 +74,8 @@ class EtcdPort:
         FindOutsiders,
         Defragment,
         DisarmAlarm,
+        StopWrites,
+        AllowWrites,
         HashMembers,
     )
 
@@ -96,6 +101,8 @@ class EtcdPort:
             find_outsiders(self._patient, command, self._post)
         elif isinstance(command, Defragment):
             self._defragment(command)
+        elif isinstance(command, StopWrites):
+            self._stop_writes(command)
         elif isinstance(command, HashMembers):
             Hashing(evolve(self._client, timeout=command.seconds), command, self._post).go_on()
         else:
@@ -132,6 +139,21 @@ class EtcdPort:
         ask = partial(self._patient.status, command.client_url, self._told(command, done))
         self._client.network.clock.call_after(DEFRAGMENTS_FOR, ask)
 
+    def _stop_writes(self, command: StopWrites) -> None:
+        """Raise the alarm, then ask the same member for its revision."""
+        told = self._told(
+            command, lambda h: WritesStopped(cluster_id=h.cluster_id, revision=h.revision)
+        )
+
+        def raised(answer: Any) -> None:
+            if isinstance(answer, GatewayError):
+                told(answer)
+            else:
+                self._patient.status(command.client_url, told)
+
+        alarm = Alarm(command.alarm.member_id, command.alarm.kind)
+        self._patient.arm(command.client_url, alarm, raised)
+
     def _progressed(self, command: ProbeProgress) -> Callable[[Any], Event]:
         token = TOKEN if self._user else ""
         return lambda _: ProgressMade(member=command.member, user_token=token)
@@ -146,7 +168,7 @@ class EtcdPort:
             self._patient.move_leader(command.client_url, command.id, done)
         elif isinstance(command, RemoveMember):
             self._patient.remove_member(command.client_url, command.id, done)
-        elif isinstance(command, DisarmAlarm):
+        elif isinstance(command, DisarmAlarm | AllowWrites):
             alarm = Alarm(command.alarm.member_id, command.alarm.kind)
             self._patient.disarm(command.client_url, alarm, done)
         else:
@@ -154,7 +176,7 @@ class EtcdPort:
 
     def _told(self, command: Command, event: Callable[[Any], Event]) -> Callable[[Any], None]:
         """Posts `event` of an answer, and what is known when there is none."""
-        changes = isinstance(command, RECONFIGURES)
+        changes = isinstance(command, (*RECONFIGURES, StopWrites, AllowWrites))
 
         def tell(answer: Any) -> None:
             if not isinstance(answer, GatewayError):

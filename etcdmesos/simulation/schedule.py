@@ -193,7 +193,7 @@ def _at_rest(world: World) -> bool:
         return False
     if settled.lost_majority and outsiders(model.record):
         return False  # the operator may declare them dead a moment after they have ended
-    if settled.leaders != 1:
+    if settled.leaders != 1 or model.record.closure is not None:
         return False
     if (log := world.observer.log.at_rest()) is not None and unstored(world.books, log):
         return False

@@ -24,7 +24,13 @@ from etcdmesos.executor.commands import InstallCertificate, MakeKey
 from etcdmesos.executor.events import KeyMade
 from etcdmesos.follower.model import ReadChanges
 from etcdmesos.simulation import facts as f
-from etcdmesos.simulation.backups.ports import BackupPort, ChangeLogPort, Process, RestorePort
+from etcdmesos.simulation.backups.ports import (
+    BackupPort,
+    ChangeLogPort,
+    ChangesPort,
+    Process,
+    RestorePort,
+)
 from etcdmesos.simulation.backups.storage import UNIX_START
 from etcdmesos.simulation.clock import Clock, ProcessClock
 from etcdmesos.simulation.core_host import CoreHost
@@ -165,7 +171,8 @@ class SchedulerHost(Supervised[Model, Record]):
             self.change_log = ChangeLogPort(process)
             core.attach(self.change_log)
             core.attach(BackupPort(process))
-            core.attach(RestorePort(process, self.change_log.following.recent))
+            for port in (RestorePort, ChangesPort):
+                core.attach(port(process, self.change_log.following.recent))
         for mesos_port in world.mesos_ports(self.host.name, core.post):
             core.attach(mesos_port)
         return core

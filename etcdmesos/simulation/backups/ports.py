@@ -7,26 +7,35 @@ one moment of the time that it takes, so a process that dies has done all or not
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from attrs import evolve, frozen
+from attrs import define, evolve
 
 from etcdmesos.adapters.backups.library import BackupPort as RealPort
 from etcdmesos.adapters.backups.library import Library, carry_out
 from etcdmesos.adapters.backups.target import SHORT, TargetFailed
-from etcdmesos.backups.changes import Segment
+from etcdmesos.adapters.restore.changes import found_at_target, found_in_memory, published_revisions
+from etcdmesos.backups.changes import Revision, Segment
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state.commands import (
     CheckBackup,
+    FindChanges,
+    FindStoredChanges,
+    PublishChanges,
     PublishSnapshot,
     UnpublishSnapshot,
     VerifyBackup,
 )
-from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged, SnapshotPublished
+from etcdmesos.cluster.state.events import (
+    BackupChecked,
+    BackupDamaged,
+    ChangesPublished,
+    SnapshotPublished,
+)
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.follower.model import OpenLog, ReadChanges, StoreSegment
 from etcdmesos.simulation.backups.rebuild import find_moment
@@ -41,7 +50,7 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Eve
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["BackupPort", "ChangeLogPort", "Process", "RestorePort"]
+__all__ = ["BackupPort", "ChangeLogPort", "ChangesPort", "Process", "RestorePort"]
 
 _TALKING = (0.01, 0.3)
 _READING = (0.1, 3.0)
@@ -52,15 +61,33 @@ _MEMBER_TIMEOUT = 5.0
 _KEY_BITS = 64
 
 
-@frozen
+@define
 class Process:
-    """The scheduler process that a port belongs to."""
+    """The scheduler process that a port belongs to.  It lends one thing at a time."""
 
     world: World
     clock: ProcessClock
     party: str
     post: Post[Event]
     framework_id: Callable[[], str]
+    _lent: str = ""
+
+    def lend(self, name: str, seconds: float, **content: Any) -> str:
+        """The address of a Loan with this content."""
+        storage = self.world.storage
+        assert storage is not None
+        self.end_loan()
+        key = storage.random.getrandbits(_KEY_BITS)
+        self._lent = f"http://{self.party}:12300/restore/{key:016x}"
+        until = storage.clock.now + seconds
+        loan = Loan(name=name, lender=self.party, until=until, clock=self.clock, **content)
+        storage.loans[self._lent] = loan
+        return self._lent
+
+    def end_loan(self) -> None:
+        """Make the last address invalid."""
+        assert self.world.storage is not None
+        self.world.storage.loans.pop(self._lent, None)
 
 
 class _TargetPort:
@@ -179,6 +206,44 @@ class ChangeLogPort(_TargetPort):
         return self.following.carry_out(command)
 
 
+class ChangesPort(_TargetPort):
+    """For the revisions that a reseed adds to a survivor.  Only a search at the target waits for
+    the target."""
+
+    carries_out: tuple[type, ...] = (FindChanges, FindStoredChanges, PublishChanges)
+    reads = (FindStoredChanges,)
+
+    def __init__(self, process: Process, recent: Callable[[], Segment | None]) -> None:
+        """`recent` gives the part of the change log that is in memory."""
+        super().__init__(process)
+        self._recent = recent
+
+    def submit(self, command: Command, /) -> None:
+        """Begin it."""
+        event: Event
+        if isinstance(command, FindChanges):
+            event = found_in_memory(command, self._recent())
+        elif isinstance(command, PublishChanges):
+            url = self._process.lend("", command.seconds, revisions=partial(self._read, command))
+            event = ChangesPublished(after=command.after, last=command.last, url=url)
+        else:
+            super().submit(command)
+            return
+        self._clock.call_after(_TALKING[0], self._process.post, event)
+
+    def _answer(self, command: Command) -> Event:
+        assert isinstance(command, FindStoredChanges)
+        return found_at_target(command, self._open(), self._recent())
+
+    def _read(self, command: PublishChanges) -> Iterable[Revision]:
+        return published_revisions(command, self._open, self._recent())
+
+    def _open(self) -> Library:
+        if self._storage.stalled or self._storage.cutting:
+            raise TargetFailed("the connection was cut")
+        return self._library
+
+
 class RestorePort(_TargetPort):
     """For the backup that is restored: found, read back, and lent, one at a time."""
 
@@ -189,18 +254,22 @@ class RestorePort(_TargetPort):
         """`recent` gives the part of the change log that is in memory."""
         super().__init__(process)
         self._recent = recent
-        self._lent = ""
         self._made: tuple[Point, Snapshot] | None = None
+
+    def submit(self, command: Command, /) -> None:
+        """An address is made invalid at once."""
+        if isinstance(command, UnpublishSnapshot):
+            self._process.end_loan()
+        super().submit(command)
 
     def close(self) -> None:
         super().close()
-        self._storage.loans.pop(self._lent, None)
+        self._process.end_loan()
 
     def _answer(self, command: Command) -> Event:
         if isinstance(command, PublishSnapshot):
             return self._lend(command)
         if isinstance(command, UnpublishSnapshot):
-            self._storage.loans.pop(self._lent, None)
             return CommandDone(command=command)
         assert isinstance(command, CheckBackup)
         return self._check(command)
@@ -215,15 +284,9 @@ class RestorePort(_TargetPort):
         return answer
 
     def _lend(self, command: PublishSnapshot) -> Event:
-        storage, party = self._storage, self._process.party
         point, made = self._moved(command) if command.point.moment else (command.point, None)
-        storage.loans.pop(self._lent, None)
-        self._lent = f"http://{party}:12300/restore/{storage.random.getrandbits(_KEY_BITS):016x}"
-        until = storage.clock.now + command.seconds
-        storage.loans[self._lent] = Loan(
-            name=point.name, lender=party, until=until, clock=self._clock, made=made
-        )
-        return SnapshotPublished(point=point, url=self._lent)
+        url = self._process.lend(point.name, command.seconds, made=made)
+        return SnapshotPublished(point=point, url=url)
 
     def _moved(self, command: PublishSnapshot) -> tuple[Point, Snapshot]:
         """The snapshot of a moment.  If another scheduler has checked it, it is made again."""

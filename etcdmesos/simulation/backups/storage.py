@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from random import Random
 from typing import Protocol
@@ -18,6 +18,7 @@ from attrs import define, field, frozen
 
 from etcdmesos.adapters.backups.library import taken_at
 from etcdmesos.adapters.backups.target import NotThere, TargetFailed
+from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.manifest import (
     MANIFEST,
     SNAPSHOT,
@@ -71,6 +72,8 @@ class Loan:
     """Of the scheduler's process."""
     made: Snapshot | None = None
     """What the scheduler has made of the backup with the change log, and lends instead."""
+    revisions: Callable[[], Iterable[Revision]] | None = None
+    """Reads the revisions of the change log that it lends instead."""
 
 
 @lru_cache(maxsize=1024)

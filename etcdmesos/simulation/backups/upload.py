@@ -15,9 +15,12 @@ from attrs import define, evolve
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.etcd.gateway import GatewayError
 from etcdmesos.backups.manifest import SNAPSHOT
+from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.executor.commands import FetchSnapshot, SendBackup, StopBackup
 from etcdmesos.executor.events import BackupMoved, BackupSent
+from etcdmesos.protocol.orders import ExtendSnapshot
+from etcdmesos.simulation.backups.segments import keys_in
 from etcdmesos.simulation.backups.storage import PARTY, Loan, Storage, Taken
 from etcdmesos.simulation.etcd.data_directory import OfflineFailure, Snapshot
 from etcdmesos.simulation.etcd.process import EtcdProcess
@@ -29,7 +32,7 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Eve
 if TYPE_CHECKING:
     from etcdmesos.simulation.executor_host import ExecutorHosts
 
-__all__ = ["NoUploadPort", "UploadPort", "download"]
+__all__ = ["NoUploadPort", "UploadPort", "download", "download_changes"]
 
 
 SNAPSHOT_WITHIN = 20.0
@@ -231,6 +234,25 @@ def download(
 
     `go_on` ends it by raising.  Raises OfflineFailure.
     """
+    loan = yield from _transfer(command, storage, party, go_on)
+    return _whole(command, storage, loan)
+
+
+def download_changes(
+    order: ExtendSnapshot, storage: Storage, party: str, go_on: Callable[[], None]
+) -> Generator[float, None, dict[int, str]]:
+    """The same for revisions of the change log; returns the key of each."""
+    loan = yield from _transfer(order, storage, party, go_on)
+    assert loan.revisions is not None
+    try:
+        return keys_in(loan.revisions())
+    except EtcdMesosError as error:
+        raise OfflineFailure(f"the scheduler answered 502: {error}") from error
+
+
+def _transfer(
+    command: FetchSnapshot | ExtendSnapshot, storage: Storage, party: str, go_on: Callable[[], None]
+) -> Generator[float, None, Loan]:
     ends_at, idle = storage.clock.now + command.seconds, 0.0
     left, begun = storage.random.uniform(*_SECONDS), False
     while True:
@@ -245,7 +267,7 @@ def download(
             idle, begun, left = 0.0, True, left - _PIECE
             if left <= 0.0:
                 storage.loans.pop(command.url, None)  # fetched whole, it is void
-                return _whole(command, storage, loan)
+                return loan
         elif (idle := idle + _PIECE) >= command.idle_seconds:
             raise OfflineFailure(f"fetching the backup: nothing came for {idle:g} s")
 
@@ -256,9 +278,11 @@ _CUT = "fetching the backup: the connection was cut"
 
 def _flows(storage: Storage, loan: Loan, party: str) -> bool:
     """Whether anything comes at this moment.  Raises OfflineFailure when nothing more will."""
+    near = storage.network.connected(party, loan.lender)
+    if loan.revisions is not None:  # those in the scheduler's memory need no target
+        return near and not loan.clock.stopped
     if storage.refusing or storage.cutting:
         raise OfflineFailure("the scheduler answered 502: the target refuses it")
-    near = storage.network.connected(party, loan.lender)
     try:
         storage.reach(loan.lender)
     except TargetFailed:

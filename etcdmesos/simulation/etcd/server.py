@@ -89,6 +89,7 @@ class Server:
             "hash": self._hash,
             "move_leader": self._move_leader,
             "alarms": self._alarms,
+            "arm": self._arm,
             "disarm": self._disarm,
             "switch_users": self._switch_users,
             "told_health": self._told_health,
@@ -376,6 +377,9 @@ class Server:
 
     def _alarms(self, exchange: Exchange) -> None:
         self.propose_for(exchange, Kind.ALARM, ("list", 0, ""))
+
+    def _arm(self, exchange: Exchange, member: int, alarm: str) -> None:
+        self.propose_for(exchange, Kind.ALARM, ("activate", member, alarm))
 
     def _disarm(self, exchange: Exchange, member: int, alarm: str) -> None:
         self.propose_for(exchange, Kind.ALARM, ("deactivate", member, alarm))

@@ -294,6 +294,10 @@ class EtcdClient:
         """The raised alarms: a raft proposal, so there is no answer without quorum."""
         self._call(url, Request("alarms"), done, _alarms)
 
+    def arm(self, url: str, alarm: Alarm, done: Done[tuple[Alarm, ...]]) -> None:
+        """Raise an alarm; all that are raised."""
+        self._call(url, Request("arm", (int(alarm.member_id, 16), alarm.name)), done, _alarms)
+
     def disarm(self, url: str, alarm: Alarm, done: Done[tuple[Alarm, ...]]) -> None:
         """Take an alarm back; those that were."""
         arguments = (int(alarm.member_id, 16), alarm.name)

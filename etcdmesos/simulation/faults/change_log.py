@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING
 
 from attrs import frozen
 
+from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.backups.moment import Moment
 from etcdmesos.simulation.backups.storage import PARTY
 from etcdmesos.simulation.etcd.log import Kind
@@ -16,6 +18,7 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 GROUP = "change_log"
+FETCHES = 12
 NOTICED_AFTER = 15.0
 """Seconds until an operator has seen that all members are dead."""
 
@@ -83,6 +86,29 @@ class SegmentRots(Fault):
         world.say(PARTY, f"{filed.folder}/{filed.file} is damaged")
         if self.pick % 3 == 0:
             kill_everybody(world, 0.0)
+
+
+@frozen(kw_only=True)
+class OperatorCloses(Fault):
+    """The operator closes the cluster for a move, and later reopens it.  Meanwhile the other site
+    fetches the end of the change log again and again."""
+
+    group = GROUP
+
+    def available(self, world: World) -> bool:
+        once = self.name not in world.faults_injected
+        return once and world.storage is not None and world.scheduler.running
+
+    def inject(self, world: World) -> None:
+        world.operator.close()
+        seconds = self.seconds + 2 * world.options.change_log_interval
+        world.clock.call_after(seconds, world.operator.reopen)
+        for number in range(FETCHES):
+            world.clock.call_after(2 * seconds * number / FETCHES, self._fetch, world)
+
+    def _fetch(self, world: World) -> None:
+        with contextlib.suppress(TargetFailed):
+            world.operator.fetch()
 
 
 @frozen(kw_only=True)

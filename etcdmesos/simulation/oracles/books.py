@@ -345,6 +345,10 @@ def _segment_arrived(books: Books, fact: f.SegmentArrived) -> None:
         books.log.empty_at.setdefault(fact.backup, []).append(fact.now)
 
 
+def _reopen_forced(books: Books, _: f.ReopenForced) -> None:
+    books.log.forced_open = True
+
+
 def _moment_built(books: Books, fact: f.MomentBuilt) -> None:
     books.log.built[fact.sha256] = fact
 
@@ -376,6 +380,7 @@ _NOTES: dict[type[f.Fact], Callable[[Books, Any], None]] = {
     f.BackupRemoved: _backup_removed,
     f.DataRestored: _restored,
     f.SegmentArrived: _segment_arrived,
+    f.ReopenForced: _reopen_forced,
     f.MomentBuilt: _moment_built,
 }
 

@@ -72,6 +72,17 @@ def restores_reach_the_end_of_the_log(_books: Books, fact: MomentBuilt) -> Itera
         yield f"{fact.backup} is restored up to {fact.revision}, and its log has {named(lost)}"
 
 
+@oracle(Invariant.CHANGE_LOG, MomentBuilt)
+def closed_logs_are_complete(books: Books, fact: MomentBuilt) -> Iterator[str]:
+    """A restore that says that the cluster was closed has every write that the cluster has
+    acknowledged, unless the operator has reopened it by force."""
+    if not fact.closed or books.log.forced_open:
+        return
+    ours = (one.key for one in books.acknowledged.values() if one.cluster == fact.cluster)
+    if lost := [key for key in ours if key not in fact.keys]:
+        yield f"the cluster is said to be closed at {fact.revision}, and acknowledged {named(lost)}"
+
+
 @oracle(Invariant.CHANGE_LOG, SegmentsRemoved)
 def needed_segments_stay(_books: Books, fact: SegmentsRemoved) -> Iterator[str]:
     """No segment is deleted that the newest backup needs to reach the end of the log."""

@@ -283,9 +283,15 @@ def one_leads(_books: Books, fact: Settled) -> Iterator[str]:
 
 ORDERED_IN = {
     orders.TakeSnapshot: (ReseedStage.MEASURING,),
-    orders.Hold: (ReseedStage.HOLDING, ReseedStage.COPYING, ReseedStage.SEEDING),
+    orders.Hold: (
+        ReseedStage.HOLDING,
+        ReseedStage.COPYING,
+        ReseedStage.EXTENDING,
+        ReseedStage.SEEDING,
+    ),
     orders.MeasureCopy: (ReseedStage.COPYING,),
     orders.FetchBackup: (ReseedStage.COPYING,),
+    orders.ExtendSnapshot: (ReseedStage.EXTENDING,),
     orders.Seed: (ReseedStage.SEEDING,),
     orders.Release: (ReseedStage.RELEASING,),
 }
@@ -315,7 +321,9 @@ def orders_are_on_record(books: Books, fact: Released) -> Iterator[str]:
     if reseed.stage not in ORDERED_IN[type(order)]:
         yield f"{named}, and {reseed.stage.value} is on record"
     owner = record.owner(order.task_id)
-    alone = isinstance(order, orders.Seed | orders.MeasureCopy | orders.FetchBackup)
+    alone = isinstance(
+        order, orders.Seed | orders.MeasureCopy | orders.FetchBackup | orders.ExtendSnapshot
+    )
     if owner is None or (alone and owner.name != reseed.seed):
         yield f"{named} for {order.task_id}, and {reseed.seed or 'nobody'} is on record as the seed"
     if isinstance(order, orders.Seed) and order.token != record.token_of(order.generation):

@@ -166,6 +166,7 @@ class LogBooks:
     empty_at: dict[str, list[float]] = field(factory=dict)
     """By backup, when segments without a write arrived in its folder."""
     backed_up_at: list[float] = field(factory=list)
+    forced_open: bool = False
     built: dict[str, MomentBuilt] = field(factory=dict)
     """By SHA-256, the snapshots that were made for restores."""
 
