@@ -347,3 +347,10 @@ def test_a_moment_in_an_outage_shows_the_earlier_time_that_it_restores(site):
     assert route.revision == seen
     assert route.at <= cut_at + 0.01
     assert site.timeline().route(Source(at=Moment(time=cut_at + 35))).at == cut_at + 35
+
+
+def test_a_closing_cluster_requests_backups_often_but_not_without_a_pause(site):
+    site.obliges, site.closed_at = False, site.etcd.revision
+    site.etcd.users = Users(2, True)
+    site.run(60)
+    assert 10 <= site.requests <= 13
