@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from etcdmesos.backups.changes import Segment
 from etcdmesos.backups.manifest import LOG, Manifest, origin_in, origin_of
-from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
@@ -182,7 +182,7 @@ class LogWatch:
         base, taken = next(one for one in self._storage.counted() if one[0].name == point.name)
         snapshot, history = made or taken, self._history[base.cluster_id]
         sent_at = self._world.workload.sent_at
-        to_the_end = source.at == Moment() or (source.at is None and source.newest)
+        to_the_end = source.at == END or (source.at is None and source.newest and command.with_log)
         self._world.see(
             f.MomentBuilt(
                 backup=base.name,

@@ -294,6 +294,7 @@ class Operator:
 
     def back_up(self) -> None:
         """`POST /backup`, whatever comes of it."""
+        self._world.observer.log.disturbed()
         self._asked += 1
         self._world.scheduler.post(BackupAsked(number=self._asked))
 

@@ -17,7 +17,7 @@ from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted import PlantedBug, registered
 from etcdmesos.simulation.schedule import Outcome, settle
 from etcdmesos.simulation.world import World
-from tests.simulation import corruption_moments, data_losses, plain_moments
+from tests.simulation import corruption_moments, data_losses, log_moments, plain_moments
 from tests.simulation.disk_moments import all_disks_are_full, etcds_crash_in_turn
 from tests.simulation.leftover_moments import a_partition_heals
 from tests.simulation.mesos_moments import (
@@ -192,6 +192,16 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "never_confirms_a_difference": corruption_moments.a_value_changes,
     "trusts_the_first_hash": corruption_moments.a_value_changes,
     "trusts_the_name_in_the_alarm": corruption_moments.the_alarm_names_a_sound_member,
+    "deletes_the_log_with_a_newer_backup": log_moments.backups_follow_each_other,
+    "every_log_is_too_long": log_moments.nothing_goes_wrong,
+    "goes_on_after_a_gap": log_moments.the_history_is_compacted_meanwhile,
+    "renumbers_what_it_reads": log_moments.the_leader_moves,
+    "reopens_before_the_mark_is_gone": log_moments.the_target_is_away_at_a_reopening,
+    "reseeds_without_the_log": log_moments.the_survivor_lags,
+    "restores_the_snapshot_alone": log_moments.all_data_is_lost,
+    "rounds_moments_down": log_moments.every_second_is_fetched,
+    "rounds_moments_up": log_moments.every_second_is_fetched,
+    "stores_empty_segments_all_the_time": log_moments.nothing_goes_wrong,
     "acts_after_suspension": plain_moments.a_member_dies_while_zookeeper_is_away,
     "kicks_the_other_off": plain_moments.a_replaced_scheduler_wakes_up,
     "reconciles_once": plain_moments.agents_are_slow_to_find_a_new_master,

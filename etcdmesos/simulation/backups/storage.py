@@ -348,8 +348,8 @@ class TargetFrom:
 
     def delete_folder(self, folder: str) -> None:
         self.storage.reach(self.party)
+        self.storage.watcher.folder_removed(folder)
         if folder in self.storage.segments.files:
-            self.storage.watcher.folder_removed(folder)
             self.storage.segments.remove_folder(folder)
             self.storage.answer()
 

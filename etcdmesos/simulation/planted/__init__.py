@@ -5,6 +5,7 @@ Nothing in here is reached by the product.
 
 from etcdmesos.simulation.planted import (  # noqa: F401 - their bugs register themselves
     bootstraps,
+    change_log,
     corruption,
     executors,
     intents,

@@ -7,15 +7,19 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
+from etcdmesos.backups.moment import Moment
 from etcdmesos.cluster.state.record import Record, Step
+from etcdmesos.simulation.backups.storage import UNIX_START
+from etcdmesos.simulation.faults.change_log import OperatorCloses
 from etcdmesos.simulation.faults.operations import MembersRolledOn
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.options import Options
 
 if TYPE_CHECKING:
+    from etcdmesos.simulation.executor_host import ExecutorHost
     from etcdmesos.simulation.world import World
 
-__all__ = ["OPERATIONS", "Operation", "lose_data"]
+__all__ = ["LOGGED", "OPERATIONS", "Operation", "lose_all_but_one_that_lags", "lose_data"]
 
 PLAIN = Options(
     seed=1,
@@ -31,6 +35,7 @@ PLAIN = Options(
 )
 """Short timeouts and few probes make a case cheap."""
 BACKED_UP = evolve(PLAIN, backup_interval=1800.0, restore_automatic=True, restore_answered=True)
+LOGGED = evolve(BACKED_UP, change_log_interval=10.0)
 ON_VOLUMES = evolve(BACKED_UP, agents=3, volume_size=4096.0, one_volume_per_agent=True)
 
 
@@ -50,9 +55,34 @@ class Operation:
 def lose_data(world: World, count: int) -> None:
     """Delete the data of so many members, and kill their containers."""
     for executor in world.executors.running[:count]:
-        assert executor.etcd is not None
-        executor.container.host.disk.delete(executor.etcd.options.data_directory)
-        executor.kill()
+        _lose(executor)
+
+
+def _lose(executor: ExecutorHost) -> None:
+    assert executor.etcd is not None
+    executor.container.host.disk.delete(executor.etcd.options.data_directory)
+    executor.kill()
+
+
+def lose_all_but_one_that_lags(world: World) -> None:
+    """One follower misses some writes.  Then the others lose their data."""
+    members = [one for one in world.executors.running if one.etcd is not None]
+    lagging = next(one for one in members if one.etcd and one.etcd.raft.leadership is None)
+    others = [one for one in members if one is not lagging]
+    for other in others:
+        world.network.cut(lagging.container.host.name, other.container.host.name)
+    enough = world.workload.acknowledged + 3
+    world.clock.run_while(lambda: world.workload.acknowledged < enough, world.clock.now + 60.0)
+    world.run(1.0)
+    for other in others:
+        _lose(other)
+    world.network.heal_all()
+
+
+def _restore_at(world: World) -> None:
+    world.run(2 * LOGGED.change_log_interval)
+    at = Moment(time=UNIX_START + world.clock.now - 1.5 * LOGGED.change_log_interval)
+    world.operator.restore(over_living=True, at=at)
 
 
 def _restore_over_living(world: World) -> None:
@@ -90,6 +120,10 @@ def _defragmented(world: World, _record: Record) -> bool:
     return model is not None and model.defrag is not None and not model.defrag.under_way
 
 
+def _reopened(world: World, record: Record) -> bool:
+    return "closed" in world.books.phases and record.closure is None
+
+
 def _backed_up_again(world: World, record: Record) -> bool:
     backups = world.operator.restorable()
     return sum(backup.cluster_id == record.cluster_id for backup in backups) > 1
@@ -117,6 +151,12 @@ OPERATIONS: Mapping[str, Operation] = {
     "restore": Operation(ON_VOLUMES, lambda world: lose_data(world, 3), _has_grown, repeats=True),
     "restore-over-living": Operation(BACKED_UP, _restore_over_living, _has_grown, repeats=True),
     "restore-from": Operation(evolve(BACKED_UP, restore_from=True), None, _has_grown, repeats=True),
+    "reseed-with-log": Operation(LOGGED, lose_all_but_one_that_lags, _has_grown, repeats=True),
+    "restore-with-log": Operation(
+        LOGGED, lambda world: lose_data(world, 3), _has_grown, repeats=True
+    ),
+    "restore-at": Operation(LOGGED, _restore_at, _has_grown, repeats=True),
+    "close": Operation(LOGGED, OperatorCloses(pick=0, seconds=0.0).inject, _reopened),
     "adopt": Operation(
         evolve(PLAIN, outsiders=3), None, lambda _, r: _external(r) == 2, repeats=True
     ),

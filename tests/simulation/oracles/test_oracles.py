@@ -16,6 +16,7 @@ from etcdmesos.simulation.oracles import registered
 from etcdmesos.statemachine.step import Step
 from tests.simulation.oracles import (
     backed_up,
+    change_logs,
     copies,
     corruptions,
     leaderships,
@@ -376,6 +377,7 @@ _ROOMS = (
     corruptions,
     reseedings,
     backed_up,
+    change_logs,
     restorings,
     on_volumes,
     operations,
@@ -386,6 +388,12 @@ CASES |= {
     name: Case(keeps=keeps, breaks=breaks, says=says)
     for name, (keeps, breaks, says) in _MORE.items()
 }
+CASES["backups_are_not_endless"] = Case(
+    keeps=change_logs.backups(0.0, 10.0, 20.0, 1900.0),
+    breaks=change_logs.backups(10.0, 20.0, 30.0, 40.0),
+    says="4 backups are taken within 30 s",
+    settings=change_logs.LOGGED,
+)
 
 
 @pytest.mark.parametrize("name", [one.name for one in registered()])

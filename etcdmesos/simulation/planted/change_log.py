@@ -1,0 +1,126 @@
+"""Planted bugs in the change log: in what is stored, and in what is made of it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from attrs import evolve
+
+from etcdmesos.adapters.backups.change_log import ChangeLog
+from etcdmesos.adapters.backups.following import Following
+from etcdmesos.adapters.restore.checking import checked
+from etcdmesos.backups.changes import Revision
+from etcdmesos.backups.moment import Moment
+from etcdmesos.cluster.closing import stages as closing
+from etcdmesos.cluster.safety import change_log
+from etcdmesos.cluster.state.commands import CheckBackup
+from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
+from etcdmesos.follower import controller as follower
+from etcdmesos.follower.model import OpenLog, ReadChanges
+from etcdmesos.simulation.options import Cores, real_cores
+from etcdmesos.simulation.planted.registry import planted, replacing
+from etcdmesos.statemachine.step import Event
+
+A_LITTLE = 3.0
+"""Seconds."""
+
+
+@planted("segments_hold_the_history")
+def renumbers_what_it_reads() -> Cores:
+    """A new watch begins one revision early, and the repeated one is taken for the next."""
+
+    class Renumbering(Following):
+        def __init__(self, start_watch: Any, *others: Any, **named: Any) -> None:
+            def start(command: ReadChanges, after: int, take: Callable[..., None]) -> Any:
+                def renumbered(revisions: Sequence[Revision]) -> None:
+                    take([one._replace(number=one.number + 1) for one in revisions])
+
+                early = after > 1
+                return start_watch(command, after - early, renumbered if early else take)
+
+            super().__init__(start, *others, **named)
+
+    return evolve(real_cores(), following=Renumbering)
+
+
+def _asking(change: Callable[[CheckBackup], CheckBackup]) -> Cores:
+    """The real cores, but what is looked for is not what was asked for."""
+
+    def check(command: CheckBackup, *others: Any, **named: Any) -> BackupChecked | BackupDamaged:
+        return evolve(checked(change(command), *others, **named), source=command.source)
+
+    return evolve(real_cores(), checked=check)
+
+
+def _shifted(seconds: float) -> Cores:
+    def change(command: CheckBackup) -> CheckBackup:
+        at = command.source.at
+        if at is None or not at.time or at.revision:
+            return command
+        return evolve(command, source=evolve(command.source, at=Moment(time=at.time + seconds)))
+
+    return _asking(change)
+
+
+@planted("moments_are_exact")
+def rounds_moments_up() -> Cores:
+    """A moment is rounded up by some seconds, so the mistake that was to be undone is restored."""
+    return _shifted(A_LITTLE)
+
+
+@planted("moments_are_exact")
+def rounds_moments_down() -> Cores:
+    """A moment is rounded down by some seconds, although the log has the writes in between."""
+    return _shifted(-A_LITTLE)
+
+
+@planted("restores_reach_the_end_of_the_log")
+def restores_the_snapshot_alone() -> Cores:
+    """A lost cluster is restored from its newest backup, without the log."""
+    return _asking(lambda command: evolve(command, with_log=False))
+
+
+@planted("acknowledged_writes_are_kept")
+def reseeds_without_the_log() -> Cores:
+    """A reseed takes the survivor as it is, although the scheduler has newer writes in memory."""
+    return replacing(real_cores(), change_log, applies=lambda *_: False)
+
+
+@planted("needed_segments_stay")
+def deletes_the_log_with_a_newer_backup() -> Cores:
+    """A backup's log is deleted when the next backup counts, together with the writes that were
+    stored while that one was taken."""
+
+    class Deleting(Following):
+        def _open(self, command: OpenLog, log: ChangeLog) -> Event:
+            for older in command.backups[1:]:
+                log.delete(older.name)
+            return super()._open(command, log)
+
+    return evolve(real_cores(), following=Deleting)
+
+
+@planted("the_log_has_no_silent_hole")
+def goes_on_after_a_gap() -> Cores:
+    """After a compaction the watch starts again at the newest revision, without a new backup."""
+    return replacing(real_cores(), follower, why_backup=lambda *_, **__: "")
+
+
+@planted("idle_clusters_store_little")
+def stores_empty_segments_all_the_time() -> Cores:
+    """A segment is stored at every interval, whether there are writes or not."""
+    return replacing(real_cores(), follower, IDLE_EVERY=10.0)
+
+
+@planted("backups_are_not_endless")
+def every_log_is_too_long() -> Cores:
+    """The limit of a log's length is reached with its first segment, so each backup leads to the
+    next one."""
+    return replacing(real_cores(), follower, MOST_SEGMENTS=1)
+
+
+@planted("closed_logs_are_complete")
+def reopens_before_the_mark_is_gone() -> Cores:
+    """Writes are allowed again while the target still says that the cluster is closed."""
+    return replacing(real_cores(), closing, unmarked=lambda _: True)

@@ -1,0 +1,48 @@
+"""The real cores get through the change log's rare moments, and lose no write in them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from etcdmesos.cluster.state.events import BackupChecked
+from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.world import World
+from tests.simulation import log_moments
+from tests.simulation.worst_moments import durable
+
+
+@pytest.mark.parametrize("story", log_moments.ALL, ids=lambda story: story.__name__)
+def test_every_acknowledged_write_is_kept(story: Callable[[], World]) -> None:
+    world = story()
+    settle(world)
+    _, served = world.observer.copies.served()
+    assert served is not None
+    assert world.books.acknowledged.keys() <= served
+    assert world.books.checks["the_log_has_no_silent_hole"] == 1
+
+
+def test_a_reseed_takes_the_last_writes_from_the_log() -> None:
+    assert durable(log_moments.the_survivor_lags()).reseeds[-1].recovered > 0
+
+
+def test_segments_are_deleted_with_their_backups() -> None:
+    slow = {"probe_interval": 120.0, "write_pause": 60.0, "change_log_interval": 240.0}
+    world = log_moments.followed(**slow, backup_interval=900.0, backup_keep=1, ping_timeout=15.0)
+    assert world.storage is not None
+    world.run(600.0)
+    (first,) = world.storage.segments.files
+    world.run(4200.0)
+    settle(world)
+    assert first not in world.storage.segments.files
+
+
+def test_the_target_has_every_write_within_the_interval() -> None:
+    world = log_moments.followed(probe_interval=0.5)
+    for _ in range(4):
+        newest = max(write.revision for write in world.books.acknowledged.values())
+        world.run(log_moments.INTERVAL)
+        fetched = world.operator.fetch()
+        assert isinstance(fetched, BackupChecked)
+        assert fetched.point.revision >= newest
