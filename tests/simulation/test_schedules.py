@@ -169,9 +169,11 @@ def test_every_fault_can_happen_and_heals(kind: type[Fault]) -> None:
     """Alone in a healthy cluster of three, it leaves a world that can exist and that ends well."""
     size = 4096.0 if kind.group == "volumes" else 0.0
     outsiders = 3 if kind.group in ("outsiders", "flags") else 0
-    world = World(Options(seed=1, backup_interval=60.0, volume_size=size, outsiders=outsiders))
+    logged = 10.0 if kind.group == "change_log" else 0.0
+    options = Options(seed=1, backup_interval=60.0, volume_size=size, outsiders=outsiders)
+    world = World(evolve(options, change_log_interval=logged))
     world.start()
-    world.run(10.0)
+    world.run(10.0 + logged)
     masters.schedule(world, "of-somebody-else")  # so there is one to be posted again
     fault = kind(pick=8, seconds=5.0)
     assert fault.available(world)
