@@ -28,6 +28,7 @@ from etcdmesos.simulation.oracles.restore_books import (
     BackupBooks,
     LogBooks,
     RestoreBooks,
+    is_regular,
 )
 from etcdmesos.simulation.oracles.told import RECONFIGURES, Told, hear
 
@@ -324,7 +325,8 @@ def _moved(books: Books, fact: f.DataMoved) -> None:
 
 
 def _backup_counts(books: Books, fact: f.BackupCounts) -> None:
-    books.log.backed_up_at.append(fact.now)
+    if is_regular(fact.manifest):
+        books.log.backed_up_at.append(fact.now)
     if fact.sound:
         books.restores.counting[fact.manifest.name] = fact.manifest
     if fact.manifest.survivor:

@@ -15,6 +15,7 @@ from etcdmesos.simulation.facts import (
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Books, oracle
 from etcdmesos.simulation.oracles.data import named
+from etcdmesos.simulation.oracles.restore_books import is_regular
 
 WELL_BEFORE = 4.0
 """Seconds that a write may take from its acknowledgement to the scheduler."""
@@ -120,7 +121,7 @@ def idle_clusters_store_little(books: Books, fact: SegmentArrived) -> Iterator[s
 def backups_are_not_endless(books: Books, fact: BackupCounts) -> Iterator[str]:
     """Unless something disturbs the follower, it does not request one backup after the other."""
     settings = books.settings.backups
-    if settings is None or not settings.change_log_interval:
+    if settings is None or not settings.change_log_interval or not is_regular(fact.manifest):
         return
     since = max(fact.calm_since, fact.now - settings.interval)
     earlier = [at for at in books.log.backed_up_at if at > since]

@@ -23,6 +23,7 @@ __all__ = [
     "LogBooks",
     "RestoreBooks",
     "backup_order",
+    "is_regular",
     "under_way",
 ]
 
@@ -169,6 +170,11 @@ class LogBooks:
     forced_open: bool = False
     built: dict[str, MomentBuilt] = field(factory=dict)
     """By SHA-256, the snapshots that were made for restores."""
+
+
+def is_regular(backup: Manifest) -> bool:
+    """Whether it is of a serving cluster, as those are that the change log follows."""
+    return not (backup.survivor or backup.leftover)
 
 
 def backup_order(command: Command) -> orders.Backup | None:
