@@ -449,7 +449,7 @@ def take_set_back_asked(context: Context) -> Context:
     if isinstance(source, str):
         return refused(context, source)
     said = f"sets the cluster back to {source}, once that was checked and the cluster backed up"
-    if source.newest and source.at is None:
+    if source.newest and source.at is None and model.settings.change_log:
         said += f"; {SNAPSHOT_ALONE}"
     return accepted(setting_back.begin(context, source, older=older), said)
 
