@@ -133,13 +133,13 @@ def outside_the_log(model: Model, source: Source, now: float) -> str:
     else:
         # If a segment is missing between two runs, the restore port names it.
         ends = [found[-1].until, tail.until if tail else 0.0, *(run.until for run in runs)]
-        end = model.unix_time(now) + CLOCK_SKEW if live else max(ends)
+        end = max(*ends, model.unix_time(now)) + CLOCK_SKEW if live else max(ends)
         possible = not at.time or min(one.since for one in found) <= at.time <= end
     return "" if possible else f"{at} cannot be restored: {described(found)}"
 
 
 CLOCK_SKEW = 5.0
-"""Seconds by which this host's clock may have been set forward since the scheduler started."""
+"""Seconds by which the operator's clock may be ahead.  The restore port decides on those."""
 
 
 def _all_logs_listed(model: Model) -> bool:
