@@ -25,7 +25,8 @@ def close(client: AdminClient, values: Values, output: Output) -> None:
     advice = "the cluster is not safe to move yet: run close again to keep waiting, or reopen"
     status = _wait(client, output, _closed, values["retry_for"], advice)
     closure = status["closure"]
-    source = f"{status['backups']['target'].rstrip('/')}/latest" if status["backups"] else ""
+    backups, cluster = status["backups"], status["cluster_name"]
+    source = f"{backups['target'].rstrip('/')}/{cluster}/latest" if backups else ""
     lines = [Line(closure["text"])]
     if source:
         lines.append(Line(f"start the scheduler at the other site with -restore-from={source}"))

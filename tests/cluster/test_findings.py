@@ -162,7 +162,7 @@ def test_a_restart_explains_elections() -> None:
 def test_the_names_never_change() -> None:
     """Tools of operators look for them."""
     assert {kind.value for kind in FindingKind} == {
-        *("dead", "out_of_reach", "silent", "starting", "learner", "no_leader"),
+        *("dead", "out_of_reach", "silent", "starting", "learner", "no_leader", "closed"),
         *("diverging_leaders", "term_flapping", "cluster_id_mismatch"),
         *("stuck_commit_index", "stuck_applied_index", "nospace", "corrupt", "backup", "no_access"),
         *("principal", "etcd_version", "quota", "record_exposed", "lost_writes", "certificate"),

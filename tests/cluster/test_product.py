@@ -418,7 +418,7 @@ IN_EACH_PHASE = (
     *("nothing known", "subscribed", "launched", "one served", "healthy", "taken in"),
     *("unreachable", "no quorum", "removing", "promoting", "measuring", "seeding", "paused"),
     *("paused without a member", "lost", "lost with a stray", "restore to be chosen"),
-    *("restore fetching", "uninstalling", "nothing to tear down"),
+    *("restore fetching", "uninstalling", "nothing to tear down", "closing", "closed"),
 )
 """Of the stories, two that lead to each phase."""
 

@@ -436,7 +436,7 @@ components:
               revision: {type: integer, description: Later writes are missing}
               former:
                 description: Whether the cluster of `-restore-from` was closed, so that no write is missing
-                enum: ["", closed, not closed]
+                enum: [closed, not closed]
               bump: {type: integer}
               highest_revision: {type: integer}
               why: {type: string}

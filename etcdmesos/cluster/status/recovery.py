@@ -403,7 +403,7 @@ def restore_stats(model: Model) -> dict[str, Any]:
         },
         "restores": [
             {
-                **asdict(one),
+                **asdict(one, filter=lambda field, value: field.name != "former" or bool(value)),
                 "at": iso(one.at),
                 "taken_at": iso(one.taken_at),
                 "past": list(one.past),

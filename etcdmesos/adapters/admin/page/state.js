@@ -26,7 +26,7 @@ export function urgency(status) {
 /** What the cluster is called: where clients fail, that counts for more than its phase. */
 export function named(status) {
   if (status.role === STANDBY) return STANDBY;
-  if (refusesWrites(status) && status.phase !== "closed") return "refuses writes";
+  if (refusesWrites(status)) return "refuses writes";
   if (!["degraded", "reconfiguring"].includes(status.phase) || urgency(status) !== "bad") return status.phase;
   return status.findings.some((finding) => finding.name === "no_quorum") ? "no quorum" : "does not serve";
 }
