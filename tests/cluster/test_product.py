@@ -25,7 +25,7 @@ from etcdmesos.cluster.status.why import why
 from etcdmesos.errors import IllegalEvent
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm, FoundCluster
-from etcdmesos.follower.model import TailState
+from etcdmesos.follower.model import FollowerCommand, TailState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Unavailability
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol.orders import ExecutorState, Report, SavedSnapshot, Sending, encode
@@ -406,7 +406,7 @@ def events_of(model: Model) -> Iterator[Event]:
 
 KINDS = {
     kind for kind in vars(c).values() if isinstance(kind, type) and issubclass(kind, Command)
-} | {LoadRecord, Exit}
+} | {LoadRecord, Exit, *FollowerCommand.__subclasses__()}
 IMPOSSIBLE = {
     (state, entry.trigger)
     for entry in make.CONTROLLER.chart.definition.impossible
