@@ -107,6 +107,8 @@ def main() -> None:
 def run(arguments: list[str]) -> int:
     """Run until told to stop; returns the exit status.  Raises EtcdMesosError."""
     values = flags.parse(arguments, os.environ)
+    # Children only exec.  With this on, gRPC restarts its threads in them, and may abort them.
+    os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
     log_to(flags.PROGRAM, values["log_dir"], values["log_format"])
     _say_where_threads_are(signal.SIGUSR1)
     idle = without_effect(flags.FLAGS, values, os.environ)
