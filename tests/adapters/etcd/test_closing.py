@@ -1,0 +1,72 @@
+"""The closing alarm on real etcd."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
+from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from etcdmesos.cluster.closing.alarm import closing_alarm
+from tests.real_etcd import PATIENCE, VERSIONS, EtcdCluster, EtcdProcess, etcd_cluster
+from tests.waiting import until
+
+pytestmark = [pytest.mark.real, pytest.mark.parametrize("version", VERSIONS)]
+
+KEY = {"key": "a2V5"}
+
+
+def restart(cluster: EtcdCluster, member: EtcdProcess) -> Gateway:
+    """Returns once it has applied all that was committed."""
+    member.kill()
+    initial = ",".join(f"{one.name}={one.peer_url}" for one in cluster.members)
+    member.start(initial, options=cluster.options)
+    gateway = Gateway(member.client_url, PATIENCE)
+    until(lambda: gateway.call("/v3/kv/range", KEY), "it serves", ignoring=(GatewayError,))
+    return gateway
+
+
+def test_a_member_that_was_down_rejects_every_kind_of_write(version: str, tmp_path: Path) -> None:
+    with etcd_cluster(version, 3, tmp_path) as cluster:
+        leader = cluster.leading()
+        away = next(one for one in cluster.members if one is not leader)
+        gateway = Gateway(leader.client_url, PATIENCE)
+        away.kill()
+        lease = gateway.call("/v3/lease/grant", {"TTL": 600})["ID"]
+        written = gateway.call("/v3/kv/put", {**KEY, "lease": lease})["header"]["revision"]
+        alarm = closing_alarm(gateway.status().cluster_id)
+        assert stop_writes(gateway, alarm).revision == int(written)
+
+        back = restart(cluster, away)
+        for path, request in (
+            ("/v3/kv/put", KEY),
+            ("/v3/kv/deleterange", KEY),
+            ("/v3/kv/txn", {"success": [{"request_delete_range": KEY}]}),
+            ("/v3/lease/revoke", {"ID": lease}),
+        ):
+            with pytest.raises(GatewayError, match="corrupt cluster"):
+                back.call(path, request)
+        health = stop_writes(back, alarm)
+        assert (health.revision, health.alarms) == (int(written), (alarm,))
+
+
+def test_rejected_writes_stay_rejected_after_reopening_and_a_restart(
+    version: str, tmp_path: Path
+) -> None:
+    """After a raft snapshot, a restart no longer replays the entry that raised the alarm."""
+    with etcd_cluster(version, 1, tmp_path, "--snapshot-count=10") as cluster:
+        (member,) = cluster.members
+        gateway = Gateway(member.client_url, PATIENCE)
+        alarm = closing_alarm(gateway.status().cluster_id)
+        revision = stop_writes(gateway, alarm).revision
+        for _ in range(22):
+            with pytest.raises(GatewayError, match="corrupt cluster"):
+                gateway.call("/v3/kv/put", KEY)
+        allow_writes(gateway, alarm)
+        gateway.defragment()  # commits the database, as etcd does every 100 ms
+
+        gateway = restart(cluster, member)
+        assert gateway.status().revision == revision
+        assert not gateway.call("/v3/auth/role/list", {}).get("roles")
+        gateway.call("/v3/kv/put", KEY)
