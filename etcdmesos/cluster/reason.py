@@ -460,7 +460,7 @@ class Code(enum.Enum):
         "etcd refuses writes, as it has the alarm of a closed cluster[, which cannot be disarmed "
         "({said}): run etcdctl alarm disarm as root]"
     )
-    CLOSING_NEEDS_QUORUM = "the cluster has no quorum, so its last revision cannot be proven"
+    CLOSING_NEEDS_QUORUM = "no quorum is known to serve, so the last revision cannot be proven"
 
     # Quorum is lost, and a new cluster may be started from a survivor
     QUORUM_LOST = "no quorum: writes have stopped since {since}"

@@ -10,6 +10,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from etcdmesos.adapters.certificates.identity import of_files
 from etcdmesos.certificates.contents import members_name
 from tests import real_zookeeper
@@ -48,6 +50,8 @@ class Site:
             f"-admin-token-file={token_file(self.folder)}",
             f"-etcd-credentials-file={self.folder}/root",
             "-etcd-option=bcrypt-cost=4",
+            "-probe-interval-seconds=2",
+            "-backup-drill-interval=0",
             *ca,
             *flags,
         )
@@ -132,8 +136,8 @@ def test_a_closed_cluster_moves_with_every_write_and_can_be_reopened(
         enable_users(version, ",".join(old.urls()), ROOT, *old.tls)
         until(old.window, "the change log has started")
         with Writers(old.urls(), user=ROOT, who=old.who) as writers, expiring_leases(old):
-            assert not old.ctl("close", "-dry-run")["refused"]
             writers.wait_for(100)
+            until(lambda: not old.ctl("close", "-dry-run")["refused"], "it can be closed")
             closed = old.ctl("close")
             assert max(writers.acknowledged).revision <= closed["revision"]
 
@@ -163,3 +167,9 @@ def test_a_closed_cluster_moves_with_every_write_and_can_be_reopened(
         old.ctl("wait", "healthy", "-timeout=80s")
         with old.client() as client:
             assert writers.missing(client) == []
+
+        # The command fails, whether or not the scheduler has noticed the target's failure yet.
+        (old.folder / "backups").rename(old.folder / "unmounted")
+        (old.folder / "backups").touch()
+        with pytest.raises(AssertionError, match="the backup (target is failing|failed)"):
+            old.ctl("close", "-retry-for=1s")
