@@ -9,7 +9,7 @@ from __future__ import annotations
 import socket
 import struct
 import time
-from collections.abc import Generator, Iterator, Mapping
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
@@ -220,14 +220,20 @@ class Message:
         """Raises StreamFailed."""
         self._numbers: dict[int, int] = {}
         self._texts: dict[int, list[bytes]] = {}
-        at = 0
+        at, size = 0, len(data)
         try:
-            while at < len(data):
-                key, at = varint(data, at)
-                value, at = varint(data, at)
+            while at < size:
+                key, value = data[at], data[at + 1]
+                if (key | value) < 0x80:
+                    at += 2
+                elif key < 0x80:
+                    value, at = varint(data, at + 1)
+                else:
+                    key, at = varint(data, at)
+                    value, at = varint(data, at)
                 if key & 7 == 0:
                     self._numbers[key >> 3] = value
-                elif key & 7 == 2 and at + value <= len(data):
+                elif key & 7 == 2 and at + value <= size:
                     self._texts.setdefault(key >> 3, []).append(data[at : at + value])
                     at += value
                 else:
@@ -243,9 +249,13 @@ class Message:
         """Empty if it is missing."""
         return self._texts.get(field, [b""])[-1]
 
+    def texts(self, field: int) -> Sequence[bytes]:
+        """All values of a repeated field."""
+        return self._texts.get(field, ())
+
     def parts(self, field: int) -> list[Message]:
         """The messages in a repeated field."""
-        return [Message(data) for data in self._texts.get(field, ())]
+        return [Message(data) for data in self.texts(field)]
 
 
 def encoded(fields: Mapping[int, int | bytes]) -> bytes:

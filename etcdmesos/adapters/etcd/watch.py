@@ -12,16 +12,16 @@ import threading
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from functools import partial
-from itertools import groupby
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.grpc_call import REFUSED, MessageTooLong, StreamFailed
 from etcdmesos.adapters.etcd.grpc_stream import batches
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within
 from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.etcd.watch_messages import Answers, Received, request_from
 from etcdmesos.adapters.http.client import Cancellation
-from etcdmesos.backups.changes import Change, Missed, Revision, Users
+from etcdmesos.backups.changes import Missed, Revision, Users
 from etcdmesos.errors import EtcdMesosError
 
 if TYPE_CHECKING:
@@ -38,9 +38,6 @@ STALL_SECONDS = 15.0
 _START_SECONDS = 5.0
 _LAST_REVISIONS_SECONDS = 0.5
 """How long a failed look waits for the revisions that have already arrived."""
-_UNSIGNED = 2**64 - 1
-_DELETE = 1
-"""The type of an event."""
 
 
 class WatchFailed(EtcdMesosError):
@@ -63,6 +60,7 @@ class Watch:
     ) -> None:
         """Returns at once."""
         self._client_url = client_url
+        self._answers = Answers(cluster_id)
         self._who = who
         self._take = take
         self._wall_clock = wall_clock
@@ -148,7 +146,7 @@ class Watch:
 
     def _follow(self, member: WatchedMember) -> None:
         """Ends only by raising."""
-        answers, stream = member.with_token(partial(self._open, member), _START_SECONDS)
+        answers, stream = member.with_token(self._open, _START_SECONDS)
         with contextlib.closing(stream):
             self._member = member
             self._started.set()
@@ -156,14 +154,12 @@ class Watch:
                 self._hand_over(member, answers)
                 answers = next(stream)
 
-    def _open(
-        self, member: WatchedMember, token: str
-    ) -> tuple[list[bytes], Generator[list[bytes], None, None]]:
+    def _open(self, token: str) -> tuple[list[bytes], Generator[list[bytes], None, None]]:
         """The first answers and the stream, once etcd has accepted the watch."""
         stream = batches(
             self._client_url,
             "/etcdserverpb.Watch/Watch",
-            member.watch_request(self._after),
+            request_from(self._after),
             first_within=_START_SECONDS,
             longest=MESSAGE_BYTES_MAX,
             user_token=token,
@@ -178,20 +174,20 @@ class Watch:
                 if not str(error).startswith(REFUSED):
                     raise
                 raise GatewayError(Outcome.REFUSED, str(error).removeprefix(REFUSED)) from error
-            self._events(member, answers[0])
+            self._answers.revisions(answers[0])
             unless_accepted.pop_all()
         return answers, stream
 
     def _hand_over(self, member: WatchedMember, answers: Sequence[bytes]) -> None:
         """Pass the revisions in `answers` to `take`, also those before a failure."""
-        at, found = self._wall_clock(), list[tuple[int, tuple[Change, ...], set[int]]]()
+        at, found = self._wall_clock(), list[Received]()
         try:
-            for revision in self._revisions(member, answers):
+            for revision in self._consecutive(answers):
                 found.append(revision)
         finally:
-            ttls = member.lease_ttls({lease for *_, leases in found for lease in leases})
+            ttls = member.lease_ttls({lease for _, _, leases in found for lease in leases})
             revisions = [
-                Revision(number, at, changes, tuple([(n & _UNSIGNED, ttls[n]) for n in leases]))
+                Revision(number, at, tuple(changes), tuple([(one, ttls[one]) for one in leases]))
                 for number, changes, leases in found
             ]
             with self._taking:
@@ -199,41 +195,18 @@ class Watch:
                     self._take(revisions)
                     self._last = revisions[-1].number
 
-    def _revisions(
-        self, member: WatchedMember, answers: Sequence[bytes]
-    ) -> Iterator[tuple[int, tuple[Change, ...], set[int]]]:
-        """Number, changes and leases of each.  etcd never splits a revision between answers."""
+    def _consecutive(self, answers: Sequence[bytes]) -> Iterator[Received]:
+        """etcd never splits a revision between answers."""
         last = self._last
         for answer in answers:
-            for number, events in groupby(self._events(member, answer), _revision_of):
+            for revision in self._answers.revisions(answer):
+                number = revision[0]
                 if number == last == self._after:
                     continue
                 if number != last + 1:
                     raise Missed(f"the member sent revision {number} instead of {last + 1}")
-                last, changes, leases = number, list[Change](), set[int]()
-                for event in events:
-                    entry, deleted = event.kv, event.type == _DELETE
-                    if deleted:
-                        entry.mod_revision = 0
-                    elif entry.lease:
-                        leases.add(entry.lease)
-                    changes.append(Change(deleted, entry.SerializeToString()))
-                yield number, tuple(changes), leases
-
-    def _events(self, member: WatchedMember, message: bytes) -> Any:
-        """Raises Missed and GatewayError."""
-        answer = member.watch_answer(message)
-        if answer.compact_revision:
-            raise Missed(f"the member has compacted its history to {answer.compact_revision}")
-        if answer.canceled:
-            reason = answer.cancel_reason.rpartition("desc = ")[2]
-            raise GatewayError(Outcome.REFUSED, reason or "the member cancelled the watch")
-        return answer.events
-
-
-def _revision_of(event: Any) -> int:
-    number: int = event.kv.mod_revision
-    return number
+                last = number
+                yield revision
 
 
 def _explained(error: EtcdMesosError, *, has_user: bool) -> EtcdMesosError:

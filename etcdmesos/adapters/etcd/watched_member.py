@@ -1,4 +1,4 @@
-"""A watch's messages, and what else it asks its member: the revision, the users and leases' TTLs.
+"""What a watch asks its member besides the events: the revision, the users and leases' TTLs.
 
 The gRPC calls share one connection.  None of them writes to the raft log.
 """
@@ -14,7 +14,6 @@ from itertools import islice
 from typing import Any, TypeVar
 
 import grpc
-from google.protobuf.message import DecodeError
 
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd import etcdrpc
@@ -22,6 +21,7 @@ from etcdmesos.adapters.etcd.client import client_of_one
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within, ask
 from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.etcd.watch_messages import OTHER_CLUSTER
 from etcdmesos.backups.changes import Users
 from etcdmesos.etcd.errors import lacks_access
 
@@ -55,24 +55,10 @@ class WatchedMember:
     def close(self) -> None:
         self._client.close()
 
-    def watch_request(self, start: int) -> bytes:
-        """The request for all keys from revision `start` on."""
-        every = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=start)
-        return bytes(rpc.WatchRequest(create_request=every).SerializeToString())
-
-    def watch_answer(self, message: bytes) -> Any:
-        """The WatchResponse in `message`.  Raises GatewayError."""
-        try:
-            answer = rpc.WatchResponse.FromString(message)
-        except DecodeError as error:
-            raise GatewayError(Outcome.NOT_ETCD, "the answer is not etcd's") from error
-        self._check(answer)
-        return answer
-
     def _check(self, answer: Any) -> None:
         """Raises GatewayError if the answer is from another cluster."""
         if answer.header.cluster_id != self._cluster_id:
-            raise GatewayError(Outcome.REFUSED, "another cluster answers at this address")
+            raise GatewayError(Outcome.REFUSED, OTHER_CLUSTER)
 
     def with_token(self, call: Callable[[str], T], seconds: float) -> T:
         """What `call` returns for the user's token.  Raises GatewayError."""
@@ -121,7 +107,7 @@ class WatchedMember:
         return False
 
     def lease_ttls(self, leases: Collection[int]) -> dict[int, int]:
-        """The granted TTL of each lease; 0 if it is gone or the leader does not answer in time."""
+        """The granted TTL by unsigned ID; 0 if the lease is gone or the leader is too slow."""
         ttls = {lease: self._ttls.get(lease, 0) for lease in leases}
         if not all(ttls.values()):
             within = Within.of(LEASE_SECONDS)
@@ -144,7 +130,8 @@ class WatchedMember:
         while (left := within.until - time.monotonic()) > 0 and (
             some := list(islice(unknown, _LEASES_AT_ONCE))
         ):
-            calls = [begin(rpc.LeaseTimeToLiveRequest(ID=one), left, metadata) for one in some]
+            signed = (int.from_bytes(one.to_bytes(8), signed=True) for one in some)
+            calls = [begin(rpc.LeaseTimeToLiveRequest(ID=one), left, metadata) for one in signed]
             for lease, call in zip(some, calls, strict=True):
                 if call.exception() is None:
                     self._check(call.result())
