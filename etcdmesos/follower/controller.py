@@ -325,9 +325,9 @@ def _store_at(model: Follower, tail: TailState, closed: bool, now: float) -> flo
 
 def request_backup(context: Context) -> Context:
     """Ask for a backup, unless one is under way, the gap may still be filled, or the log could not
-    go on from it anyway."""
+    go on from it anyway.  Until the cluster is seen to serve, the gap is not even tried."""
     model = context.model
-    if model.situation.member is None or model.situation.backing_up:
+    if model.situation.member is None or not model.situation.serving or model.situation.backing_up:
         return context
     if model.store_failure or _restarting(model):
         return context

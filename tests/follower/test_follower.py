@@ -77,6 +77,7 @@ class Site:
         self.folder, self.options, self.target = folder, options, Folder(folder)
         self.now, self.etcd, self.backups, self.requests = 0.0, Etcd("c1"), (), 0
         self.closed_at, self.obliges, self.following = 0, True, None
+        self.serving_from = 0.0
         self.start_scheduler()
 
     def unix_time(self):
@@ -122,7 +123,7 @@ class Site:
         situation = Situation(
             cluster_id=etcd.cluster_id,
             member=Watched(name="m", client_url="u", revision=etcd.revision) if etcd.up else None,
-            serving=etcd.up,
+            serving=etcd.up and self.now >= self.serving_from,
             backups=self.backups,
             base=next((one for one in self.backups if one.cluster_id == etcd.cluster_id), None),
             closed_at=self.closed_at,
@@ -222,6 +223,7 @@ def test_a_backup_does_not_need_the_folder_of_the_one_before(site):
 def test_the_next_scheduler_reads_what_the_last_one_had_not_stored(site):
     site.run(9, writes_per_tick=1)
     site.start_scheduler()
+    site.serving_from = site.now + 3  # members answer before a probe has shown a quorum
     site.write(500)
     site.run(10)
     assert site.restorable() == site.etcd.revision
