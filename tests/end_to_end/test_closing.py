@@ -171,5 +171,5 @@ def test_a_closed_cluster_moves_with_every_write_and_can_be_reopened(
         # The command fails, whether or not the scheduler has noticed the target's failure yet.
         (old.folder / "backups").rename(old.folder / "unmounted")
         (old.folder / "backups").touch()
-        with pytest.raises(AssertionError, match="the backup (target is failing|failed)"):
+        with pytest.raises(AssertionError, match=r"the backup (target is failing|failed)"):
             old.ctl("close", "-retry-for=1s")
