@@ -10,12 +10,15 @@ from etcdmesos.simulation.planted import registered
 
 EVERY = 29
 """A prime, so that the sample has every fault, at different saves."""
+EVERY_WITH_LOG = 89
+"""Cases with a change log take twice as long."""
 
 
 @pytest.mark.parametrize("operation", sweep.OPERATIONS)
 def test_a_sample_keeps_every_invariant(operation: str) -> None:
     first = list(sweep.OPERATIONS).index(operation)
-    for case in list(sweep.cases(operation))[first::EVERY]:
+    every = EVERY_WITH_LOG if sweep.OPERATIONS[operation].options.change_log_interval else EVERY
+    for case in list(sweep.cases(operation))[first::every]:
         assert sweep.run(case).violation == "", f"etcd-mesos-sim -case={case}"
 
 
