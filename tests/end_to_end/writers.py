@@ -63,6 +63,8 @@ class Writers:
         self.acknowledged: list[Write] = []
         self.ttls: dict[int, int] = {}
         """Of every lease that was granted, by its ID."""
+        self.lasting: list[int] = []
+        """The leases that are never revoked."""
         self._client = connected(client_urls, user, who)
         self._name = name
         self._pause = THREADS / rate
@@ -117,10 +119,11 @@ class Writers:
             return [do.delete(f"{own}queue/", range_end=f"{own}queue0")]
         if number % 10 == 0:
             ttl = 3600 + number % 997
-            leases.append(lease := self._client.lease(ttl).id)
+            lease = self._client.lease(ttl).id
             self.ttls[lease] = ttl
+            (leases if number % 20 else self.lasting).append(lease)
             return [do.put(f"{own}leased/{number}", "held", lease=lease)]
-        if number % 10 == 5 and len(leases) > 20:
+        if number % 10 == 5 and len(leases) > 10:
             self._client.revoke_lease(leases.pop(0))
         if number % 2:
             return [do.put(f"{own}queue/{number}", "x" * 100), do.put(f"{own}last", str(number))]
