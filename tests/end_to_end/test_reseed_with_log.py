@@ -1,0 +1,151 @@
+"""A majority is lost with its disks while the survivor lags: the change log has what it lacks.
+
+The cluster has TLS and users, and takes 200 writes a second.  The result is compared with what the
+clients were told, and with what the lost leader had.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from etcdmesos.backups.manifest import MANIFEST
+from tests.age_keys import Key
+from tests.end_to_end.reseeds import stopped
+from tests.end_to_end.schedulers import stand
+from tests.end_to_end.stand import destroy, etcd_process, executor_process, get, until
+from tests.end_to_end.test_change_log import ONLY_ROOT, ROOT, Cluster, State, check_leases, state_of
+from tests.end_to_end.writers import Writers, connected
+from tests.real_etcd import PATIENCE
+
+LAG = 1000
+"""Writes while the survivor is frozen.  It still gets the 512 messages that were on their way."""
+
+
+class Accident:
+    """One follower is to survive; clients use only the other two members."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        cluster.backup_with(ONLY_ROOT)
+        members = cluster.scheduler.stats()["members"]
+        self.survivor = next(one for one in members if not one["leader"])
+        self.doomed = [one for one in members if one is not self.survivor]
+        self.urls = [one["clientURL"] for one in self.doomed]
+
+    def writers(self) -> Writers:
+        return Writers(self.urls, user=ROOT, who=self.cluster.operator.shop)
+
+    def frozen(self) -> AbstractContextManager[None]:
+        return stopped(etcd_process(self.cluster.folder, self.survivor["name"]))
+
+    def state_at(self, revision: int) -> State:
+        with connected(self.urls, ROOT, self.cluster.operator.shop, PATIENCE) as client:
+            return state_of(client, revision)
+
+    def log(self) -> dict[str, Any]:
+        return dict(self.cluster.scheduler.stats()["backups"]["change_log"])
+
+    def lose_the_majority(self) -> None:
+        destroy(self.cluster.folder, *(one["name"] for one in self.doomed))
+
+    def _reseeded(self) -> tuple[dict[str, Any], int]:
+        """What is told of the reseed, and the newest revision that the follower reported before."""
+        followed = [0]
+
+        def reseeds() -> list[dict[str, Any]]:
+            said = self.cluster.scheduler.stats()
+            if said and not said["reseeds"]:
+                followed.append(said["backups"]["change_log"]["seen_revision"])
+            return list(said.get("reseeds", ()))
+
+        return until(reseeds, "the reseed")[0], max(followed)
+
+    def check(self, writers: Writers, seen: State, backup: str = "") -> None:
+        """`seen` is the lost cluster at a revision that the follower had seen."""
+        scheduler = self.cluster.scheduler
+        told, followed = self._reseeded()
+        who = self.cluster.operator.shop
+        with connected([self.survivor["clientURL"]], ROOT, who, PATIENCE) as client:
+            missing, found = writers.missing(client), state_of(client, 0)
+            check_leases(client, found, writers)
+            if not told["bump"]:  # which compacts the history
+                assert state_of(client, seen.revision) == seen
+        print(f"lost {len(missing)} of {len(writers.acknowledged)} writes; {told['text']}")
+        assert [one for one in missing if one.revision <= max(followed, seen.revision)] == []
+        assert missing == sorted(w for w in writers.acknowledged if w.revision > told["revision"])
+        assert all(
+            one in seen.entries for one in found.entries if one.mod_revision <= seen.revision
+        )
+
+        assert (told["member"], told["backup"]) == (self.survivor["name"], backup)
+        assert 0 < told["survivor_revision"] < seen.revision
+        assert told["recovered"] == told["revision"] - told["survivor_revision"]
+        assert "log_fault" not in told
+        assert f"{told['recovered']} more were recovered from the" in told["text"]
+        assert f"after revision {told['revision']} may be missing" in told["text"]
+        metric = f"etcd_mesos_last_reseed_recovered_revisions {told['recovered']}.0"
+        assert metric in get(scheduler.admin, "/metrics")[1]
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("version", ["3.4.23", pytest.param("3.5.30", marks=pytest.mark.long)])
+def test_writes_that_were_never_stored_are_recovered(tmp_path: Path, version: str) -> None:
+    """The backup target fails before the survivor freezes, and stays down."""
+    with stand(tmp_path) as here:
+        accident = Accident(Cluster(here, version, None))
+        with accident.writers() as writers:
+            writers.wait_for(50)
+            (tmp_path / "backups").rename(tmp_path / "unmounted")
+            (tmp_path / "backups").touch()
+            with accident.frozen():
+                last = writers.wait_for(LAG).revision
+                until(lambda: accident.log()["seen_revision"] >= last, "the log")
+                until(lambda: accident.log()["failure"], "the target fails")
+                seen = accident.state_at(accident.log()["seen_revision"])
+                accident.lose_the_majority()
+        accident.check(writers, seen)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("version", ["3.5.30", pytest.param("3.4.23", marks=pytest.mark.long)])
+def test_the_next_scheduler_recovers_the_stored_writes(tmp_path: Path, version: str) -> None:
+    """The scheduler is lost with the majority.  The segments are encrypted, and the extended
+    snapshot becomes the last backup of the lost cluster."""
+    with stand(tmp_path) as here:
+        accident = Accident(cluster := Cluster(here, version, Key.new()))
+        with accident.writers() as writers, accident.frozen():
+            last = writers.wait_for(LAG).revision
+            cluster.stored(last)
+            seen = accident.state_at(last)
+            cluster.scheduler.kill()
+            accident.lose_the_majority()
+        cluster.scheduler = here.scheduler(*cluster.operator.always)
+        accident.check(writers, seen)
+        revision = cluster.scheduler.stats()["reseeds"][0]["revision"]
+        until(lambda: revision in _survivors_in(tmp_path / "backups"), "the survivor's backup")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_a_backup_with_the_log_replaces_a_failed_extension(tmp_path: Path) -> None:
+    """A folder is in the place of the extended snapshot."""
+    with stand(tmp_path) as here:
+        accident = Accident(cluster := Cluster(here, "3.5.30", None))
+        sandbox = Path(f"/proc/{executor_process(tmp_path, accident.survivor['name'])}/cwd")
+        (sandbox / "reseed/2/extended.db").mkdir(parents=True)
+        with accident.writers() as writers, accident.frozen():
+            last = writers.wait_for(LAG).revision
+            backup = cluster.stored(last)
+            seen = accident.state_at(accident.log()["seen_revision"])
+            accident.lose_the_majority()
+        accident.check(writers, seen, backup)
+
+
+def _survivors_in(folder: Path) -> list[int]:
+    manifests = (json.loads(file.read_text()) for file in folder.rglob(f"*{MANIFEST}"))
+    return [one["revision"] for one in manifests if one.get("survivor")]
