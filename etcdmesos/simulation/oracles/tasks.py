@@ -183,7 +183,8 @@ def running_means_serving(_books: Books, fact: UpdateSent) -> Iterator[str]:
 def members_are_where_they_may_be(books: Books, fact: Stored) -> Iterator[str]:
     """Each new member keeps every constraint beside those recorded before it, and what is
     recorded of its agent is what its agent offered."""
-    known = {member.name for member in books.durable.members} if books.durable else set()
+    before = (*books.durable.members, *books.durable.lost_members) if books.durable else ()
+    known = {member.name for member in before}
     members = [member for member in fact.record.members if member.outside is None]
     for number, member in enumerate(members):
         if member.name in known or member.agent_id not in books.agents:
