@@ -122,7 +122,7 @@ class Handler(BaseHTTPRequestHandler):
             self.say(201)
 
     def store(self, length: int, faults: Faults) -> bool:
-        partial = self.file().with_name(self.file().name + "~")
+        partial = self.file().with_name(f"{self.file().name}.{threading.get_ident()}~")
         got = 0
         with partial.open("wb") as stream:
             while got < length:
