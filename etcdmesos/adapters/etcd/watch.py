@@ -20,6 +20,7 @@ from etcdmesos.adapters.etcd.grpc_stream import batches
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch_messages import Answers, Received, request_from
+from etcdmesos.adapters.etcd.watch_queue import WatchQueue
 from etcdmesos.adapters.http.client import Cancellation
 from etcdmesos.backups.changes import Missed, Revision, Users
 from etcdmesos.errors import EtcdMesosError
@@ -67,7 +68,7 @@ class Watch:
         self._after = max(1, after)
         """Revision 1 is the empty database, and has no event."""
         self._last = self._after
-        """The last revision that was taken."""
+        """The last revision that has arrived."""
         self._member: WatchedMember | None = None
         """Set once the stream is established."""
         self._failure: EtcdMesosError | None = None
@@ -77,7 +78,7 @@ class Watch:
         self._behind: tuple[int, float] | None = None
         """The revision that the stream has stayed at while the member was ahead, and since when."""
         self._closing = Cancellation()
-        self._taking = threading.RLock()
+        self._queue: WatchQueue | None = None
         run = partial(self._run, cluster_id, user)
         threading.Thread(target=run, name="etcd-watch", daemon=True).start()
 
@@ -103,11 +104,10 @@ class Watch:
         return revision, users
 
     def close(self) -> None:
-        """Waits for nothing but a call of `take` in progress.  There is none afterwards."""
+        """Hands over what has arrived.  `take` is not called afterwards."""
         self._closing.cancel()
-        # With a limit, in case `take` waits for a lock of our caller.
-        if self._taking.acquire(timeout=1.0):
-            self._taking.release()
+        if self._queue is not None:
+            self._queue.finish()
 
     def _raise_failure(self) -> None:
         if self._failure is not None:
@@ -147,12 +147,15 @@ class Watch:
     def _follow(self, member: WatchedMember) -> None:
         """Ends only by raising."""
         answers, stream = member.with_token(self._open, _START_SECONDS)
-        with contextlib.closing(stream):
+        queue = self._queue = WatchQueue(self._take, member.known_ttl, member.lease_ttls)
+        with contextlib.closing(stream), contextlib.ExitStack() as at_the_end:
+            at_the_end.callback(queue.finish)
             self._member = member
             self._started.set()
-            while True:
-                self._hand_over(member, answers)
+            while not self._closing.cancelled:
+                self._hand_over(member, queue, answers)
                 answers = next(stream)
+        raise WatchFailed("the watch was closed")
 
     def _open(self, token: str) -> tuple[list[bytes], Generator[list[bytes], None, None]]:
         """The first answers and the stream, once etcd has accepted the watch."""
@@ -178,22 +181,18 @@ class Watch:
             unless_accepted.pop_all()
         return answers, stream
 
-    def _hand_over(self, member: WatchedMember, answers: Sequence[bytes]) -> None:
+    def _hand_over(
+        self, member: WatchedMember, queue: WatchQueue, answers: Sequence[bytes]
+    ) -> None:
         """Pass the revisions in `answers` to `take`, also those before a failure."""
-        at, found = self._wall_clock(), list[Received]()
+        at, found = self._wall_clock(), list[Revision]()
         try:
-            for revision in self._consecutive(answers):
-                found.append(revision)
+            for number, changes, leases in self._consecutive(answers):
+                ttls = tuple([(one, member.known_ttl(one)) for one in leases])
+                found.append(Revision(number, at, tuple(changes), ttls))
         finally:
-            ttls = member.lease_ttls({lease for _, _, leases in found for lease in leases})
-            revisions = [
-                Revision(number, at, tuple(changes), tuple([(one, ttls[one]) for one in leases]))
-                for number, changes, leases in found
-            ]
-            with self._taking:
-                if revisions and not self._closing.cancelled:
-                    self._take(revisions)
-                    self._last = revisions[-1].number
+            queue.add(found)
+            self._last += len(found)
 
     def _consecutive(self, answers: Sequence[bytes]) -> Iterator[Received]:
         """etcd never splits a revision between answers."""

@@ -23,6 +23,7 @@ from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within, ask
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch_messages import OTHER_CLUSTER
 from etcdmesos.backups.changes import Users
+from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.errors import lacks_access
 
 T = TypeVar("T")
@@ -106,12 +107,17 @@ class WatchedMember:
                 raise
         return False
 
+    def known_ttl(self, lease: int) -> int:
+        """The TTL if it was asked for before; else 0.  May be called from any thread."""
+        return self._ttls.get(lease, 0)
+
     def lease_ttls(self, leases: Collection[int]) -> dict[int, int]:
         """The granted TTL by unsigned ID; 0 if the lease is gone or the leader is too slow."""
         ttls = {lease: self._ttls.get(lease, 0) for lease in leases}
         if not all(ttls.values()):
             within = Within.of(LEASE_SECONDS)
-            with contextlib.suppress(GatewayError):
+            # gRPC raises ValueError once the channel is closed.
+            with contextlib.suppress(EtcdMesosError, ValueError):
                 self.with_token(lambda token: self._ask_ttls(ttls, token, within), LEASE_SECONDS)
         for lease, ttl in ttls.items():
             if ttl:
