@@ -38,6 +38,7 @@ def take_close(context: Context) -> Context:
     if objection := not_now(context) or objection_to_closing(context.model, context.now):
         return refused(context, objection)
     said = "stops all writes, stores the rest of the change log, and marks it as closed"
+    said = "; ".join([said, *_warnings(context.model)])
     return accepted(decide(CLOSURE, context, CloseOrdered()), said)
 
 
@@ -119,9 +120,13 @@ def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
         "3. the log is marked as closed, so that -restore-from can tell that it has every write",
         "no member is replaced and nothing is reseeded or restored until etcd-mesos-ctl reopen",
     ]
-    if follower.tail is not None and follower.tail.users and follower.tail.users.enabled:
-        lines.append("warning: under this alarm etcd lets every client change users and roles")
-    return {"refused": "", "lines": lines}
+    return {"refused": "", "lines": [*lines, *_warnings(model)]}
+
+
+def _warnings(model: Model) -> list[str]:
+    users = model.follower.tail.users if model.follower.tail is not None else None
+    unchecked = "warning: while it is closed, etcd lets every client change users and roles"
+    return [unchecked] if users is not None and users.enabled else []
 
 
 def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
