@@ -20,7 +20,7 @@ from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.views import Defragmented
+from etcdmesos.cluster.state.views import Continuation, Defragmented
 from etcdmesos.cluster.status.why import why
 from etcdmesos.errors import IllegalEvent
 from etcdmesos.etcd.hashes import DataHash
@@ -362,6 +362,10 @@ def events_of(model: Model) -> Iterator[Event]:
     yield e.ChangesRead(cluster_id="former", tail=tail)
     yield e.ChangesMissed(cluster_id="former", tail=tail)
     yield e.ReadingFailed(cluster_id="former", tail=tail, reason="no answer")
+    for stored in (False, True):
+        rest = Continuation(after=1, last=9, end=9, size=9, stored=stored)
+        yield e.ChangesFound(cluster_id="c1", found=rest)
+    yield e.ChangesPublished(after=1, last=9, url="http://planted")
     yield e.LogOpened(cluster_id="former", backup=BACKUP, logs={}, segments=0)
     extent = Extent(after=1, last=9, since=1.0, until=2.0)
     yield e.SegmentStored(cluster_id="former", backup=BACKUP, extent=extent, tail=tail)

@@ -98,13 +98,17 @@ def _as_text(default: object) -> object:
     return "" if default is None else default
 
 
+class NoMoment(BadUsage):
+    """The request is well formed, so it is refused like one with a `source` that is none."""
+
+
 def moment_in(text: str) -> Moment | None:
     """The field `at`.  A caller does not know this host's time zone, so the default is UTC.  Raises
-    BadUsage."""
+    NoMoment."""
     try:
         return moments.moment(text, zone=UTC).moment if text else None
     except ValueError as error:
-        raise BadUsage(f"'at': {error}") from None
+        raise NoMoment(f"'at': {error}") from None
 
 
 _MOMENT = Moment | None
@@ -371,7 +375,10 @@ class Operator:
         asked for may be under way all the same.
         """
         number = next(self._numbers)
-        event = _event(kind, number, by, told)
+        try:
+            event = _event(kind, number, by, told)
+        except NoMoment as error:
+            return AnswerOperator(number=number, accepted=False, text=str(error))
         answer: Future[AnswerOperator] = Future()
         with self._lock:
             if self._closed:

@@ -25,7 +25,7 @@ from starlette.types import Receive, Scope, Send
 
 from etcdmesos.adapters.admin.event_log import Entry, EventLog
 from etcdmesos.adapters.admin.leftovers import snapshot_response
-from etcdmesos.adapters.admin.operations import OPERATIONS, Operation, Operator, document
+from etcdmesos.adapters.admin.operations import OPERATIONS, NoMoment, Operation, Operator, document
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, answered, who_asks
 from etcdmesos.adapters.http.server import Json, json_line
 from etcdmesos.adapters.mesos.master_reading import Missing, Sandboxes, Unreadable
@@ -206,6 +206,8 @@ def v1_app(
             assert operation.dry_run is not None
             try:
                 return Json(operation.dry_run(*snapshot(), _told(request, operation)))
+            except NoMoment as error:
+                return Json({"refused": str(error), "lines": [f"nothing would be done: {error}"]})
             except BadUsage as error:
                 raise HTTPException(400, str(error)) from None
 

@@ -38,7 +38,9 @@ TOLD: dict[str, Any] = {
 }
 RESEEDED = Reseeded(generation=2, proven=False, **TOLD)
 RESTORED = Restored(generation=3, source="latest", taken_at=2.0, **TOLD)
-BACKUPS = BackupSettings(target="file:///b", tool="t", interval=60.0, keep=Keep.parse("48"))
+BACKUPS = BackupSettings(
+    target="file:///b", tool="t", interval=60.0, keep=Keep.parse("48"), change_log_interval=10.0
+)
 WENT_THROUGH_EVERYTHING = evolve(
     START,
     settings=evolve(START.settings, backups=BACKUPS),
