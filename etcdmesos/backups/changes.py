@@ -46,7 +46,7 @@ class Revision(NamedTuple):
 
 
 SEGMENT = ".seg"
-_NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,15})-(\d{1,15})(-closed)?\.seg")
+_NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,15})-(\d{1,15})(-resumed)?(-closed)?\.seg")
 
 
 @frozen(kw_only=True, order=True)
@@ -61,11 +61,14 @@ class Extent:
     """Unix times, to the millisecond."""
     closed: bool = False
     """The cluster was stopped for good at `last`."""
+    resumed: bool = False
+    """The revisions just before it were never stored, so no segment is missing there."""
 
     @property
     def file(self) -> str:
         times = f"{round(self.since * 1000)}-{round(self.until * 1000)}"
-        return f"{self.after}-{self.last}-{times}{'-closed' if self.closed else ''}{SEGMENT}"
+        marks = "-resumed" * self.resumed + "-closed" * self.closed
+        return f"{self.after}-{self.last}-{times}{marks}{SEGMENT}"
 
     @classmethod
     def of_file(cls, file: str) -> Extent | None:
@@ -75,7 +78,12 @@ class Extent:
             return None
         after, last, since, until = map(int, match.groups()[:4])
         found = cls(
-            after=after, last=last, since=since / 1000, until=until / 1000, closed=bool(match[5])
+            after=after,
+            last=last,
+            since=since / 1000,
+            until=until / 1000,
+            resumed=bool(match[5]),
+            closed=bool(match[6]),
         )
         plausible = after <= last and found.since <= found.until < YEAR_10000
         return found if plausible and found.file == file else None

@@ -22,7 +22,7 @@ def merged(extents: Iterable[Extent]) -> tuple[Extent, ...]:
         run = runs[-1]
         end = max(run, one, key=lambda extent: (extent.last, extent.until))
         since, until = min(run.since, one.since), max(run.until, one.until)
-        runs[-1] = evolve(end, after=run.after, since=since, until=until)
+        runs[-1] = evolve(end, after=run.after, since=since, until=until, resumed=run.resumed)
     return tuple(runs)
 
 

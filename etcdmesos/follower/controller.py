@@ -261,9 +261,12 @@ def _restart_at(model: Follower, revision: int) -> int:
 def _refill(model: Follower, revision: int) -> bool:
     """Whether to go back for the revisions that are missing, as after a failover.  Without a quorum
     a reseed may need those in memory."""
-    gap = model.base is not None and model.tail is not None and model.tail.stored > model.end
-    possible = model.situation.serving and not model.store_failure and not model.missed
-    return gap and possible and not model.refilled and revision - model.end <= BACKLOG
+    tail = model.tail
+    if model.base is None or tail is None or tail.stored <= model.end:
+        return False
+    harmless = model.situation.serving or tail.after == tail.last
+    possible = not (model.store_failure or model.missed or model.refilled)
+    return harmless and possible and revision - model.end <= BACKLOG
 
 
 def _restarting(model: Follower) -> bool:
@@ -300,7 +303,10 @@ def store_segment(context: Context) -> Context:
         due_at = max(due_at, model.store_asked_at + STORE_AGAIN)
     if context.now < due_at:
         return context.wake_by(due_at)
-    storing = StoreSegment(cluster_id=model.cluster_id, backup=model.base.name, closed=closed)
+    follows = max([model.end, *(run.last for run in model.logs.get(model.base.name, ()))])
+    storing = StoreSegment(
+        cluster_id=model.cluster_id, backup=model.base.name, closed=closed, follows=follows
+    )
     certain = closed if model.marked is closed else None  # a store that fails may still arrive
     return context.update(store_asked_at=context.now, marked=certain).ask(storing)
 

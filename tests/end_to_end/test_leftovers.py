@@ -121,9 +121,11 @@ def cut_power_until_reseeded(operator: Operator) -> None:
 
 def test_writes_are_recovered_after_a_power_cut(tmp_path: Path) -> None:
     """New tasks read the data in the old sandboxes, and send it to the backup target.  A key that
-    the new cluster has changed is only overwritten on request."""
+    the new cluster has changed is only overwritten on request.  A change log would leave nothing
+    to recover."""
     (tmp_path / "backups").mkdir()
-    with operated(tmp_path, f"-backup-url=file://{tmp_path}/backups") as operator:
+    flags = (f"-backup-url=file://{tmp_path}/backups", "-change-log-interval=0")
+    with operated(tmp_path, *flags) as operator:
         cut_power_until_reseeded(operator)
         operator.etcdctl("put", "price", "new")
         operator.await_leftovers("backup")

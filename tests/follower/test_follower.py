@@ -243,6 +243,22 @@ def test_revisions_that_cannot_be_read_lead_to_one_new_backup(site, cause):
     assert site.follower.phase == "following"
 
 
+def test_a_gap_that_the_follower_left_is_not_taken_for_a_missing_segment(site):
+    """The cluster may be lost before the new backup is complete."""
+    site.run(9, writes_per_tick=1)
+    site.run(10)
+    before, site.obliges = site.etcd.revision, False
+    site.start_scheduler()
+    site.write(BACKLOG + 1)
+    site.run(20, writes_per_tick=1)
+    assert site.timeline().route(Source()).revision == before
+    [resumed] = [one for one in site.segments() if "-resumed" in one.name]
+    for one in site.segments():
+        if one.name.startswith(resumed.name.partition("-")[0]):
+            one.unlink()
+    assert site.timeline().route(Source()).revision > before  # which names the missing one
+
+
 def test_a_change_of_users_leads_to_one_new_backup(site):
     site.etcd.users = Users(1, True)
     site.run(60)

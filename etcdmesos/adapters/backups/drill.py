@@ -120,7 +120,7 @@ def _extended(library: Library, manifest: Manifest, path: Path, seconds: float) 
     """Write the snapshot with as much of the log as is sound.  Returns the revision that the log
     has led to or 0, and what is wrong with the rest."""
     timeline, broken = Timeline(library.log, library.catalogue()), ""
-    last = timeline.end(manifest)
+    last = timeline.due(manifest)
     while True:
         route = Route(base=manifest, revision=last if last > manifest.revision else 0, at=0.0)
         try:

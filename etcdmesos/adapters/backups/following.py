@@ -7,6 +7,8 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
+from attrs import evolve
+
 from etcdmesos.adapters.backups.change_log import ChangeLog
 from etcdmesos.adapters.backups.tail import TAIL_BYTES, Tail
 from etcdmesos.adapters.backups.target import NotThere, Target, TargetFailed
@@ -156,6 +158,8 @@ class Following:
         if tail is None or tail.cluster_id != command.cluster_id:
             raise EtcdMesosError("the changes of that cluster are no longer in memory")
         segment = tail.next_segment(closed=command.closed)
+        if 0 < command.follows < segment.extent.after:
+            segment = evolve(segment, extent=evolve(segment.extent, resumed=True))
         log.write(command.backup, segment, self._recipients)
         tail.mark_stored(segment)
         return SegmentStored(

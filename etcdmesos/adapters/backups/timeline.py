@@ -96,6 +96,19 @@ class Timeline:
         filed = () if backup.leftover else self.filed(backup, backup.revision)
         return max([backup.revision, *(extent.last for extent, _ in filed)])
 
+    def due(self, backup: Manifest) -> int:
+        """The revision that the log must extend that backup to: its end, or the start of a gap that
+        the follower has left.  Any other gap is a missing segment."""
+        if backup.leftover:
+            return backup.revision
+        reach = self.reach(backup, backup.revision)
+        beyond = [one for one in self.filed(backup, backup.revision) if one[0].after > reach]
+        if beyond:
+            extent, folder = min(beyond, key=lambda one: (one[0].after, not one[1], one[0].since))
+            if extent.resumed or folder is None:
+                return reach
+        return self.end(backup)
+
     def _extents(self, backup: Manifest) -> tuple[Extent, ...]:
         if backup.survivor or backup.leftover:
             return ()
@@ -190,7 +203,7 @@ class Timeline:
 
     def _to_the_end(self, base: Manifest, lenient: bool) -> Route:
         filed = self.filed(base, base.revision)
-        last = self.end(base)
+        last = self.due(base)
         if lenient:
             try:
                 for _ in self.revisions(base, base.revision, last):
