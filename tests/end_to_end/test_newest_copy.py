@@ -24,9 +24,9 @@ def orders_in(here: Cluster) -> dict[str, str]:
 
 
 def test_a_backup_that_is_newer_than_the_survivor_is_used(tmp_path: Path) -> None:
-    """The survivor was down while the orders were written and backed up."""
+    """The survivor was down while the orders were written and backed up, without a change log."""
     flags = (f"-backup-url=file://{tmp_path}/backups", f"-admin-token-file={token_file(tmp_path)}")
-    with cluster(tmp_path, 3, VERSION, *flags) as here:
+    with cluster(tmp_path, 3, VERSION, *flags, "-change-log-interval=0") as here:
         lead(here, "etcd-1")
         until(lambda: here.stats()["backups"]["count"], "the first backup")
         gate = Gate(here.sandbox("etcd-3"))

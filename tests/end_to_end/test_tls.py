@@ -151,6 +151,7 @@ def test_applications_find_the_cluster_and_need_no_certificate_behind_a_proxy(cl
     tls = cluster.folder / "run" / "tls"
     ours = (str(tls / "ca.crt"), str(tls / "client.crt"), str(tls / "client.key"))
     files = dict(zip(("ca_file", "cert_file", "key_file"), ours, strict=True))
+    until(cluster.healthy, "all members serve")
     found = discovery.discover(cluster.master, **files)
     assert len(found.voters) == 3
     assert found.has_users
