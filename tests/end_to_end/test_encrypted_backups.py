@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.age_keys import Key, age, needs_age
-from tests.end_to_end.acknowledged import call, coded, keys
+from tests.end_to_end.acknowledged import call, coded, keys, put
 from tests.end_to_end.schedulers import VERSION, healthy, stand
 from tests.end_to_end.stand import destroy, etcd_binary, until
 from tests.end_to_end.test_released import RELEASED
@@ -99,6 +99,9 @@ def _read_by_ctl(here: Restores, stored: Path, snapshot: bytes) -> None:
 def test_the_snapshot_of_a_survivor_is_encrypted(tmp_path: Path) -> None:
     with restores(tmp_path, f"file://{tmp_path}/backups", 3, VERSION, *PUBLIC) as here:
         here.backed_up()
+        # A snapshot that equals the last backup is not sent again.
+        urls = {one["name"]: one["clientURL"] for one in here.scheduler.stats()["members"]}
+        put(urls["etcd-1"], "later", "write")
         destroy(tmp_path, "etcd-2", "etcd-3")
 
         def of_survivors() -> list[Path]:
