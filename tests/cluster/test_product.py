@@ -520,8 +520,14 @@ class AnyEvents(
         model, self.now = model_of(story)
         self.record = model.record if model.store.loaded else None
         self.loop = Loop(make.CONTROLLER.step, model, self.check, self.fail)
-        self.under_way = [one.command for one in model.commands_asked if one.under_way]
+        asked = [one.command for one in model.commands_asked if one.under_way]
+        # The runtime answers these itself, and never with a plain CommandDone from a port.
+        of_the_record = (c.LoadRecord, c.DeleteRecord, c.PutRecordAside)
+        self.under_way = [one for one in asked if not isinstance(one, of_the_record)]
         self.asked_while = [model.phase for _ in self.under_way]
+        for command in asked:
+            if isinstance(command, of_the_record):
+                self.do(command)
         self.take(e.TimerFired())
 
     def answer(self, command):
