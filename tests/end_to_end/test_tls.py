@@ -178,11 +178,18 @@ def test_a_backup_is_taken(cluster) -> None:
 
 
 def test_the_members_are_compared_and_a_backup_passes_its_drill(cluster) -> None:
-    cluster.ctl("backup", "now", "-wait")
-    compared = stats(cluster.admin)["comparison"]
-    assert (len(compared["hashes"]), compared["failure"]) == (3, "")
+    """A comparison just after an election leaves out a member that has not named the new leader
+    yet.  A busy machine causes elections, so the test may need a second backup."""
     verify = ("backup", "verify", "-restore", f"-etcd-bin={etcd_binary(VERSION)}")
-    assert "its hash is that of the members" in cluster.ctl(*verify)
+
+    def back_up_and_drill() -> bool:
+        cluster.ctl("backup", "now", "-wait")
+        compared = stats(cluster.admin)["comparison"]
+        assert len(set(compared["hashes"].values())) == 1
+        matches = "its hash is that of the members" in cluster.ctl(*verify)
+        return matches and len(compared["hashes"]) == 3 and not compared["failure"]
+
+    until(back_up_and_drill, "all three members are compared, and the backup has their hash")
 
 
 def test_a_dead_member_is_replaced_and_a_lost_majority_reseeded(cluster) -> None:
