@@ -303,10 +303,7 @@ def store_segment(context: Context) -> Context:
         due_at = max(due_at, model.store_asked_at + STORE_AGAIN)
     if context.now < due_at:
         return context.wake_by(due_at)
-    follows = max([model.end, *(run.last for run in model.logs.get(model.base.name, ()))])
-    storing = StoreSegment(
-        cluster_id=model.cluster_id, backup=model.base.name, closed=closed, follows=follows
-    )
+    storing = StoreSegment(cluster_id=model.cluster_id, backup=model.base.name, closed=closed)
     certain = closed if model.marked is closed else None  # a store that fails may still arrive
     return context.update(store_asked_at=context.now, marked=certain).ask(storing)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 
-from attrs import field, frozen
+from attrs import frozen
 
 from etcdmesos.backups.changes import Extent, Users
 from etcdmesos.backups.history import run_from
@@ -97,8 +97,6 @@ class StoreSegment(FollowerCommand, Paced):
 
     backup: str
     closed: bool = False
-    follows: int = field(default=0, eq=False, repr=False)
-    """The newest revision at the target; 0 if that is not known."""
 
 
 @frozen(kw_only=True)

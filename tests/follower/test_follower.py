@@ -259,6 +259,19 @@ def test_a_gap_that_the_follower_left_is_not_taken_for_a_missing_segment(site):
     assert site.timeline().route(Source()).revision > before  # which names the missing one
 
 
+def test_a_gap_is_also_marked_by_a_scheduler_that_exits_right_after_it(site):
+    site.run(9, writes_per_tick=1)
+    site.run(10)
+    before, site.obliges = site.etcd.revision, False
+    site.following.stop_watch()
+    site.write(BACKLOG + 1)
+    site.run(TICK, writes_per_tick=1)
+    site.write(3)
+    site.following.store_rest()
+    assert site.timeline().route(Source()).revision == before
+    assert sum("-resumed" in one.name for one in site.segments()) == 1
+
+
 def test_a_change_of_users_leads_to_one_new_backup(site):
     site.etcd.users = Users(1, True)
     site.run(60)

@@ -70,6 +70,8 @@ class Following:
         self._opened: Manifest | None = None
         self._runs: dict[str, tuple[Extent, ...]] = {}
         """Of the backups whose folders get no more segments."""
+        self._newest: dict[str, int] = {}
+        """For each backup whose folder was opened: the newest revision in the backup or its log."""
 
     def recent(self) -> Segment | None:
         """The newest revisions, stored or not.  May be called from any thread."""
@@ -148,6 +150,8 @@ class Following:
                 if one.name not in runs:
                     runs[one.name] = merged(log.extents(one.name))
         self._runs, self._opened = runs, base
+        self._newest = {name: last for name, last in self._newest.items() if name in runs}
+        self._newest[base.name] = max([base.revision, *(extent.last for extent in own)])
         logs = {**runs, base.name: merged(own)}
         return LogOpened(
             cluster_id=command.cluster_id, backup=base.name, logs=logs, segments=len(own)
@@ -158,10 +162,12 @@ class Following:
         if tail is None or tail.cluster_id != command.cluster_id:
             raise EtcdMesosError("the changes of that cluster are no longer in memory")
         segment = tail.next_segment(closed=command.closed)
-        if 0 < command.follows < segment.extent.after:
+        newest = self._newest.get(command.backup, 0)
+        if 0 < newest < segment.extent.after:
             segment = evolve(segment, extent=evolve(segment.extent, resumed=True))
         log.write(command.backup, segment, self._recipients)
         tail.mark_stored(segment)
+        self._newest[command.backup] = max(newest, segment.extent.last)
         return SegmentStored(
             cluster_id=command.cluster_id,
             backup=command.backup,
