@@ -9,13 +9,20 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator
 
-from etcdmesos.backups.changes import BadSegment, Extent, Revision, Segment, decode, encode
+from etcdmesos.backups.changes import (
+    LARGEST_BYTES,
+    BadSegment,
+    Extent,
+    Revision,
+    Segment,
+    decode,
+    encode,
+)
 
 _HEAD = struct.Struct(">QQQ")
 """The revision before the segment, its last revision, and its length in bytes."""
 _PART_BYTES = 1024 * 1024
 """A segment ends with the revision that takes it above this."""
-_LARGEST_BYTES = 512 * 1024 * 1024
 
 
 def encode_stream(cluster_id: str, revisions: Iterable[Revision]) -> Iterator[bytes]:
@@ -49,7 +56,7 @@ def decode_stream(cluster_id: str, blocks: Iterable[bytes]) -> Iterator[Revision
         pending += block
         while len(pending) >= _HEAD.size:
             after, last, length = _HEAD.unpack_from(pending)
-            if length > _LARGEST_BYTES:
+            if length > LARGEST_BYTES:
                 raise BadSegment("is damaged: its length is wrong")
             if len(pending) < (end := _HEAD.size + length):
                 break

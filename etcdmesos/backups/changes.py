@@ -46,6 +46,8 @@ class Revision(NamedTuple):
 
 
 SEGMENT = ".seg"
+LARGEST_BYTES = 512 * 1024 * 1024
+"""No segment is larger, so a larger one is not read into memory."""
 _NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,15})-(\d{1,15})(-resumed)?(-closed)?\.seg")
 
 

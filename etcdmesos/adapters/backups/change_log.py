@@ -7,12 +7,10 @@ from collections.abc import Sequence
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed
-from etcdmesos.backups.changes import BadSegment, Extent, Segment, decode, encode
+from etcdmesos.backups.changes import LARGEST_BYTES, BadSegment, Extent, Segment, decode, encode
 from etcdmesos.backups.manifest import LOG, Manifest
 
 READ_SECONDS = 10 * SHORT.total
-LARGEST_BYTES = 512 * 1024 * 1024
-"""No segment is larger, so a larger file is not read into memory."""
 
 
 def path_of(backup: str, extent: Extent) -> str:
