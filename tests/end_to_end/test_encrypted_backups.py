@@ -45,7 +45,7 @@ def test_a_life_with_encrypted_backups(tmp_path: Path) -> None:
         here.scheduler = here.stand.scheduler(*here.flags, given)
         url = healthy(here.scheduler)["members"][0]["clientURL"]
         last = int(call(url, "/v3/maintenance/status", {})["header"]["revision"])
-        until(lambda: _logged(here) >= last, "the change log has the keys that were put back")
+        until(lambda: here.logged() >= last, "the change log has the keys that were put back")
         here.lose()
         refused = here.ctl("restore", "-older", "-wait", status=1)
         assert f"{name} {NEEDS_KEY}: add it to -backup-private-key-file" in refused
@@ -62,11 +62,6 @@ def test_a_life_with_encrypted_backups(tmp_path: Path) -> None:
         flags = (*here.flags, *another(tmp_path, 2), given, f"-restore-from=file://{copy}")
         said = healthy(here.stand.scheduler(*flags, artifact_port=0))
         here.holds_everything(said["members"][0]["clientURL"], said["restores"][-1])
-
-
-def _logged(here: Restores) -> int:
-    windows = here.scheduler.stats()["backups"]["change_log"]["windows"]
-    return max((one["last_revision"] for one in windows), default=0)
 
 
 def _read_by_ctl(here: Restores, stored: Path, snapshot: bytes) -> None:

@@ -9,8 +9,10 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.protocol.orders import CheckLog, Discard, encode
+from tests.end_to_end.acknowledged import keys, put
 from tests.end_to_end.schedulers import Scheduler, healthy, names, on, stand
 from tests.end_to_end.stand import BIN, PROJECT, until
+from tests.end_to_end.test_restore import another, restores
 from tests.end_to_end.test_volumes import FLAGS, volumes
 from tests.executor.test_daemon import TASK, Daemon
 from tests.real_mesos import mesos, needed
@@ -61,6 +63,23 @@ def test_a_released_cluster_is_taken_over_healed_and_restored(tmp_path: Path) ->
         subprocess.run([*ctl, "restore", oldest.stem], check=True, timeout=90)
         [restored] = healthy(scheduler)["restores"]
         assert restored["source"] == oldest.stem
+
+
+def test_the_released_version_restores_a_backup_that_has_a_change_log(tmp_path: Path) -> None:
+    """It restores the snapshot and ignores the log.  A snapshot that was built from the log is an
+    ordinary file to it."""
+    with restores(tmp_path, f"file://{tmp_path}/backups", 1) as here:
+        name = here.backed_up()
+        revision = put(here.scheduler.stats()["members"][0]["clientURL"], "key-late", "in the log")
+        until(lambda: here.logged() >= revision, "the change log has the last write")
+        built = tmp_path / "built.db"
+        here.ctl("backup", "fetch", f"-at={revision}", f"-to={built}")
+        with_log = {**here.written, "key-late": "in the log"}
+        cases = ((name, here.written), (f"file://{built}", with_log))
+        for number, (source, expected) in enumerate(cases):
+            flags = (*here.flags, *another(tmp_path, number), f"-restore-from={source}")
+            released = here.stand.scheduler(*flags, artifact_port=0, executables=RELEASED)
+            assert keys(healthy(released)["members"][0]["clientURL"], "key-") == expected
 
 
 def test_a_released_executor_passes_over_an_order_that_it_does_not_know(tmp_path: Path) -> None:

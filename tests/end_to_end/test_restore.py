@@ -67,6 +67,11 @@ class Restores:
         until(lambda: self.scheduler.stats()["backups"]["count"] > count, "a backup counts")
         return str(self.scheduler.stats()["backups"]["newest"]["name"])
 
+    def logged(self) -> int:
+        """The newest revision that the change log can restore."""
+        windows = self.scheduler.stats()["backups"]["change_log"]["windows"]
+        return max((one["last_revision"] for one in windows), default=0)
+
     def end_all(self) -> None:
         """All members and their data, all at once."""
         names = [member["name"] for member in self.scheduler.stats()["members"]]
