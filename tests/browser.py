@@ -80,10 +80,12 @@ class Browser:
         return self._call("POST", f"{self._session}/execute/async", told)
 
     def press(self, label):
-        """The button that says so, as soon as there is one that can be pressed."""
+        """Press the button with that text, as soon as there is one that is enabled.  Those of a
+        closed dialog are left out: they keep their text, and would send its form again."""
         self.wait(
             """[...document.querySelectorAll("button:enabled")]
                 .filter(button => button.innerText === arguments[0])
+                .filter(button => !button.closest("dialog:not([open])"))
                 .map(button => button.click()).length""",
             label,
         )
