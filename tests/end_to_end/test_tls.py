@@ -151,9 +151,12 @@ def test_applications_find_the_cluster_and_need_no_certificate_behind_a_proxy(cl
     tls = cluster.folder / "run" / "tls"
     ours = (str(tls / "ca.crt"), str(tls / "client.crt"), str(tls / "client.key"))
     files = dict(zip(("ca_file", "cert_file", "key_file"), ours, strict=True))
-    until(cluster.healthy, "all members serve")
-    found = discovery.discover(cluster.master, **files)
-    assert len(found.voters) == 3
+
+    def with_all_members() -> discovery.Cluster | None:
+        found = discovery.discover(cluster.master, **files)
+        return found if len(found.voters) == 3 else None
+
+    found = until(with_all_members, "discovery finds all three members")
     assert found.has_users
     cluster.ask(AS_ROOT, "auth", "disable")
     with discovery.connect(found, user="root", password=PASSWORD, **files) as client:
@@ -261,7 +264,7 @@ def test_schedulers_speak_https(tmp_path) -> None:
             return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
         said("wait", "healthy")
-        assert "healthy, all 3" in said("status")
+        until(lambda: "healthy, all 3" in said("status"), "the status is read over HTTPS")
         assert "paused" in said("pause", "-wait") + said("status")
         host, _, port = admin.partition(":")
         assert _answer(host, int(port), None) is None
