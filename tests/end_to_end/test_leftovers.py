@@ -96,7 +96,10 @@ def one_member_behind(operator: Operator) -> Iterator[list[str]]:
     for key in ("cart", "price", "same"):
         operator.etcdctl("put", key, "old", through=BEHIND)
     with stopped(executor_of(here, BEHIND)):
-        os.kill(etcd_of(here, BEHIND), signal.SIGTERM)
+        etcd = etcd_of(here, BEHIND)
+        os.kill(etcd, signal.SIGTERM)
+        # It replicates for as long as it waits for open requests, such as a backup's snapshot.
+        until(lambda: not running(etcd), f"the etcd of {BEHIND} has exited")
         for key, write in LOST.items():
             words = ("del", key) if write == "delete" else ("put", key, "lost")
             until(lambda: "etcd-3" not in leader(here), "another member leads")
