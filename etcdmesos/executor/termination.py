@@ -110,7 +110,9 @@ def stop_for_shutdown(context: Context) -> Context:
 
 def stop_without_agent(context: Context) -> Context:
     """Stop etcd, because the agent will never take this executor back."""
-    return _stop(context, "the agent is gone for good", context.model.settings.stop_within)
+    model = context.model
+    why = f" ({model.link.reason})" if model.link.reason else ""
+    return _stop(context, f"the agent is gone for good{why}", model.settings.stop_within)
 
 
 def hasten_kill(context: Context) -> Context:

@@ -600,6 +600,21 @@ def test_an_agent_that_has_forgotten_the_executor_ends_etcd() -> None:
     assert world.exit is not None
 
 
+def test_an_agent_that_refuses_after_the_recovery_timeout_is_quoted_in_the_log() -> None:
+    """Its first answer stops the executor at once, so there is only one line for both."""
+    world = World()
+    world.serve()
+    world.disconnect()
+    while world.now < 1000.0 + 2 * SETTINGS.recovery_timeout:
+        for command in (*world.of(Subscribe), *world.of(ProbeMember)):
+            world.fail(command)
+        world.pass_time(1.0)
+    world.pass_time(SETTINGS.backoff_max)
+    world.fail(world.of(Subscribe)[0], "the agent answered 400", rejected=True)
+    assert world.model.phase == "stopping"
+    assert world.model.remark == "stopping: the agent is gone for good (the agent answered 400)"
+
+
 def test_without_checkpoint_the_agent_is_not_waited_for() -> None:
     """Mesos has given the task up already; another may be started elsewhere."""
     world = World(evolve(SETTINGS, checkpoint=False))
