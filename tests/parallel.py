@@ -1,7 +1,8 @@
 """How `make test` runs tests side by side: the longest first, and saying how far it is.
 
 Stories in end_to_end/ wait for real processes most of the time, so each is handed to a worker on
-its own; the tests of any other file stay together, and so do those that share what a file started.
+its own; the tests of any other file stay together, and so do those that share what a file started
+or put a cluster under load.
 `run_times.json` knows what takes long: `make test PYTEST_FLAGS=--record-times` writes it again.
 The number of workers follows from the machine, and about half of them run whole clusters.
 """
@@ -31,6 +32,8 @@ TOO_EARLY = 0.05
 """Part of the work before whose end nobody can say how long the rest will take."""
 CLUSTERS = ("tests/end_to_end/", "tests/chaos/test_driver.py")
 """Tests that start Mesos, schedulers, executors and etcd together."""
+UNDER_LOAD = "tests/end_to_end/writers.py"
+"""The unit of all tests that use these writers.  Each needs about two cores, so they take turns."""
 MOST_WORKERS = 15
 """With more, the longest unit sets the pace, and `free_ports.py` runs out of blocks."""
 BYTES_PER_WORKER = 2**30
@@ -60,8 +63,11 @@ def stays_together(file: str) -> str:
     text = (HERE.parent / file).read_text(encoding="utf-8")
     if "real_swift" in text or "backups.places" in text:
         return "swift"  # takes long to start, and is shared within a worker
-    together = not file.startswith("tests/end_to_end/") or any(word in text for word in SHARED)
-    return file if together else ""
+    if not file.startswith("tests/end_to_end/"):
+        return file
+    if "end_to_end.writers" in text:
+        return UNDER_LOAD
+    return file if any(word in text for word in SHARED) else ""
 
 
 def unit(test: str) -> str:

@@ -133,6 +133,19 @@ def test_a_timeout_is_a_failure_in_a_run_that_stops_early(tmp_path):
     assert "2 failed" in done.stdout
 
 
+def test_clusters_under_load_take_turns(tmp_path):
+    tests = """
+import tests.end_to_end.writers
+
+def test_it(worker_id):
+    first_run(worker_id)
+"""
+    files = {f"end_to_end/test_{number}.py": tests for number in range(6)}
+    done = run(tmp_path, {**files, "end_to_end/writers.py": ""}, "-n4")
+    assert done.returncode == 0, done.stdout
+    assert runs(tmp_path) == runs(tmp_path)[:1] * 6
+
+
 def test_half_of_the_workers_run_clusters(tmp_path):
     """Of three workers, two."""
     test = """

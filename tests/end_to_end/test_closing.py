@@ -6,7 +6,7 @@ import itertools
 import json
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +19,7 @@ from tests.end_to_end.operators import token_file
 from tests.end_to_end.schedulers import OF_SESSION, Stand, stand
 from tests.end_to_end.stand import BIN, etcd_binary, on_each_etcd, until
 from tests.end_to_end.test_tls import run
-from tests.end_to_end.writers import FAILURES, Writers, connected
+from tests.end_to_end.writers import AFTER_FAILURE, FAILURES, Writers, connected
 from tests.real_etcd import enable_users, etcdctl
 
 ROOT, APP = "root:secret", "app:other"
@@ -94,8 +94,10 @@ def expiring_leases(site: Site) -> Iterator[None]:
         for number in itertools.count():
             if done.wait(0.05):
                 return
-            with suppress(*FAILURES):
+            try:
                 client.put(EXPIRING + str(number).encode(), "x", lease=client.lease(2))
+            except FAILURES:
+                done.wait(AFTER_FAILURE)
 
     with site.client() as client:
         thread = threading.Thread(target=put, args=(client,))

@@ -14,7 +14,6 @@ import itertools
 import threading
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Any, NamedTuple, Self
 
 from etcdmesos.adapters.certificates.identity import Who
@@ -27,6 +26,8 @@ RATE = 200.0
 THREADS = 4
 TIMEOUT = 5.0
 """Seconds after which a write counts as failed."""
+AFTER_FAILURE = 0.5
+"""Seconds that a thread waits after a failed write.  etcd logs every write that it rejects."""
 FAILURES = (grpc.RpcError, etcd3.exceptions.Etcd3Exception)
 
 
@@ -108,8 +109,11 @@ class Writers:
                 return
             due = max(due, time.monotonic() - 1.0) + self._pause
             key, own = f"{PREFIX}{self._name}/{thread}-{number}", f"{self._name}/{thread}/"
-            with suppress(*FAILURES):
+            try:
                 revision = self._transaction(key, self._more(own, number, leases))
+            except FAILURES:
+                due = time.monotonic() + AFTER_FAILURE
+            else:
                 self.acknowledged.append(Write(revision, time.time(), key))
 
     def _more(self, own: str, number: int, leases: list[int]) -> list[Any]:
