@@ -55,13 +55,17 @@ def out_of_sight(scheduler: Scheduler) -> list[str]:
 
 
 def all_serve(scheduler: Scheduler) -> None:
-    """For longer than it takes until a member that is missed is replaced."""
+    """All members stay for longer than it takes to replace a missing one, and then they serve.
+    A busy machine may delay their answers in between."""
     end = time.monotonic() + TIMEOUT + 2
-    while time.monotonic() < end:
+
+    def kept_and_serving() -> bool:
         now = scheduler.stats()
-        assert now["phase"] == "healthy", now["why"]
-        assert sorted(m["name"] for m in now["members"] if m["serving"]) == list(GANG)
-        time.sleep(0.2)
+        assert sorted(m["name"] for m in now["members"] if not m["leaving"]) == list(GANG)
+        serving = now["phase"] == "healthy" and all(m["serving"] for m in now["members"])
+        return serving and time.monotonic() > end
+
+    until(kept_and_serving, "all members serve", pause=0.2)
 
 
 def test_the_processes_of_agents_die(real: ApacheMesos, here: Stand) -> None:

@@ -32,6 +32,7 @@ from tests.end_to_end.stand import (
 )
 from tests.real_etcd import PATIENT
 from tests.tls_front import TlsFront, tls_front
+from tests.waiting import TimedOut
 
 VERSION = "3.5.30"
 PASSWORD = "secret"
@@ -77,7 +78,10 @@ def run(*command: str, seconds: float = 90.0) -> str:
         env={"PATH": os.environ["PATH"], "ETCDCTL_API": "3"},
         check=False,
     )
-    assert done.returncode == 0, f"{shlex.join(command)}: {done.stdout}{done.stderr}"
+    said = f"{shlex.join(command)}: {done.stdout}{done.stderr}"
+    if "etcd-mesos-ctl: not healthy within" in done.stderr:
+        raise TimedOut(said)
+    assert done.returncode == 0, said
     return done.stdout
 
 
