@@ -5,7 +5,6 @@ from __future__ import annotations
 import http.client
 import json
 import shutil
-import subprocess
 import time
 import zipfile
 from collections.abc import Iterator, Mapping
@@ -13,6 +12,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
+from tests.end_to_end.commands import run
 from tests.end_to_end.proxies import Proxy
 from tests.end_to_end.schedulers import VERSION, Scheduler
 from tests.end_to_end.stand import BIN, etcd_binary, get
@@ -38,9 +38,7 @@ def ctl(scheduler: Scheduler, folder: Path, *arguments: str) -> str:
         f"-token-file={folder / 'token'}",
         *arguments,
     ]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=2 * LIMIT, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout.strip().splitlines()[-1]
+    return run(*command, seconds=2 * LIMIT).strip().splitlines()[-1]
 
 
 def another_executor(folder: Path) -> Path:

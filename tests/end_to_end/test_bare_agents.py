@@ -18,6 +18,7 @@ from attrs import define
 from etcdmesos.apache_mesos.containerizer import ROOT
 from tests import real_mesos
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, file_server
+from tests.end_to_end.commands import run
 from tests.end_to_end.schedulers import VERSION, Scheduler, Stand, healthy, names, on
 from tests.end_to_end.stand import BIN, PROJECT, destroy, etcd_binary, executor_process, until
 from tests.end_to_end.test_power_cut import REMEMBERS, power_cut
@@ -81,7 +82,8 @@ class Operator:
 
     def ctl(self, *words: str) -> str:
         token = f"-token-file={self.here.folder}/token"
-        return run(str(BIN / "etcd-mesos-ctl"), f"-admin={self.scheduler.admin}", token, *words)
+        admin = f"-admin={self.scheduler.admin}"
+        return run(BIN / "etcd-mesos-ctl", admin, token, *words, seconds=120)
 
     def etcdctl(self, *words: str) -> str:
         tls = self.here.folder / "tls"
@@ -115,12 +117,6 @@ def test_programs_run_there(roots, tmp_path, kind, program):
     command = f"PATH=/bin HOME=/tmp exec /etcd-mesos-{program} -help"
     said = run("unshare", "--mount", "sh", "-c", enter, str(root), command)
     assert said.startswith(f"usage: etcd-mesos-{program}")
-
-
-def run(*command: str) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
-    assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
-    return done.stdout
 
 
 def test_a_cluster_lives_where_there_is_no_python(roots, seen, tmp_path):

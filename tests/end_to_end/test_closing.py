@@ -15,10 +15,10 @@ import pytest
 from etcdmesos.adapters.certificates.identity import of_files
 from etcdmesos.certificates.contents import members_name
 from tests import real_zookeeper
+from tests.end_to_end.commands import run
 from tests.end_to_end.operators import token_file
 from tests.end_to_end.schedulers import OF_SESSION, Stand, stand
 from tests.end_to_end.stand import BIN, etcd_binary, on_each_etcd, until
-from tests.end_to_end.test_tls import run
 from tests.end_to_end.writers import AFTER_FAILURE, FAILURES, Writers, connected
 from tests.real_etcd import enable_users, etcdctl
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.end_to_end.commands import attempt, run
 from tests.end_to_end.schedulers import healthy, names, stand
 from tests.end_to_end.stand import (
     BIN,
@@ -27,13 +28,14 @@ SIZE = 3
 QUOTA = 4_000_000
 
 
-def ctl(folder: Path, admin: str, *words: str) -> str:
-    """What etcd-mesos-ctl prints; fails the test if it does."""
+def ctl_command(folder: Path, admin: str) -> tuple[str, ...]:
     token = f"-token-file={folder}/run/admin-token"
-    command = [str(BIN / "etcd-mesos-ctl"), f"-admin={admin}", token, *words]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
+    return str(BIN / "etcd-mesos-ctl"), f"-admin={admin}", token
+
+
+def ctl(folder: Path, admin: str, *words: str) -> str:
+    """What etcd-mesos-ctl prints; it must succeed."""
+    return run(*ctl_command(folder, admin), *words)
 
 
 def fill(version: str, endpoints: str, user: str) -> None:
@@ -91,8 +93,13 @@ def test_writes_go_on_after_one_command(version: str, tmp_path: Path) -> None:
             said = ctl(tmp_path, admin, "defrag", "-dry-run")
             return leader if f"{leader} (the leader, so it comes last)" in said else ""
 
-        leader = until(last, "the leader would be the last")
-        _, *freed, outcome = ctl(tmp_path, admin, "defrag").splitlines()
+        def defragmented() -> tuple[str, str] | None:
+            leader = until(last, "the leader would be the last")
+            done = attempt(*ctl_command(tmp_path, admin), "defrag")
+            return (leader, done.stdout) if done else None
+
+        leader, said = until(defragmented, "defrag is accepted")
+        _, *freed, outcome = said.splitlines()
         assert [line.split()[1] for line in freed] == ["freed"] * SIZE
         assert freed[-1].startswith(leader)
         assert "NOSPACE is disarmed" in outcome

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import signal
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,6 +12,7 @@ from typing import Any
 
 from attrs import define
 
+from tests.end_to_end.commands import run
 from tests.end_to_end.operators import token_file
 from tests.end_to_end.reseeds import (
     QUICK_TO_LOSE,
@@ -27,7 +27,6 @@ from tests.end_to_end.schedulers import healthy
 from tests.end_to_end.stand import BIN, etcd_binary, get, until
 from tests.real_etcd import PATIENT
 from tests.real_mesos import needed
-from tests.waiting import LIMIT
 
 pytestmark = needed
 
@@ -72,13 +71,6 @@ class Operator:
             return sum(bool(one[field]) for one in self.here.stats()["leftovers"]) == len(AHEAD)
 
         until(known, f"the former members have their {field}")
-
-
-def run(program: Path, *arguments: str) -> str:
-    command = [str(program), *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
 
 
 @contextmanager

@@ -17,6 +17,7 @@ from etcdmesos import discovery
 from etcdmesos.adapters.etcd.gateway import Gateway
 from tests.adapters.finding.servers import Server, master, scheduler, url_of
 from tests.embedded.scheduler import Scheduler as BareScheduler
+from tests.end_to_end.commands import run
 from tests.end_to_end.proxies import Proxy, Writer, proxy, watching
 from tests.end_to_end.schedulers import Stand, healthy, stand
 from tests.end_to_end.stand import (
@@ -29,7 +30,6 @@ from tests.end_to_end.stand import (
     stats,
     until,
 )
-from tests.end_to_end.test_tls import run
 from tests.mesos_dns import srv_records
 from tests.real_etcd import PATIENCE, EtcdCluster, etcd_cluster
 

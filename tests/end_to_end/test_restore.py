@@ -21,6 +21,7 @@ from attrs import define
 
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, file_server
 from tests.end_to_end.acknowledged import call, coded, keys, put
+from tests.end_to_end.commands import run
 from tests.end_to_end.schedulers import VERSION, Scheduler, Stand, healthy, listed, seen, stand
 from tests.end_to_end.stand import BIN, destroy, etcd_binary, executor_process, get, until
 from tests.real_etcd import PATIENT
@@ -43,20 +44,13 @@ class Restores:
 
     def ctl(self, *words: str, status: int = 0) -> str:
         """What etcd-mesos-ctl prints; on stderr when it fails."""
-        done = subprocess.run(
-            [
-                str(BIN / "etcd-mesos-ctl"),
-                f"-admin={self.scheduler.admin}",
-                f"-token-file={self.stand.folder}/token",
-                *words,
-            ],
-            capture_output=True,
-            text=True,
-            timeout=90,
-            check=False,
-        )
+        token = f"-token-file={self.stand.folder}/token"
+        command = [str(BIN / "etcd-mesos-ctl"), f"-admin={self.scheduler.admin}", token, *words]
+        if not status:
+            return run(*command)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
         assert done.returncode == status, done.stdout + done.stderr
-        return done.stderr if status else done.stdout
+        return done.stderr
 
     def backed_up(self) -> str:
         """The name of one more backup that counts, begun by now at the earliest: the first one is

@@ -12,6 +12,7 @@ from pathlib import Path
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.keys import Keys
 from etcdmesos.backups.keys import Difference, Entry
+from tests.end_to_end.commands import run
 from tests.end_to_end.proxies import Proxy, proxy
 from tests.end_to_end.stand import BIN, etcd_binary, local, stats, until
 from tests.waiting import LIMIT
@@ -116,8 +117,4 @@ def watching(through: Proxy, log: Path) -> Iterator[Path]:
 def ctl(folder: Path, admin: str, *words: str) -> str:
     """What etcd-mesos-ctl prints; it must succeed."""
     command = [BIN / "etcd-mesos-ctl", f"-admin={admin}", f"-token-file={folder}/run/admin-token"]
-    done = subprocess.run(
-        [*command, *words], capture_output=True, text=True, timeout=2 * LIMIT, check=False
-    )
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    return run(*command, *words, seconds=2 * LIMIT)

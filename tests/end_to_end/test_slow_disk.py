@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.end_to_end.commands import run
 from tests.end_to_end.stand import etcd_binary, etcd_process, get, local, stats, until
 from tests.end_to_end.test_defrag import ctl
-from tests.end_to_end.test_tls import run
 from tests.real_etcd import PATIENT, VERSIONS
 
 DELAY_MS = 200

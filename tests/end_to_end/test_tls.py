@@ -19,6 +19,7 @@ from attrs import frozen
 
 from etcdmesos import discovery
 from tests import real_zookeeper
+from tests.end_to_end.commands import run
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.schedulers import healthy, names, stand
 from tests.end_to_end.stand import (
@@ -32,7 +33,6 @@ from tests.end_to_end.stand import (
 )
 from tests.real_etcd import PATIENT
 from tests.tls_front import TlsFront, tls_front
-from tests.waiting import TimedOut
 
 VERSION = "3.5.30"
 PASSWORD = "secret"
@@ -67,22 +67,6 @@ class Cluster:
     def ctl(self, *arguments: str) -> str:
         token = f"-token-file={self.folder}/run/admin-token"
         return run(str(BIN / "etcd-mesos-ctl"), f"-admin={self.admin}", token, *arguments)
-
-
-def run(*command: str, seconds: float = 90.0) -> str:
-    done = subprocess.run(
-        command,
-        capture_output=True,
-        text=True,
-        timeout=seconds,
-        env={"PATH": os.environ["PATH"], "ETCDCTL_API": "3"},
-        check=False,
-    )
-    said = f"{shlex.join(command)}: {done.stdout}{done.stderr}"
-    if "etcd-mesos-ctl: not healthy within" in done.stderr:
-        raise TimedOut(said)
-    assert done.returncode == 0, said
-    return done.stdout
 
 
 @pytest.fixture(scope="module")

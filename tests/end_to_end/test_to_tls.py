@@ -15,11 +15,11 @@ from etcdmesos.adapters.etcd.client import client_of
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.certificates.contents import members_name
+from tests.end_to_end.commands import run
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.schedulers import VERSION, Scheduler, Stand, healthy, stand
 from tests.end_to_end.stand import BIN, etcd_binary, get, until
 from tests.end_to_end.test_released import RELEASED
-from tests.end_to_end.test_tls import run
 from tests.end_to_end.test_volumes import FLAGS as ON_VOLUMES
 from tests.real_etcd import PATIENCE, enable_users
 from tests.waiting import LIMIT

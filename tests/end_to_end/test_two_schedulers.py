@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.end_to_end.commands import run
 from tests.end_to_end.schedulers import (
     SESSION,
     Scheduler,
@@ -22,7 +23,6 @@ from tests.end_to_end.schedulers import (
     stand,
 )
 from tests.end_to_end.stand import BIN, get, until
-from tests.end_to_end.test_tls import run
 from tests.free_ports import free_port
 from tests.real_zookeeper import Line, line, shared, zookeeper
 

@@ -1,0 +1,43 @@
+"""Runs commands as an operator would."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import subprocess
+from pathlib import Path
+
+from tests.waiting import LIMIT, TimedOut, until
+
+REFUSED_FOR_NOW = (
+    "members serve and agree on one leader",
+    "no quorum is known to serve",
+    "no member can give a backup now",
+)
+"""Messages with which the scheduler refuses a command before it does anything.  On a busy machine,
+one late probe causes them."""
+
+
+def attempt(
+    *command: str | Path, seconds: float = LIMIT
+) -> subprocess.CompletedProcess[str] | None:
+    """The command, which must succeed; None if the scheduler refuses it for now."""
+    words = [str(word) for word in command]
+    env = {"PATH": os.environ["PATH"], "ETCDCTL_API": "3"}
+    done = subprocess.run(
+        words, capture_output=True, text=True, timeout=seconds, env=env, check=False
+    )
+    said = f"{shlex.join(words)}: {done.stdout}{done.stderr}"
+    if done.returncode == 1 and any(refusal in done.stderr for refusal in REFUSED_FOR_NOW):
+        print(said)
+        return None
+    if "etcd-mesos-ctl: not healthy within" in done.stderr:
+        raise TimedOut(said)
+    assert done.returncode == 0, said
+    return done
+
+
+def run(*command: str | Path, seconds: float = LIMIT) -> str:
+    """What the command prints.  It must succeed, and is repeated while it is refused for now."""
+    done = until(lambda: attempt(*command, seconds=seconds), "the command is accepted", pause=1.0)
+    return str(done.stdout)
