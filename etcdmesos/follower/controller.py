@@ -117,13 +117,14 @@ def opened(context: Context) -> bool:
 
 
 def needs_backup(context: Context) -> bool:
-    """The log has a gap, the users have changed, or the log is long."""
-    return bool(why_backup(context.model))
+    """The log has a gap, the users have changed, or the log is long.  False while a store is in
+    progress: a read may report that segment first, which would look like a gap."""
+    return bool(why_backup(context.model)) and not context.model.under_way(StoreSegment)
 
 
 def needs_no_backup(context: Context) -> bool:
-    """Not needs_backup."""
-    return not needs_backup(context)
+    """The log can go on from its backup."""
+    return not why_backup(context.model)
 
 
 def stale(context: Context) -> bool:

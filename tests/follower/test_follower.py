@@ -19,7 +19,7 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import Source
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.follower.controller import BACKLOG, MOST_SEGMENTS, controller
-from etcdmesos.follower.model import Follower, RequestBackup, Situation, Watched
+from etcdmesos.follower.model import Follower, RequestBackup, Situation, StoreSegment, Watched
 from etcdmesos.statemachine.context import changed
 from etcdmesos.statemachine.step import CommandDone, CommandFailed, TimerFired
 from tests.cluster import backed_up
@@ -44,6 +44,10 @@ class Watch:
         self.etcd.watches.append(self)
 
     def send(self):
+        if not self.site.waits_for_ttls:
+            self._hand_over()
+
+    def _hand_over(self):
         if self.etcd.up and self.after >= self.etcd.compacted:
             new = self.etcd.revisions[self.after - 1 :]
             self.take([one._replace(at=self.site.unix_time()) for one in new])
@@ -58,6 +62,8 @@ class Watch:
         return self.etcd.revision, self.etcd.users
 
     def close(self):
+        if self.site.waits_for_ttls:
+            self._hand_over()
         self.etcd.watches.remove(self)
 
 
@@ -77,7 +83,8 @@ class Site:
         self.folder, self.options, self.target = folder, options, Folder(folder)
         self.now, self.etcd, self.backups, self.requests = 0.0, Etcd("c1"), (), 0
         self.closed_at, self.obliges, self.following = 0, True, None
-        self.serving_from = 0.0
+        self.serving_from, self.waits_for_ttls = 0.0, False
+        self.store_delay, self._late = 0.0, []
         self.start_scheduler()
 
     def unix_time(self):
@@ -117,6 +124,8 @@ class Site:
             self.now += TICK
             self.write(writes_per_tick)
             self._hear(TimerFired())
+            if self._late and self._late[0][0] <= self.now:
+                self._hear(self._late.pop(0)[1])
 
     def _hear(self, event):
         etcd = self.etcd
@@ -132,7 +141,11 @@ class Site:
         step = controller().step(told, event, self.now)
         self.follower = step.model
         for command in step.commands:
-            self._hear(self._carry_out(command))
+            outcome = self._carry_out(command)
+            if self.store_delay and isinstance(command, StoreSegment):
+                self._late.append((self.now + self.store_delay, outcome))
+            else:
+                self._hear(outcome)
 
     def _carry_out(self, command):
         if isinstance(command, RequestBackup):
@@ -225,6 +238,24 @@ def test_the_next_scheduler_reads_what_the_last_one_had_not_stored(site):
     site.start_scheduler()
     site.serving_from = site.now + 3  # members answer before a probe has shown a quorum
     site.write(500)
+    site.run(10)
+    assert site.restorable() == site.etcd.revision
+    assert site.requests == 0
+
+
+def test_a_read_that_is_reported_before_an_earlier_store_shows_no_gap(site):
+    site.start_scheduler()
+    site.write(500)
+    site.store_delay = 1.5
+    site.run(20, writes_per_tick=1)
+    site.run(10)
+    assert site.restorable() == site.etcd.revision
+    assert site.requests == 0
+
+
+def test_revisions_that_wait_for_their_ttls_are_not_skipped(site):
+    site.waits_for_ttls = True
+    site.write(BACKLOG + 1)
     site.run(10)
     assert site.restorable() == site.etcd.revision
     assert site.requests == 0

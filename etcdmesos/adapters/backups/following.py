@@ -123,6 +123,8 @@ class Following:
     def _tail_for(self, command: ReadChanges) -> Tail:
         tail, at = self._tail, command.restart_at
         if tail is not None and tail.cluster_id == command.cluster_id:
+            if at > tail.state().last:
+                self.stop_watch()  # which hands over the revisions that wait for TTLs
             state = tail.state()
             if not at or state.stored <= at <= state.last:  # the watch has caught up meanwhile
                 return tail

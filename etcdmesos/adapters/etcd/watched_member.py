@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import contextlib
 import re
+import threading
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Collection
-from itertools import islice
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from typing import Any, TypeVar
 
 import grpc
@@ -31,6 +32,11 @@ rpc: Any = etcdrpc
 
 LEASE_SECONDS = 1.5
 """How long one batch of revisions may wait for the TTLs of its leases."""
+CATCH_UP_SECONDS = 30.0
+"""How long after the start of a watch revisions may wait instead: a backlog has many leases."""
+SILENT_SECONDS = 5.0
+"""How long a batch waits for a leader that gives no answer at all."""
+_ASK_AGAIN_SECONDS = 0.25
 LEASES_KEPT = 20_000
 _LEASES_AT_ONCE = 100
 _AUTH_REVISION = re.compile(rb"\netcd_debugging_auth_revision (\d+(?:\.\d+)?(?:e\+\d\d)?)\n")
@@ -50,10 +56,13 @@ class WatchedMember:
         self._who = who
         self._client = client_of_one(client_url, LEASE_SECONDS, who)
         self._ttls = OrderedDict[int, int]()
+        self._catch_up_until = time.monotonic() + CATCH_UP_SECONDS
+        self._closed = threading.Event()
         self._users: tuple[int, Users] | None = None
         """The applied index before they were last read, and the users."""
 
     def close(self) -> None:
+        self._closed.set()
         self._client.close()
 
     def _check(self, answer: Any) -> None:
@@ -112,38 +121,54 @@ class WatchedMember:
         return self._ttls.get(lease, 0)
 
     def lease_ttls(self, leases: Collection[int]) -> dict[int, int]:
-        """The granted TTL by unsigned ID; 0 if the lease is gone or the leader is too slow."""
-        ttls = {lease: self._ttls.get(lease, 0) for lease in leases}
-        if not all(ttls.values()):
-            within = Within.of(LEASE_SECONDS)
+        """The granted TTL by unsigned ID.  It is 0 if the lease is gone, and is left out if no
+        answer came in time."""
+        ttls = {lease: self._ttls[lease] for lease in leases if lease in self._ttls}
+        unknown = [lease for lease in leases if lease not in ttls]
+        self._remember(ttls)
+        answered_at = time.monotonic()
+        until = max(answered_at + LEASE_SECONDS, self._catch_up_until)
+        while unknown and not self._closed.is_set():
+            left = min(until, answered_at + SILENT_SECONDS) - time.monotonic()
+            if left <= 0:
+                break
+            some, rest = unknown[:_LEASES_AT_ONCE], unknown[_LEASES_AT_ONCE:]
+            answers = {}
             # gRPC raises ValueError once the channel is closed.
             with contextlib.suppress(EtcdMesosError, ValueError):
-                self.with_token(lambda token: self._ask_ttls(ttls, token, within), LEASE_SECONDS)
+                answers = self.with_token(partial(self._ask_ttls, some, left), left)
+            if answers:
+                answered_at = time.monotonic()
+            else:
+                self._closed.wait(min(left, _ASK_AGAIN_SECONDS))
+            self._remember(answers)
+            ttls |= answers
+            unknown = [lease for lease in some if lease not in answers] + rest
+        return ttls
+
+    def _remember(self, ttls: Mapping[int, int]) -> None:
         for lease, ttl in ttls.items():
             if ttl:
                 self._ttls[lease] = ttl
                 self._ttls.move_to_end(lease)
         while len(self._ttls) > LEASES_KEPT:
             self._ttls.popitem(last=False)
-        return ttls
 
-    def _ask_ttls(self, ttls: dict[int, int], token: str, within: Within) -> None:
-        """Fill in the zeros.  Raises GatewayError only if another token may help, since the user
-        would drop its token after a timeout."""
+    def _ask_ttls(self, leases: Sequence[int], seconds: float, token: str) -> dict[int, int]:
+        """Those that the leader answers.  Raises GatewayError only if another token may help, since
+        the user would drop its token after a timeout."""
         begin = self._client.leasestub.LeaseTimeToLive.future
         metadata = (("token", token),) if token else ()
-        unknown = iter([lease for lease, ttl in ttls.items() if not ttl])
-        while (left := within.until - time.monotonic()) > 0 and (
-            some := list(islice(unknown, _LEASES_AT_ONCE))
-        ):
-            signed = (int.from_bytes(one.to_bytes(8), signed=True) for one in some)
-            calls = [begin(rpc.LeaseTimeToLiveRequest(ID=one), left, metadata) for one in signed]
-            for lease, call in zip(some, calls, strict=True):
-                if call.exception() is None:
-                    self._check(call.result())
-                    ttls[lease] = max(0, call.result().grantedTTL)
-                elif lacks_access(call.details() or ""):
-                    raise GatewayError(Outcome.REFUSED, call.details())
+        signed = (int.from_bytes(one.to_bytes(8), signed=True) for one in leases)
+        calls = [begin(rpc.LeaseTimeToLiveRequest(ID=one), seconds, metadata) for one in signed]
+        ttls = {}
+        for lease, call in zip(leases, calls, strict=True):
+            if call.exception() is None:
+                self._check(call.result())
+                ttls[lease] = max(0, call.result().grantedTTL)
+            elif lacks_access(call.details() or ""):
+                raise GatewayError(Outcome.REFUSED, call.details())
+        return ttls
 
 
 def _call(method: Any, request: Any, within: Within) -> Any:

@@ -36,7 +36,8 @@ def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """For a loaded machine."""
     monkeypatch.setattr(watch, "LOOK_SECONDS", PATIENCE)
     monkeypatch.setattr(watch, "_START_SECONDS", PATIENCE)
-    monkeypatch.setattr(watched_member, "LEASE_SECONDS", PATIENCE)
+    for limit in ("LEASE_SECONDS", "SILENT_SECONDS"):
+        monkeypatch.setattr(watched_member, limit, PATIENCE)
 
 
 class Etcd:
@@ -181,7 +182,9 @@ def test_hands_over_exactly_what_etcd_stores(etcd: Etcd) -> None:
 def test_knows_the_ttl_of_each_lease_that_still_exists(
     etcd: Etcd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """While a watch catches up, it asks for longer than a new revision may wait."""
     monkeypatch.setattr(watched_member, "_LEASES_AT_ONCE", 7)
+    monkeypatch.setattr(watched_member, "LEASE_SECONDS", 0.0)
     etcd.enable_users()
     for n in range(1, 21):
         etcd.put(f"k{n}", lease=etcd.client.lease(600 + n, lease_id=n).id)
@@ -190,6 +193,16 @@ def test_knows_the_ttl_of_each_lease_that_still_exists(
     etcd.wait_for(22)
     expected = [(n, 600 + n) for n in range(1, 20)]
     assert [lease for one in etcd.taken for lease in one.leases] == [*expected, (20, 0)]
+
+
+def test_a_new_revision_does_not_wait_long_for_a_ttl(
+    etcd: Etcd, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for limit in ("LEASE_SECONDS", "CATCH_UP_SECONDS"):
+        monkeypatch.setattr(watched_member, limit, 0.0)
+    etcd.watch(1)
+    etcd.wait_for(etcd.put("a", lease=etcd.client.lease(600, lease_id=7).id))
+    assert [one.leases for one in etcd.taken] == [((7, 0),)]
 
 
 def test_sees_the_users_as_a_snapshot_has_them_and_writes_nothing(etcd: Etcd) -> None:
@@ -293,7 +306,7 @@ def test_goes_on_when_the_database_is_full(
 @pytest.mark.parametrize("version", VERSIONS)
 def test_needs_no_quorum(version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without a leader the TTL is unknown, and the revision is handed over all the same."""
-    monkeypatch.setattr(watched_member, "LEASE_SECONDS", 0.2)
+    monkeypatch.setattr(watched_member, "SILENT_SECONDS", 0.2)
     with etcd_cluster(version, 2, tmp_path, FAST_LOGIN) as cluster, ExitStack() as stack:
         leader = cluster.leading()
         etcd = Etcd(next(one for one in cluster.members if one is not leader), None, stack)
