@@ -13,8 +13,9 @@ REFUSED_FOR_NOW = (
     "members serve and agree on one leader",
     "no quorum is known to serve",
     "no member can give a backup now",
+    "no member of mycluster serves",
 )
-"""Messages with which the scheduler refuses a command before it does anything.  On a busy machine,
+"""Messages with which etcd-mesos-ctl fails before it has changed anything.  On a busy machine,
 one late probe causes them."""
 
 
