@@ -1,4 +1,4 @@
-"""Tries out etcd's options and certificates on this machine, before any member is launched.
+"""Tries a member's command line and certificates on this machine, before any member is launched.
 
 etcd checks its options in three places: when it parses them, together (the time-outs), and before
 it opens its data directory.  So it is first started with a data directory that cannot be created:
@@ -20,16 +20,20 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from attrs import evolve, frozen
+
 from etcdmesos.adapters.certificates.identity import Identity, in_memory
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
 from etcdmesos.adapters.etcd.http import Within, members_at
 from etcdmesos.adapters.processes.child_process import environment, through_loader
 from etcdmesos.adapters.processes.reseed_programs import Programs, Running, free_port
 from etcdmesos.certificates.contents import DAY, members_name, of_application, of_member
+from etcdmesos.cluster.tasks.launch import compaction_options
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.errors import distrusts, last_words
+from etcdmesos.etcd.versions import dotted
 from etcdmesos.executor.certificates import AUTHORITIES, CERTIFICATE
-from etcdmesos.executor.plans import arguments, tls_arguments
+from etcdmesos.executor.plans import command_line
 from etcdmesos.protocol.member_spec import MemberSpec
 
 if TYPE_CHECKING:
@@ -38,18 +42,8 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 SECONDS = 10.0
-_NOWHERE = "http://127.0.0.1:1"
-_MEMBER = (
-    "--name=trial",
-    f"--initial-cluster=trial={_NOWHERE}",
-    f"--initial-advertise-peer-urls={_NOWHERE}",
-    f"--advertise-client-urls={_NOWHERE}",
-    # Sockets in its working directory.
-    "--listen-peer-urls=unix://peers:1",
-    "--listen-client-urls=unix://clients:1",
-    "--logger=zap",
-    "--log-outputs=stderr",
-)
+_SOCKETS = ("--listen-peer-urls=unix://peers:1", "--listen-client-urls=unix://clients:1")
+"""In its working directory, so that no port has to be free."""
 _HOST = "127.0.0.1"
 _QUICK = ("--heartbeat-interval=10", "--election-timeout=100")
 """So that it elects itself at once."""
@@ -68,41 +62,113 @@ THROUGH_THE_PROXY = 4 * MEBIBYTE
 _REQUESTS = "max-request-bytes"
 
 
-def check_options(etcd: Path, version: tuple[int, ...], options: Sequence[str]) -> None:
-    """Raises BadUsage for options (--NAME=VALUE) with which this etcd can't start, or can't be
-    restarted."""
-    if not options:
-        return
-    if said := _complaint(etcd, options):
-        raise BadUsage(f"-etcd-option: {etcd} refuses it: {said}")
+@frozen(kw_only=True)
+class Derived:
+    """The settings from which the framework derives a member's other options."""
+
+    memory: int = 0
+    """In bytes, as if agents enforced it; 0 for no limit."""
+    disk: int = 0
+    """In bytes; 0 for no limit."""
+    quota_bytes: int = 64 * MEBIBYTE
+    auto_compaction: str = ""
+    plain_metrics: bool = False
+
+
+@frozen
+class _Member:
+    """The member that is tried."""
+
+    etcd: Path
+    version: tuple[int, ...]
+    derived: Derived
+    options: Sequence[str]
+    authority: Authority | None = None
+
+    def spec(self, peer_port: int, client_port: int, metrics_port: int) -> MemberSpec:
+        scheme, derived = "https" if self.authority else "http", self.derived
+        metrics = [f"--listen-metrics-urls=http://{_HOST}:{metrics_port}"] * derived.plain_metrics
+        return MemberSpec(
+            name="trial",
+            generation=1,
+            epoch=1,
+            token="trial",  # noqa: S106 - etcd's name for that of a cluster
+            initial_cluster=f"trial={scheme}://{_HOST}:{peer_port}",
+            initial_cluster_state="new",
+            scheme=scheme,
+            host=_HOST,
+            peer_port=peer_port,
+            client_port=client_port,
+            quota_bytes=derived.quota_bytes,
+            options=(*compaction_options(derived.auto_compaction), *self.options, *metrics),
+            members_name=members_name("trial"),
+        )
+
+    def command(self, spec: MemberSpec, data: str, key_file: str = "") -> list[str]:
+        arguments = command_line(
+            spec,
+            data,
+            key_file=key_file,
+            memory=self.derived.memory,
+            disk=self.derived.disk,
+            version=dotted(self.version),
+        )
+        return [str(self.etcd.absolute()), *arguments]
+
+
+def check_options(
+    etcd: Path, version: tuple[int, ...], options: Sequence[str], derived: Derived
+) -> None:
+    """Raises BadUsage if this etcd can't start, or can't be restarted, with a member's command
+    line.  `options` (--NAME=VALUE) are the operator's part of it."""
+    _check_command_line(_Member(etcd, version, derived, options))
     for option in options:
         kind = option.removeprefix("--auth-token=").partition(",")[0]
         # etcd checks this only after it has opened its data directory.
         if option.startswith("--auth-token=") and kind not in ("simple", "jwt"):
             raise BadUsage(f"-etcd-option={option[2:]}: must be simple, or begin with jwt")
     if version < LONG_ENTRIES_SINCE and number(options, _REQUESTS) > LONGEST_REQUEST:
-        release = ".".join(map(str, version))
         raise BadUsage(
             f"-etcd-option=max-request-bytes: must be at most {LONGEST_REQUEST} with etcd "
-            f"{release}, which could not start again after a longer request"
+            f"{dotted(version)}, which could not start again after a longer request"
         )
 
 
+def _check_command_line(member: _Member) -> None:
+    if not (said := _complaint(member)):
+        return
+    # Is it due to the operator's options, the derived ones, or this machine?
+    if _complaint(evolve(member, options=(), derived=Derived())):
+        log.warning("etcd could not be tried out on this machine", extra={"reason": said})
+    elif without_options := _complaint(evolve(member, options=())):
+        raise BadUsage(
+            f"-etcd-bin={member.etcd}: refuses an option that every member gets: "
+            f"{without_options}; use another release of etcd"
+        )
+    else:
+        raise BadUsage(f"-etcd-option: {member.etcd} refuses it: {said}")
+
+
 def check_member(
-    etcd: Path, version: tuple[int, ...], options: Sequence[str], authority: Authority | None
+    etcd: Path,
+    version: tuple[int, ...],
+    options: Sequence[str],
+    derived: Derived,
+    authority: Authority | None,
 ) -> None:
     """Raises BadUsage if a member with these options, or with certificates of this authority, would
     run but not serve."""
     here = [option for option in options if not _is_elsewhere(option)]
     if not (here or authority):
         return
-    if not (said := _trial(etcd, version, here, authority)):
+    member = _Member(etcd, version, derived, here, authority)
+    if not (said := _trial(member)):
         return
     # Is it due to the options, the authority, or this machine?
-    if here and not _trial(etcd, version, (), authority):
+    if here and not _trial(evolve(member, options=())):
         flags = " ".join(f"-etcd-option={option[2:]}" for option in here)
         raise BadUsage(f"{flags}: a member would not serve with this: {said}")
-    if authority is not None and not _trial(etcd, version, (), None):
+    if authority is not None and not _trial(_Member(etcd, version, derived, ())):
         raise BadUsage(f"-ca-cert-file: a member would not serve with its certificate: {said}")
     log.warning("etcd could not be tried out on this machine", extra={"reason": said})
 
@@ -114,36 +180,17 @@ def _is_elsewhere(option: str) -> bool:
     return any(file.startswith("/") and not Path(file).exists() for file in files)
 
 
-def _trial(
-    etcd: Path, version: tuple[int, ...], options: Sequence[str], authority: Authority | None
-) -> str:
-    """Why a member started like this does not serve; "" when it does, or cannot be tried."""
+def _trial(tried: _Member) -> str:
+    """Why this member does not serve; "" when it does."""
     try:
-        return _tried(etcd, version, options, authority)
+        return _tried(tried)
     except OSError as error:  # there may be no room here for a trial
         return str(error)
 
 
-def _tried(
-    etcd: Path, version: tuple[int, ...], options: Sequence[str], authority: Authority | None
-) -> str:
+def _tried(tried: _Member) -> str:
     """The same.  Raises OSError."""
-    scheme, peer = "https" if authority else "http", free_port()
-    spec = MemberSpec(
-        name="trial",
-        generation=1,
-        epoch=1,
-        token="trial",  # noqa: S106 - etcd's name for that of a cluster
-        initial_cluster=f"trial={scheme}://{_HOST}:{peer}",
-        initial_cluster_state="new",
-        scheme=scheme,
-        host=_HOST,
-        peer_port=peer,
-        client_port=free_port(),
-        quota_bytes=64 * MEBIBYTE,
-        options=(*options, *_QUICK),
-        members_name=members_name("trial"),
-    )
+    spec, authority = tried.spec(free_port(), free_port(), free_port()), tried.authority
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="etcd-mesos-trial-")))
         member, scheduler = _identities(authority) if authority else (None, None)
@@ -156,12 +203,7 @@ def _tried(
         inherited = (int(Path(key_file).name),) if key_file else ()
         programs = Programs(folder, threading.Event(), lambda: inherited)
         stack.callback(programs.close)
-        release = ".".join(map(str, version))
-        command = [
-            str(etcd.absolute()),
-            *tls_arguments(spec, key_file, release),
-            *arguments(spec, "data"),
-        ]
+        command = [*tried.command(spec, "data", key_file), *_QUICK]
         running = stack.enter_context(programs.serving(command, spec.client_url))
         return _unlike_a_member(running, spec, member, scheduler)
 
@@ -234,7 +276,7 @@ def number(options: Sequence[str], name: str) -> int:
     return 0
 
 
-def _complaint(etcd: Path, options: Sequence[str]) -> str:
+def _complaint(member: _Member) -> str:
     """Why etcd exited, if not because it lacked a data directory."""
     try:
         with tempfile.TemporaryDirectory(prefix="etcd-mesos-options-") as folder:
@@ -242,8 +284,8 @@ def _complaint(etcd: Path, options: Sequence[str]) -> str:
             data.symlink_to(Path(folder) / "not" / "there")  # no directory can be created there
             # The second time in case a --log-level hides why it exited.
             for loudly in ((), ("--log-level=warn",)):
-                arguments = (*_MEMBER, f"--data-dir={data}", *options, *loudly)
-                if said := _last_words([str(etcd.absolute()), *arguments], folder):
+                command = member.command(member.spec(1, 2, 3), str(data))
+                if said := _last_words([*command, *_SOCKETS, *loudly], folder):
                     return "" if str(data) in said else said
     except (OSError, subprocess.TimeoutExpired) as error:
         log.warning("options for etcd could not be tried", extra={"reason": str(error)})

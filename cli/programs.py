@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Any
 from etcdmesos.adapters.processes.child_process import through_loader
 from etcdmesos.cluster.state.settings import Artifacts, Restorer
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
+from etcdmesos.etcd.versions import OLDEST
 
 if TYPE_CHECKING:  # etcd-mesos-ctl does without a server
     from etcdmesos.adapters.http.artifacts import ArtifactServer
 
-OLDEST_ETCD = (3, 4, 0)
 VERSION_LIMIT = 10.0
 """Seconds that a program may take to tell its version, or what a command of it can do."""
 
@@ -104,7 +104,7 @@ def etcd_version(path: Path) -> tuple[int, ...]:
     if match is None:
         raise BadUsage(f"-etcd-bin={path}: is not etcd: --version prints something else")
     version = tuple(int(part) for part in match.groups())
-    if version < OLDEST_ETCD:
+    if version < OLDEST:
         raise BadUsage(
             f"-etcd-bin={path}: is etcd {match[0].split()[-1]}, and must be 3.4 or newer"
         )

@@ -506,9 +506,10 @@ def _programs(values: dict[str, Any]) -> dict[str, Path]:
     etcd = programs.binary("etcd-bin", values["etcd_bin"], "etcd", here)
     version = programs.etcd_version(etcd)
     options = scheduler_settings.etcd_options(values)[0]
-    etcd_trial.check_options(etcd, version, options)
+    derived = scheduler_settings.derived(values)
+    etcd_trial.check_options(etcd, version, options, derived)
     if scheduler_settings.run_mode(values) is RunMode.RUN:
-        etcd_trial.check_member(etcd, version, options, values["authority"])
+        etcd_trial.check_member(etcd, version, options, derived, values["authority"])
     of_the_release = scheduler_settings.warnings_about_etcd(version, values)
     for warning in (*etcd_trial.warnings(options), *of_the_release):
         log.warning(warning)

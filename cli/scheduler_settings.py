@@ -8,12 +8,12 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from etcdmesos import units
-from etcdmesos.cli import adoption, backup_flags, etcd_trial, master_flags
+from etcdmesos.cli import adoption, backup_flags, etcd_trial, master_flags, member_disk
 from etcdmesos.cluster.health.assessment import FRESH_INTERVALS
 from etcdmesos.cluster.placement import constraints
 from etcdmesos.cluster.placement.constraints import Constraint
 from etcdmesos.cluster.state.settings import (
+    AUTO_COMPACTION,
     Artifacts,
     ReseedPolicy,
     RollingUpdate,
@@ -30,9 +30,6 @@ from .secret_file import readable_by_all
 
 TAKEOVER = 60.0
 """How long a restarted scheduler, or a new leader, may take to subscribe."""
-MEBIBYTE = 1024 * 1024
-LARGEST_QUOTA = 2 * 1024 * MEBIBYTE
-"""etcd's own default quota (etcd.io, System limits)."""
 ELECTIONS = 5
 """Election time-outs that a lost quorum must last: a vote that nobody wins is repeated after up to
 two of them."""
@@ -143,12 +140,7 @@ def constraints_of(values: Mapping[str, Any]) -> tuple[Constraint, ...]:
 
 def etcd_options(values: Mapping[str, Any]) -> tuple[tuple[str, ...], int]:
     """(options for etcd, its quota in bytes).  Raises BadUsage."""
-    limit = "volume-size" if values["volume_size"] else "sandbox-disk-limit"
-    disk = values[limit.replace("-", "_")]
-    most = int(disk * MEBIBYTE / 4)
-    if most < 1:
-        raise BadUsage(f"-{limit}={disk:g} leaves no room for etcd")
-    quota = min(LARGEST_QUOTA, most)
+    quota = None
     options: list[str] = []
     for option in values["etcd_option"]:
         name, equals, value = option.lstrip("-").partition("=")
@@ -161,23 +153,24 @@ def etcd_options(values: Mapping[str, Any]) -> tuple[tuple[str, ...], int]:
         if OURS.fullmatch(name) and f"{name}={value}" != NO_USERS_BY_CERTIFICATE:
             raise BadUsage(f"-etcd-option={option}: {name} is set by the framework")
         if name == "quota-backend-bytes":
-            quota = _quota(value, most, limit)
+            quota = value
         else:
             options.append(f"--{name}={value}")
-    return tuple(options), quota
+    sandbox, volume = values["sandbox_disk_limit"], values["volume_size"]
+    return tuple(options), member_disk.quota(sandbox, volume, quota)
 
 
-def _quota(value: str, most: int, limit: str) -> int:
-    try:
-        quota = units.size(value, "b")
-    except ValueError:
-        quota = 0
-    if not 0 < quota <= most or quota != int(quota):
-        raise BadUsage(
-            f"-etcd-option=quota-backend-bytes={value}: must be 1 to {most} bytes (or as 512MB), a "
-            f"quarter of -{limit}: reseeding needs room for copies of the data"
-        )
-    return int(quota)
+def derived(values: Mapping[str, Any]) -> etcd_trial.Derived:
+    """The settings from which a new cluster's members get their other options."""
+    options, quota = etcd_options(values)
+    retention = f.auto_compaction_beside(values["auto_compaction_retention"], options)
+    return etcd_trial.Derived(
+        memory=int(values["sandbox_mem_limit"] * member_disk.MEBIBYTE),
+        disk=int((values["volume_size"] or values["sandbox_disk_limit"]) * member_disk.MEBIBYTE),
+        quota_bytes=quota,
+        auto_compaction=retention or AUTO_COMPACTION,
+        plain_metrics=values["plain_metrics"],
+    )
 
 
 def failover_timeout(values: Mapping[str, Any]) -> float:

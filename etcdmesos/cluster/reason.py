@@ -325,6 +325,11 @@ class Code(enum.Enum):
         "no member can be launched: etcd {given} of -etcd-bin cannot join {member}, which runs "
         "{runs}; upgrade all members to {version} or newer first"
     )
+    ETCD_V2_KEYS = (
+        "no member can be launched: etcd {given} of -etcd-bin needs an empty v2 store, but the "
+        "check failed on {member} ({said}); start the scheduler with etcd {runs}, then take a "
+        "backup and restore it, which drops all v2 keys"
+    )
     ETCD_LOG_OLD = (
         "no member can be launched: etcd {given} of -etcd-bin cannot read what etcd 3.5 left in "
         "the log of {member} ({said}); start the scheduler with etcd {runs} until that is gone"

@@ -7,6 +7,7 @@ from itertools import islice
 
 from attrs import field, frozen
 
+from etcdmesos.etcd.versions import option
 from etcdmesos.foreign_text import cut, cut_name
 
 MOST_ERRORS = 20
@@ -231,7 +232,6 @@ def secure_options(
     """
     # A peer's certificate says that it is a member.  etcd would also have it say from where its
     # connections come, which is another address where a machine has several.
-    experimental = "experimental-" if version.startswith(("3.4.", "3.5.")) else ""
     return (
         f"--cert-file={certificate}",
         f"--key-file={key}",
@@ -242,5 +242,5 @@ def secure_options(
         f"--peer-trusted-ca-file={authorities}",
         "--peer-client-cert-auth=true",
         *([f"--peer-cert-allowed-hostname={members_name}"] if members_name else []),
-        f"--{experimental}peer-skip-client-san-verification=true",
+        *option("peer-skip-client-san-verification", "true", version),
     )

@@ -155,6 +155,8 @@ class SearchLog(Command):
 
     data_directory: str
     """Below the sandbox."""
+    v2_store: bool = False
+    """Look for keys in the v2 store instead, which 3.6 refuses."""
 
 
 @frozen(kw_only=True)

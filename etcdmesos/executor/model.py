@@ -281,9 +281,11 @@ class BackingUp:
 
 @frozen(kw_only=True)
 class LogCheck:
-    """Whether etcd 3.7 could go on from our log, as far as the scheduler wants to know."""
+    """The scheduler's question whether the next minor version of etcd could start on our data."""
 
     ordered: bool = False
+    v2_store: bool = False
+    """The question is about keys in the v2 store, not about the log."""
     obstacle: str | None = None
     """Why not, to be reported; "" when it could, and None when there is nothing to report."""
 

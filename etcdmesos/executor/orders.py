@@ -20,6 +20,7 @@ from etcdmesos.protocol.orders import (
     BadMessage,
     CancelBackup,
     CheckLog,
+    CheckV2Store,
     DescribeCopy,
     Discard,
     ExecutorState,
@@ -46,9 +47,10 @@ from etcdmesos.statemachine.context import event_of
 # It asks again when it misses the answer, or when that is no.
 
 
-def take_log_order(context: Context) -> Context:
-    """The scheduler wants to know."""
-    return context.update(log_check=evolve(context.model.log_check, ordered=True))
+def take_log_order(context: Context, *, v2_store: bool = False) -> Context:
+    """The scheduler asks for a check of the log, or of the v2 store."""
+    check = evolve(context.model.log_check, ordered=True, v2_store=v2_store)
+    return context.update(log_check=check)
 
 
 def take_log_search(context: Context) -> Context:
@@ -66,7 +68,8 @@ def plan_log_check(context: Context) -> Context:
         context = context.emit(SendMessage(data=encode(report)))
         check = evolve(check, obstacle=None)
     if check.ordered:
-        context = context.emit(SearchLog(data_directory=model.data_directory))
+        search = SearchLog(data_directory=model.data_directory, v2_store=check.v2_store)
+        context = context.emit(search)
         check = evolve(check, ordered=False)
     return context if check == model.log_check else context.update(log_check=check)
 
@@ -104,7 +107,7 @@ def take_message(context: Context) -> Context:
     if isinstance(order, Discard):
         return take_discard(context, order)
     if isinstance(order, CheckLog):
-        return take_log_order(context)
+        return take_log_order(context, v2_store=isinstance(order, CheckV2Store))
     return context.update(remark=f"ignored an order of an unknown kind: {name_of(type(order))}")
 
 

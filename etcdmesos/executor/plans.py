@@ -6,6 +6,7 @@ import signal
 from itertools import takewhile
 
 from etcdmesos.etcd.members import secure_options
+from etcdmesos.etcd.versions import option, option_name
 from etcdmesos.executor.certificates import AUTHORITIES, CERTIFICATE, lacking
 from etcdmesos.executor.commands import (
     AwaitedPeer,
@@ -54,10 +55,13 @@ def plan_start(context: Context) -> Context:
     return context.with_etcd(process=Process.ASKED, run=run).emit(
         StartEtcd(
             run=run,
-            arguments=(
-                *log_arguments(model.memory, disk, model.etcd_version),
-                *tls_arguments(model.spec, model.certificate.key_file, model.etcd_version),
-                *arguments(model.spec, model.data_directory),
+            arguments=command_line(
+                model.spec,
+                model.data_directory,
+                key_file=model.certificate.key_file,
+                memory=model.memory,
+                disk=disk,
+                version=model.etcd_version,
             ),
             memory=int(model.memory * ETCD_SHARE),
             after=_predecessor(model.spec) if run == 1 else None,
@@ -148,6 +152,22 @@ LARGEST_WRITE = 1.5 * 1024**2
 HOSTS = "--host-whitelist="
 
 
+def command_line(
+    spec: MemberSpec, data_directory: str, *, key_file: str, memory: int, disk: int, version: str
+) -> tuple[str, ...]:
+    """All arguments for a member's etcd.  The scheduler's trial at start-up uses the same.
+
+    An option that the operator has set is not derived from `memory` and `disk` as well: etcd 3.6
+    refuses one that is given under both its old and its new name.
+    """
+    chosen = set(map(option_name, spec.options))
+    return (
+        *(one for one in log_arguments(memory, disk, version) if option_name(one) not in chosen),
+        *tls_arguments(spec, key_file, version),
+        *arguments(spec, data_directory),
+    )
+
+
 def arguments(spec: MemberSpec, data_directory: str) -> tuple[str, ...]:
     """etcd's arguments for this member; understood by 3.4 and by all since."""
     own = f"{spec.scheme}://{spec.own_host}"
@@ -186,8 +206,7 @@ def log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
 
     By default it keeps 5,000 to 105,000 in memory, and up to 100,000 on the disk, whatever their
     size: large values would kill it, and again at each start.  Followers that missed more than it
-    keeps in memory are sent the whole database.  These come first, so that options of the operator
-    prevail.
+    keeps in memory are sent the whole database.
     """
     if not memory and not disk:
         return ()
@@ -196,10 +215,9 @@ def log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
     most = min(in_memory // 3 if memory else 10_000, on_disk if disk else 10_000, 10_000)
     snapshot_count = max(most, 10)
     options = [f"--snapshot-count={snapshot_count}"]
-    if memory and not version.startswith("3.4."):  # that always keeps 5,000 more
-        experimental = "experimental-" if version.startswith("3.5.") else ""
+    if memory:  # versions without this option always keep 5,000 more
         catch_up = min(max(in_memory - snapshot_count, 20), 5_000)
-        options.append(f"--{experimental}snapshot-catchup-entries={catch_up}")
+        options += option("snapshot-catchup-entries", catch_up, version)
     return tuple(options)
 
 

@@ -100,5 +100,3 @@ FAILED_SEEDS_KEPT = 2
 ROOM_LOOK_EVERY = 10.0
 """Between two looks at the container's disk while something is kept that may go; agents look every
 15 s."""
-
-OLDEST_ETCD = (3, 4)

@@ -192,8 +192,13 @@ class CheckLog(Order):
 
 
 @frozen(kw_only=True)
+class CheckV2Store(CheckLog):
+    """Say in a LogReport whether the v2 store has keys, which etcd 3.6 refuses."""
+
+
+@frozen(kw_only=True)
 class LogReport:
-    """The answer to CheckLog."""
+    """The answer to CheckLog or CheckV2Store."""
 
     task_id: str
     obstacle: str = field(default="", converter=cut)
@@ -424,6 +429,7 @@ KINDS: Mapping[str, type[Message]] = {
     "cancel_backup": CancelBackup,
     "backup_report": BackupReport,
     "check_log": CheckLog,
+    "check_v2_store": CheckV2Store,
     "log_report": LogReport,
     "describe_copy": DescribeCopy,
     "copy_report": CopyReport,

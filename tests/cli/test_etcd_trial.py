@@ -8,20 +8,25 @@ import time
 from pathlib import Path
 
 import pytest
+from attrs import evolve
 
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.certificates.contents import DAY
 from etcdmesos.cli import etcd_trial
 from etcdmesos.errors import BadUsage
-from etcdmesos.executor.plans import log_arguments
+from etcdmesos.executor.plans import command_line, log_arguments
+from tests.executor.world import SPEC
 from tests.real_etcd import VERSIONS, binary
 
 MEBIBYTE = 1024 * 1024
+DERIVED = etcd_trial.Derived(
+    memory=2048 * MEBIBYTE, disk=4096 * MEBIBYTE, auto_compaction="1h", plain_metrics=True
+)
 
 
 def check(version: str, *options: str) -> None:
     number = tuple(int(part) for part in version.split("."))
-    etcd_trial.check_options(binary(version), number, options)
+    etcd_trial.check_options(binary(version), number, options, DERIVED)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -68,6 +73,39 @@ def test_what_a_member_gets_where_its_memory_is_enforced(version: str, memory: i
     assert 0 < kept * 1.5 < memory * 2 / 3
 
 
+def test_the_trial_includes_derived_options() -> None:
+    """etcd 3.4 that claims to be 3.5.30 gets an option that it does not have."""
+    for options in ([], ["--log-level=error"]):
+        with pytest.raises(BadUsage, match=r"^-etcd-bin=.*not defined: -experimental-snapshot-cat"):
+            etcd_trial.check_options(binary("3.4.23"), (3, 5, 30), options, DERIVED)
+
+
+@pytest.mark.parametrize("release", [(3, 5, 0), (3, 5, 13)])
+def test_early_releases_of_3_5_get_only_options_that_they_have(release) -> None:
+    """etcd 3.4 stands in for them: it lacks the same option."""
+    etcd_trial.check_options(binary("3.4.23"), release, [], DERIVED)
+
+
+@pytest.mark.parametrize(
+    ("version", "own", "names"),
+    [
+        ("3.5.13", (), []),
+        ("3.5.14", (), ["--experimental-snapshot-catchup-entries"]),
+        ("3.6.0", (), ["--snapshot-catchup-entries"]),
+        (
+            "3.6.0",
+            ("--experimental-snapshot-catchup-entries=9",),
+            ["--experimental-snapshot-catchup-entries"],
+        ),
+    ],
+)
+def test_an_option_is_given_once_under_a_name_that_the_version_has(version, own, names) -> None:
+    """3.6 refuses the old and the new name together."""
+    spec = evolve(SPEC, options=own)
+    given = command_line(spec, "data", key_file="", memory=1 << 31, disk=0, version=version)
+    assert [one.partition("=")[0] for one in given if "catchup" in one] == names
+
+
 @pytest.fixture(scope="module")
 def authority(tmp_path_factory) -> Authority:
     folder, now = tmp_path_factory.mktemp("authority"), time.time()
@@ -86,7 +124,7 @@ def test_a_member_that_would_run_and_serve_nobody(version, authority) -> None:
         (["--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA"], authority, "is missing"),
     ):
         with pytest.raises(BadUsage, match=f"^-etcd-option={options[0][2:]}: .*{said}"):
-            etcd_trial.check_member(binary(version), number, options, who)
+            etcd_trial.check_member(binary(version), number, options, DERIVED, who)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -99,7 +137,7 @@ def test_a_member_as_it_will_be(version, authority, tmp_path, monkeypatch, caplo
     slow = ["--election-timeout=50000", "--heartbeat-interval=5000"]
     for options in ([], [*slow, of_agents, "--host-whitelist=etcd.example.com"]):
         for who in (None, authority):
-            etcd_trial.check_member(binary(version), number, options, who)
+            etcd_trial.check_member(binary(version), number, options, DERIVED, who)
     assert not list(tmp_path.iterdir())
     assert not [record for record in caplog.records if record.levelname == "WARNING"]
 
@@ -110,7 +148,7 @@ def test_a_machine_without_room_for_a_trial_does_without(
     """Members run elsewhere."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     number = tuple(map(int, VERSIONS[-1].split(".")))
-    etcd_trial.check_member(binary(VERSIONS[-1]), number, [], authority)
+    etcd_trial.check_member(binary(VERSIONS[-1]), number, [], DERIVED, authority)
     assert [r.message for r in caplog.records] == ["etcd could not be tried out on this machine"]
 
 
@@ -118,7 +156,7 @@ def test_an_etcd_given_by_a_relative_path() -> None:
     """It is started in a folder of its own."""
     etcd = Path(os.path.relpath(binary(VERSIONS[-1])))
     with pytest.raises(BadUsage, match="should be at least as 5 times"):
-        etcd_trial.check_options(etcd, (3, 5, 30), ["--heartbeat-interval=500"])
+        etcd_trial.check_options(etcd, (3, 5, 30), ["--heartbeat-interval=500"], DERIVED)
 
 
 def test_requests_after_which_etcd_does_not_start_again() -> None:

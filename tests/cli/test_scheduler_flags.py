@@ -5,6 +5,7 @@ from __future__ import annotations
 import getpass
 import os
 import pwd
+import re
 from pathlib import Path
 from typing import Any
 
@@ -356,11 +357,33 @@ def test_other_options_reach_etcd() -> None:
 
 @pytest.mark.parametrize(
     ("disk", "quota"),
-    [(4096, 1024 * MIB), (100, 25 * MIB), (8192, 2048 * MIB), (100_000, 2048 * MIB)],
+    [
+        (4096, 1024 * MIB),
+        (800, 200 * MIB),
+        (260, 20 * MIB),
+        (8192, 2048 * MIB),
+        (100_000, 2048 * MIB),
+    ],
 )
 def test_the_quota_leaves_room_for_a_reseed(disk: int, quota: int) -> None:
-    """By default a quarter of the disk limit, and no more than etcd's own default."""
+    """By default a quarter of the disk limit, less on a small disk, and at most etcd's default."""
     assert settings(f"-sandbox-disk-limit={disk}").quota_bytes == quota
+
+
+@pytest.mark.parametrize(
+    ("flags", "says"),
+    [
+        ("-sandbox-disk-limit=128MB", "-sandbox-disk-limit=128MB is too small.* least 224MB"),
+        ("-mesos-role=etcd -volume-size=128MB", "-volume-size=128MB is too small.* least 152MB"),
+        (
+            "-mesos-role=etcd -volume-size=1GB -sandbox-disk-limit=64MB",
+            "-sandbox-disk-limit=64MB is too small.* least 96MB",
+        ),
+    ],
+)
+def test_a_disk_that_an_empty_member_would_exceed_is_refused(flags: str, says: str) -> None:
+    """Agents that enforce the limit would kill every member."""
+    assert re.match(says, refused(*flags.split()))
 
 
 def test_a_quota_of_ones_own() -> None:

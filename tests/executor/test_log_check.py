@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import urllib.request
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ from etcdmesos.adapters.sandbox.own_data import UnreadableLog, old_entry
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.executor.commands import SearchLog
 from etcdmesos.executor.events import LogSearched
-from etcdmesos.protocol.orders import CheckLog, LogReport
+from etcdmesos.protocol.orders import CheckLog, CheckV2Store, LogReport
 from tests.adapters.etcd.peers import post
 from tests.executor.test_agent import Posted
 from tests.executor.world import TASK, World, launched
@@ -59,3 +60,45 @@ def test_the_next_snapshot_leaves_requests_of_v2_behind(version: str, tmp_path: 
     work.close()
     with pytest.raises(UnreadableLog, match="there is no write-ahead log"):
         old_entry(tmp_path)
+
+
+def test_the_order_says_what_is_searched_for() -> None:
+    world = World()
+    world.boot()
+    world.feed(launched())
+    world.settle()
+    for order in (CheckV2Store, CheckLog):
+        world.order(order(task_id=TASK, epoch=4))
+        assert [search.v2_store for search in world.of(SearchLog)] == [order is CheckV2Store]
+        world.settle()
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("version", VERSIONS)
+def test_v2_keys_are_found_in_the_log_and_in_a_snapshot(version: str, tmp_path: Path) -> None:
+    """The members' own entries in the v2 store do not count."""
+    posted = Posted()
+    work = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
+    with etcd_cluster(version, 1, tmp_path, "--snapshot-count=20", "--enable-v2=true") as cluster:
+        [member] = cluster.members
+        snapshots = member.folder / "data/member/snap"
+
+        def obstacle() -> str:
+            work.submit(SearchLog(data_directory="m0/data", v2_store=True))
+            return posted.next(LogSearched).obstacle
+
+        def take_snapshot() -> None:
+            for _ in range(21):
+                post(member.client_url, "/v3/kv/put", {"key": "eA==", "value": "eA=="})
+            until(lambda: old_entry(member.folder / "data") == 0, "a snapshot is in the log")
+
+        assert obstacle() == ""
+        take_snapshot()
+        assert list(snapshots.glob("*.snap"))
+        assert obstacle() == ""
+        url = f"{member.client_url}/v2/keys/old"
+        urllib.request.urlopen(urllib.request.Request(url, b"value=1", method="PUT")).close()
+        assert obstacle() == "its v2 store has keys"
+        take_snapshot()
+        assert obstacle() == "its v2 store has keys"
+    work.close()

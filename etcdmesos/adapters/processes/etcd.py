@@ -29,6 +29,7 @@ from etcdmesos.adapters.processes.child_process import (
 from etcdmesos.adapters.sandbox.files import NotInSandbox, is_full
 from etcdmesos.adapters.sandbox.own_data import DataInUse, DataOutOfSight, NoSuchData, take_over
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.etcd.versions import OLDEST, dotted
 from etcdmesos.executor.commands import (
     AwaitedPeer,
     OwnData,
@@ -45,7 +46,6 @@ from etcdmesos.executor.events import (
     MemberProbed,
 )
 from etcdmesos.executor.holding import ASIDE, FOLDER
-from etcdmesos.executor.settings import OLDEST_ETCD
 from etcdmesos.protocol.member_spec import generation_of
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
@@ -300,8 +300,8 @@ def etcd_version(binary: str) -> str:
     if match is None:
         raise CannotStart(f"{binary} is not etcd: --version prints something else")
     version = f"{match[1]}.{match[2]}.{match[3]}"
-    if (int(match[1]), int(match[2])) < OLDEST_ETCD:
-        oldest = ".".join(map(str, OLDEST_ETCD))
+    if (int(match[1]), int(match[2])) < OLDEST[:2]:
+        oldest = dotted(OLDEST[:2])
         raise CannotStart(f"etcd {version} is too old: {oldest} or newer is needed")
     return version
 

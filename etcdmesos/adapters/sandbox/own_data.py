@@ -22,7 +22,8 @@ from etcdmesos.executor.holding import ASIDE, FOLDER
 from etcdmesos.executor.model import LogEnd
 from etcdmesos.protocol.member_spec import generation_of
 
-# What etcd's write-ahead log says: where it ends and whose it is, and whether 3.7 could read it.
+# What etcd's write-ahead log says: where it ends and whose it is, and whether a newer etcd could
+# read it.
 #
 # `--force-new-cluster` goes exactly to the commit index of the last hard state, so this is the one
 # measure by which every survivor can be compared, those that could not be asked while they ran
@@ -50,6 +51,10 @@ _OF_V2 = re.compile(
 )
 """The head of a record whose request is one of v2: after its id comes field 2, its method, which no
 request of v3 has."""
+_WRITES_V2_KEY = re.compile(_OF_V2.pattern + rb"(?:\x03PUT|\x04POST)\x1a" + _NUMBER + rb"/1/")
+"""The same for a request that writes a client's key.  The v2 store keeps those below /1."""
+_V2_KEY_IN_SNAPSHOT = b'"Path":"/1/'
+"""A raft snapshot contains the v2 store as JSON."""
 
 
 class UnreadableLog(EtcdMesosError):
@@ -88,6 +93,27 @@ def old_entry(data_directory: Path) -> int:
     etcd 3.7 goes on from that snapshot, and ends at such a request.  Up to 3.5 etcd wrote them, for
     members' names and the cluster's version.  It may run meanwhile.  Raises UnreadableLog.
     """
+    return _since_snapshot(data_directory, _OF_V2)
+
+
+def has_v2_keys(data_directory: Path) -> bool:
+    """Whether the last raft snapshot has keys of the v2 API, or the log after it writes one.  etcd
+    may run meanwhile.  Raises UnreadableLog."""
+    # The log comes first: a snapshot that is taken meanwhile has what the log had.
+    if _since_snapshot(data_directory, _WRITES_V2_KEY):
+        return True
+    newest = max((data_directory / "member" / "snap").glob("*.snap"), default=None)
+    if newest is None:
+        return False
+    try:
+        with _opened(newest) as snapshot:
+            return snapshot.find(_V2_KEY_IN_SNAPSHOT) >= 0
+    except (OSError, ValueError) as error:
+        raise UnreadableLog(f"{newest.name}: {error}") from error
+
+
+def _since_snapshot(data_directory: Path, pattern: re.Pattern[bytes]) -> int:
+    """The index of the last matching entry after the log's last snapshot; 0 if there is none."""
     files = sorted((data_directory / "member" / "wal").glob("*.wal"), reverse=True)
     if not files:
         raise UnreadableLog("there is no write-ahead log")
@@ -98,7 +124,7 @@ def old_entry(data_directory: Path) -> int:
                 for kind, at, end in _records(log):
                     if kind == _SNAPSHOT:
                         snapshot = max(snapshot, _varint(_data(log[at:end]), 1)[0])
-                    elif kind == _ENTRY and (request := _OF_V2.match(log, at)):
+                    elif kind == _ENTRY and (request := pattern.match(log, at)):
                         found = max(found, _varint(request[1], 0)[0])
             first = int(file.stem.partition("-")[2], 16)  # the index of the first entry in it
         except (OSError, ValueError, IndexError) as error:

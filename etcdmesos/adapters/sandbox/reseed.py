@@ -44,6 +44,7 @@ from etcdmesos.adapters.sandbox.files import (
 )
 from etcdmesos.adapters.sandbox.own_data import (
     UnreadableLog,
+    has_v2_keys,
     old_entry,
     read_cluster_id,
     read_log_end,
@@ -305,8 +306,11 @@ class Reseed(Port):
         return SnapshotSaved(generation=command.generation, of_copy=False, snapshot=snapshot)
 
     def _search(self, command: SearchLog) -> Event:
+        data = self._sandbox / command.data_directory
         try:
-            found = old_entry(self._sandbox / command.data_directory)
+            if command.v2_store:
+                return LogSearched(obstacle="its v2 store has keys" if has_v2_keys(data) else "")
+            found = old_entry(data)
         except UnreadableLog as error:
             return LogSearched(obstacle=f"its log cannot be read: {error}")
         return LogSearched(obstacle=f"entry {found} of its log is of the v2 API" if found else "")

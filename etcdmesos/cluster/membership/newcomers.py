@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
-from functools import lru_cache
 
 from etcdmesos.cluster.health.assessment import NOSPACE, memoised
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
@@ -12,7 +10,8 @@ from etcdmesos.cluster.reseed.members import in_reach
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.tasks.launch import message
-from etcdmesos.protocol.orders import CheckLog
+from etcdmesos.etcd.versions import Version, dotted, numbers
+from etcdmesos.protocol.orders import CheckLog, CheckV2Store
 from etcdmesos.statemachine.context import changed
 
 # Does the database fit into the quota that new members get?
@@ -62,23 +61,18 @@ def _limit(model: Model) -> str:
 # version, and upgrades must not skip a minor version (etcd.io: upgrade policy).
 
 
-Version = tuple[int, int, int]
-
-FIRST: Mapping[tuple[int, int], Version] = {(3, 6): (3, 5, 26), (3, 7): (3, 6, 11)}
+FIRST: Mapping[tuple[int, int], Version] = {(3, 6): (3, 5, 32), (3, 7): (3, 6, 11)}
 """The version that all members need before one of that minor version joins (etcd.io: upgrade
 guides).  Before 3.5.20, etcd did not save the promotion of a learner, and 3.6 then finds too many
 learners."""
 
+NO_V2_STORE = (3, 6)
+"""From this version on, etcd does not start if the v2 store has keys.  An adopted cluster can have
+some: etcd copies them to every new member."""
+
 V3_ALONE = (3, 7)
 """From this version on, etcd cannot read requests of the v2 API, which etcd wrote to its log up to
 3.5.  3.6 still reads them, and leaves them behind with its next snapshot on disk."""
-
-
-@lru_cache(maxsize=64)
-def numbers(text: str) -> Version | None:
-    """Major, minor and patch number of a version; None if `text` is none."""
-    found = re.match(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})", text)
-    return None if found is None else (int(found[1]), int(found[2]), int(found[3]))
 
 
 def mismatch(model: Model) -> Reason | None:
@@ -102,13 +96,13 @@ def _objection(model: Model, runs: Mapping[str, Version]) -> Reason | None:
     cluster = numbers(model.membership.cluster_version) or oldest
     following = (oldest[0], oldest[1] + 1)
     if given[:2] < cluster[:2]:
-        return Reason(Code.ETCD_TOO_OLD, given=text, version=_said(cluster[:2]))
-    one = {"given": text, "member": name, "runs": _said(oldest)}
+        return Reason(Code.ETCD_TOO_OLD, given=text, version=dotted(cluster[:2]))
+    one = {"given": text, "member": name, "runs": dotted(oldest)}
     if given[:2] > following:
-        return Reason(Code.ETCD_TOO_NEW, **one, version=_said(following))
+        return Reason(Code.ETCD_TOO_NEW, **one, version=dotted(following))
     first = FIRST.get(given[:2], oldest)
     if oldest < first:
-        return Reason(Code.ETCD_UPGRADE_FIRST, **one, version=_said(first))
+        return Reason(Code.ETCD_UPGRADE_FIRST, **one, version=dotted(first))
     logs = (unread_log(model, m, runs[m.name]) for m in model.record.members if m.name in runs)
     return next((reason for reason in logs if reason is not None), None)
 
@@ -118,13 +112,16 @@ def unread_log(model: Model, member: Member, version: Version | None) -> Reason 
     when it is able."""
     text = model.settings.artifacts.etcd_version
     given = numbers(text)
-    if given is None or version is None or not version[:2] < V3_ALONE <= given[:2]:
+    if given is None or version is None:
+        return None
+    if not any(version[:2] < step <= given[:2] for step in (NO_V2_STORE, V3_ALONE)):
         return None
     obstacle = model.logs.get(member.tasks[-1].id) if member.tasks else None
     if obstacle == "" or not model.in_charge:
         return None  # a standby asks nobody
-    about = {"given": text, "member": member.name, "runs": _said(version), "said": obstacle or ""}
-    return Reason(Code.ETCD_LOG_OLD if obstacle else Code.ETCD_LOG_UNKNOWN, **about)
+    about = {"given": text, "member": member.name, "runs": dotted(version), "said": obstacle or ""}
+    refused = Code.ETCD_V2_KEYS if version[:2] < NO_V2_STORE else Code.ETCD_LOG_OLD
+    return Reason(refused if obstacle else Code.ETCD_LOG_UNKNOWN, **about)
 
 
 def too_old_for(model: Model, backup: str, etcd_version: str) -> Reason | None:
@@ -138,7 +135,7 @@ def too_old_for(model: Model, backup: str, etcd_version: str) -> Reason | None:
     given, taken = numbers(text), numbers(etcd_version)
     if given is None or taken is None or given[:2] >= taken[:2]:
         return None
-    versions = {"taken": etcd_version, "given": text, "version": _said(taken[:2])}
+    versions = {"taken": etcd_version, "given": text, "version": dotted(taken[:2])}
     return Reason(Code.BACKUP_TOO_NEW, backup=backup, **versions)
 
 
@@ -151,10 +148,6 @@ def running(model: Model) -> dict[str, Version]:
         if version is not None and not model.ended(member):
             found[member.name] = version
     return found
-
-
-def _said(version: tuple[int, ...]) -> str:
-    return ".".join(map(str, version))
 
 
 @memoised
@@ -173,15 +166,18 @@ def backup_unfit(model: Model, name: str, size: int, etcd_version: str) -> Reaso
 # Only where this matters: `newcomers` then launches no member with it until all have said yes.
 
 
+_CHECKED_BY_EXECUTORS = (Code.ETCD_V2_KEYS, Code.ETCD_LOG_OLD, Code.ETCD_LOG_UNKNOWN)
+
+
 def plan_log_checks(context: Context) -> Context:
     """Ask those that have not said yes, now and then.
 
-    Not while an etcd of before 3.6 runs: what it writes would come after the answer.
+    For 3.7, not while an etcd of before 3.6 runs: what it writes would come after the answer.
     """
     model = context.model
     given = model if model.flags is None else changed(model, {"settings": model.flags})
     objection = mismatch(given)
-    if objection is None or objection.code not in (Code.ETCD_LOG_OLD, Code.ETCD_LOG_UNKNOWN):
+    if objection is None or objection.code not in _CHECKED_BY_EXECUTORS:
         return context
     runs, asked = running(model), {}
     for member in in_reach(model):
@@ -191,7 +187,8 @@ def plan_log_checks(context: Context) -> Context:
         asked[task_id] = model.check_log_at.get(task_id, 0.0)
         if context.now >= asked[task_id]:
             asked[task_id] = context.now + model.settings.check_log_again
-            order = CheckLog(task_id=task_id, epoch=model.record.epoch)
+            check = CheckV2Store if runs[member.name][:2] < NO_V2_STORE else CheckLog
+            order = check(task_id=task_id, epoch=model.record.epoch)
             context = context.emit(message(member, order))
         context = context.wake_by(asked[task_id])
     return context.update(check_log_at=asked)

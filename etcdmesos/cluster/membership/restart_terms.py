@@ -16,6 +16,7 @@ from etcdmesos.cluster.rollout.given import launched_with, programs
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_ROLLOUT, Member
 from etcdmesos.cluster.state.settings import Artifacts, Settings
+from etcdmesos.etcd.versions import numbers
 
 OUT_OF_MEMORY = "REASON_CONTAINER_LIMITATION_MEMORY"
 """Mesos' reason for a task killed for its memory."""
@@ -28,7 +29,7 @@ def beside_others(model: Model, member: Member) -> Artifacts | None:
     given = evolve(model, settings=evolve(_with_room(model, member), artifacts=found))
     if newcomers.too_small(given) is not None:
         return None
-    had = newcomers.numbers(version_of(member))
+    had = numbers(version_of(member))
     objection = newcomers.mismatch(given) or newcomers.unread_log(given, member, had)
     return found if objection is None else None
 
@@ -47,14 +48,14 @@ def to_go_on(model: Model, member: Member) -> Artifacts | None:
             return artifacts
     if fits and rollout is not None and not rollout.stopped:
         return ours  # the rollout brings it to all members
-    before, now = newcomers.numbers(version_of(member)), newcomers.numbers(ours.etcd_version)
+    before, now = numbers(version_of(member)), numbers(ours.etcd_version)
     return ours if before is None or now is None or before[:2] == now[:2] else None
 
 
 def version_of(member: Member) -> str:
     """The version of etcd that last ran on the data of `member`; "" if that is not known."""
     given = member.given.get("etcd", "")
-    known = newcomers.numbers(given) is not None
+    known = numbers(given) is not None
     return given.partition(" ")[0] if known else member.etcd_version
 
 

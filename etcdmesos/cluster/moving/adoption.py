@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.membership.departure import LARGEST
-from etcdmesos.cluster.membership.newcomers import barred, numbers
+from etcdmesos.cluster.membership.newcomers import barred
 from etcdmesos.cluster.moving.decisions import MOVE, Adopted, named, taken_in
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.origin import awaits, obstacle
@@ -22,6 +22,7 @@ from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.views import AdoptionView
 from etcdmesos.cluster.tasks.launch import etcd_options
 from etcdmesos.etcd.members import FoundCluster, FoundMember, addresses, is_local
+from etcdmesos.etcd.versions import numbers
 from etcdmesos.statemachine.context import SOON, event_of
 
 LOOK_AGAIN = 5.0

@@ -396,13 +396,14 @@ def _room(member: Member, place: Place, record: Record, settings: Settings) -> _
 
 def etcd_options(record: Record, settings: Settings) -> tuple[str, ...]:
     """The options for etcd of a member launched now, without those for its name and addresses."""
-    return (*_auto_compaction(record), *settings.etcd_options)
+    return (*compaction_options(record.auto_compaction), *settings.etcd_options)
 
 
 def options_had(record: Record, had: Mapping[str, str]) -> tuple[str, ...]:
     """`Settings.etcd_options` of the time when a member was launched with what `had` says."""
     told = re.split(r" (?=--)", had.get("options", ""))
-    return tuple(text for text in told if text and text not in _auto_compaction(record))
+    derived = compaction_options(record.auto_compaction)
+    return tuple(text for text in told if text and text not in derived)
 
 
 def _metrics(member: Member) -> tuple[str, ...]:
@@ -429,12 +430,11 @@ def _any_peer(record: Record) -> bool:
     return any(m.outside is not None and m.scheme == "https" for m in record.members)
 
 
-def _auto_compaction(record: Record) -> tuple[str, ...]:
+def compaction_options(retention: str) -> tuple[str, ...]:
     """etcd's options for compaction, the same for every member."""
-    if record.auto_compaction in ("", "0"):
+    if retention in ("", "0"):
         return ()
-    retention = f"--auto-compaction-retention={record.auto_compaction}"
-    return "--auto-compaction-mode=periodic", retention
+    return "--auto-compaction-mode=periodic", f"--auto-compaction-retention={retention}"
 
 
 def _programs(artifacts: Artifacts) -> tuple[Uri, ...]:
