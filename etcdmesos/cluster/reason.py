@@ -236,15 +236,29 @@ class Code(enum.Enum):
     # What is wrong with a member
     MEMBER_DEAD = "{member} is dead ({state}[: {said}])"
     MEMBER_DECLARED_DEAD = "{member} was declared dead by the operator ({state}[: {said}])"
-    MEMBER_NEVER_SERVED = "{member} on {hostname} never served"
+    MEMBER_NEVER_SERVED = "{member} on {hostname} never served[ ({said})]"
     MEMBER_UNREACHABLE = (
         "{member} is unreachable ({state}[: {said}])[ and does not answer ({answer})]"
     )
     AGENT_UNREACHABLE = "{member} answers, but Mesos cannot reach its agent ({state}[: {said}])"
     MEMBER_SILENT = "{member} does not answer ({said})"
-    MEMBER_NOT_REPORTED = "Mesos has not reported on {member} yet"
-    MEMBER_LAUNCHING = "{member} is being launched"
-    MEMBER_STARTING = "{member} is starting[: {said}]"
+    MEMBER_NOT_REPORTED = "Mesos has not reported on {member} yet[: {because}]"
+    MEMBER_LAUNCHING = "{member} is being launched[: {because}]"
+    MEMBER_STARTING = "{member} is starting[: {said}][: {because}]"
+    PREVIOUS_TASK_FAILED = "its previous task failed ({said})"
+    EXECUTOR_SLOW = (
+        "its executor has not registered with the agent for over a minute (either the agent is "
+        "still fetching the programs, or the executor cannot connect to it: see etcd-mesos-ctl "
+        "logs {member})"
+    )
+    ETCD_SLOW = (
+        "its etcd has not served for over a minute (it is still loading data, or cannot reach its "
+        "peers: see etcd-mesos-ctl logs {member})"
+    )
+    MEMORY_RAISED = (
+        "{member} was killed for exceeding its memory limit, and was restarted with {raised} MiB "
+        "instead of {limit} MiB: raise -sandbox-mem-limit"
+    )
     MEMBER_NOT_PROBED = "{member} has not been probed lately"
     SEED_STARTING = "{member} is starting as the seed of a new cluster"
     MEMBER_REFUSES = "{member} is alive, but refuses to report its status ({said})"

@@ -199,6 +199,9 @@ _REMEDIES = {
     ),
     r"Failed to chown": "-mesos-user must name an account that agents have",
     r"REASON_CONTAINER_LIMITATION_MEMORY": "-sandbox-mem-limit gives members more memory",
+    r"REASON_CONTAINER_LIMITATION_DISK": (
+        "-sandbox-disk-limit, or -volume-size with volumes, gives members more disk space"
+    ),
     r"file descriptor limit|[Tt]oo many open files": (
         "members may open as many files as their agent: LimitNOFILE of its service"
     ),
@@ -209,6 +212,11 @@ _REMEDIES = {
     ),
 }
 """What people can do about an end, by what agents say of it (Mesos 1.11, 1.12)."""
+
+
+def _network_of(status: Json) -> str:
+    networks = status.get("container_status", {}).get("network_infos", ())
+    return next((one["name"] for one in networks if one.get("name")), "")
 
 
 MOST_ATTACHED = 16 * 1024
@@ -238,6 +246,8 @@ class TaskStatus:
     """What the executor attached, base64 as sent; "" for what is none of ours."""
     last_words: str = field(default="", converter=cut)
     """How the executor's stderr ended, or why nobody knows, where Mesos heard nothing of it."""
+    network: str = field(default="", converter=cut)
+    """The CNI network that the agent put the container on; "" for the agent's own network."""
     confirmed: bool = False
     """That what the master says on hearsay is borne out: the member itself is silent, too."""
     dead: bool = field(init=False, eq=False, repr=False)
@@ -261,6 +271,7 @@ class TaskStatus:
             uuid=data.get("uuid", ""),
             healthy=data.get("healthy"),
             data=data.get("data", ""),
+            network=_network_of(data),
         )
 
     @property
@@ -292,12 +303,21 @@ class TaskStatus:
         # After an empty line an agent lists all statistics of a container that used too much.
         message = self.message.partition("\n\n")[0]
         told = f"{message or self.reason}{''.join(remedies)}"
-        return "; ".join(filter(None, (told, self.last_words)))
+        return "; ".join(filter(None, (told, self.last_words, self._unsupported)))
 
     @property
     def complaint(self) -> str:
         """What an executor says is wrong with the member that it runs; "" if that is well."""
-        return self.cause if self.uuid and self.healthy is False else ""
+        return self.cause if self.uuid and self.healthy is False else self._unsupported
+
+    @property
+    def _unsupported(self) -> str:
+        if not self.network:
+            return ""
+        return (
+            f"the agent put it on the CNI network {self.network}, which is not supported: members "
+            "need the agent's own network"
+        )
 
     @property
     def explanation(self) -> str:

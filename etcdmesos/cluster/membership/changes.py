@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.health.assessment import Assessment
+from etcdmesos.cluster.health.assessment import Assessment, statuses
 from etcdmesos.cluster.leftovers.choice import after_corruption
 from etcdmesos.cluster.membership.departure import may_leave
 from etcdmesos.cluster.membership.failures import reason_to_replace
@@ -116,12 +116,10 @@ def _count_attempt(context: Context, member: Member) -> Context:
         return context
     if member.role is Role.VOTER and context.now - since >= settings.retry_most:
         return context
-    ends = [
-        of_an_end(member.name, status)
-        for task in member.tasks
-        if (status := model.tasks.get(task.id)) is not None and status.dead
-    ]
-    never = Reason(Code.MEMBER_NEVER_SERVED, member=member.name, hostname=member.hostname)
+    heard = statuses(model, member)
+    ends = [of_an_end(member.name, status) for status in heard if status.dead]
+    about = {"said": heard[-1].complaint} if heard and heard[-1].complaint else {}
+    never = Reason(Code.MEMBER_NEVER_SERVED, member=member.name, hostname=member.hostname, **about)
     setback = (ends[-1] if ends else never,)
     return context.update(attempts=model.attempts.failing(settings, context.now), setback=setback)
 

@@ -24,7 +24,7 @@ from etcdmesos.cluster.membership.restart_terms import amounts_for
 from etcdmesos.cluster.placement.places import Place, own_shortage
 from etcdmesos.cluster.reseed.members import seed_of
 from etcdmesos.cluster.restore.permission import under_way
-from etcdmesos.cluster.rollout.given import launched_with, of_restarted, role_missed
+from etcdmesos.cluster.rollout.given import RAISED_MEMORY, launched_with, of_restarted, role_missed
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.state.commands import Launch
@@ -169,6 +169,8 @@ def _launch(context: Context, found: Restartable) -> Context:
     given = given_now(model.record, settings)
     if settings.etcd_options and _options_unknown(model, found):
         del given["options"]  # they are a guess
+    if found.amounts.memory > settings.memory:
+        given[RAISED_MEMORY] = f"{found.amounts.memory:g}"
     member = with_task(advance(member, "restarted"), place, model.unix_time(context.now), given)
     member = evolve(
         member,

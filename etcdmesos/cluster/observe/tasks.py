@@ -58,11 +58,15 @@ def take_task_update(context: Context) -> Context:
     before = known.get(status.task_id)
     if before is not None and status.over and status.task_id in context.model.down:
         status = evolve(status, last_words=before.complaint)  # why it had to be killed
+    if before is not None and before.network:
+        status = evolve(status, network=before.network)  # only some updates name it
     if before is None:
         known = still_known(known, context.model.record, FORMER_TASKS)
     latest = status
     if before is not None and before.state is status.state and not status.uuid:
-        latest = evolve(status, data=before.data)  # the master leaves out what executors said
+        # The master leaves out what executors said.
+        still_unhealthy = before.complaint and status.healthy is False
+        latest = before if still_unhealthy else evolve(status, data=before.data)
     context = context.update(tasks={**known, status.task_id: latest}, mesos=heard)
     context = _note_down(_note_reach(_claim(context, status), status), status)
     member = context.model.record.owner(status.task_id)

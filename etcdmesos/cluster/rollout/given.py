@@ -153,6 +153,10 @@ MACHINE = "machine"
 name than before.  Members have that name once the data was found there."""
 
 
+RAISED_MEMORY = "raised-mem"
+"""Also on record for a member that was killed for its memory: the MiB that it has now."""
+
+
 def role_missed(member: Member, settings: Settings) -> str:
     """The role to which alone Mesos offers the volume of `member`, if this scheduler has another
     one; "" if it is offered here, or that is not known."""

@@ -165,6 +165,9 @@ findings:
   lost_writes:
     means: A member of the former cluster has returned with writes that the reseed or restore left behind
     do: "[List them, and put back the ones you need](reseeding.md#recover-lost-writes), within a day"
+  memory:
+    means: An agent killed a member for its memory, and the scheduler restarted it with more than `-sandbox-mem-limit`
+    do: Raise `-sandbox-mem-limit` and begin a rollout.  Until then, every new member gets the lower limit
   backup:
     means: The last backup failed, or old ones cannot be deleted
     do: The text says what the target answered; see [stores](backups.md#stores)

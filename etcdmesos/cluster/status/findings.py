@@ -40,6 +40,7 @@ from etcdmesos.cluster.status.leftovers import lost_writes
 from etcdmesos.cluster.status.progress import remedy
 from etcdmesos.cluster.status.recovery import of_the_loss
 from etcdmesos.cluster.status.space import nearly_full
+from etcdmesos.cluster.status.starts import is_held_up, more_memory, not_started
 from etcdmesos.etcd.errors import distrusts
 from etcdmesos.etcd.members import UNKNOWN
 from etcdmesos.mesos.tasks import TaskState
@@ -81,6 +82,7 @@ class FindingKind(enum.Enum):
     CERTIFICATE = "certificate"
     ROLE = "role"
     LOST_WRITES = "lost_writes"
+    MEMORY = "memory"
 
 
 @frozen(kw_only=True)
@@ -116,6 +118,7 @@ def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
         *(_finding(FindingKind.NEAR_QUOTA, r, name) for name, r in nearly_full(model, state, now)),
         *_of_progress(model, state, now),
         *(_finding(FindingKind.SLOW_DISK, reason, name) for name, reason in slow_disks(model, now)),
+        *(_finding(FindingKind.MEMORY, reason, name) for name, reason in more_memory(model)),
         *_of_access(model),
         *_of_the_list(model),
         *_of_the_term(model, now),
@@ -148,12 +151,17 @@ def _of_those_out_of_sight(model: Model, state: Assessment) -> Iterator[Finding]
 
 
 def _of_the_learner(model: Model, now: float) -> Iterator[Finding]:
-    """A learner that ended or can't be reached; one that is catching up is no finding."""
+    """A learner that ended, can't be reached or is held up; one that is catching up is no
+    finding."""
     for member in model.record.members:
-        if member.role is Role.LEARNER and any(
-            s.dead or s.out_of_reach for s in statuses(model, member)
-        ):
-            yield _trouble(model, member, now)
+        if member.role is not Role.LEARNER or not member.tasks:
+            continue
+        found, view = _trouble(model, member, now), model.view(member.name)
+        answers = view.latest is not None and view.failing_since is None
+        gone = any(s.dead or s.out_of_reach for s in statuses(model, member))
+        held_up = found.kind is FindingKind.STARTING and is_held_up(found.reason)
+        if gone or (held_up and not answers):
+            yield found
 
 
 def _trouble(model: Model, member: Member, now: float) -> Finding:
@@ -169,18 +177,15 @@ def _trouble(model: Model, member: Member, now: float) -> Finding:
             return _finding(FindingKind.SILENT, mute, name)
         if member.outside is not None:
             return _trouble_of_one_that_answers(model, member, view, now)
-        return _finding(FindingKind.STARTING, Reason(Code.MEMBER_NOT_REPORTED, member=name), name)
+        return _finding(FindingKind.STARTING, not_started(model, member, None, now), name)
     if status.dead:
         return _finding(FindingKind.DEAD, of_an_end(name, status), name)
     if status.out_of_reach:
         answer = view.failure if silent else ""
         unreachable = of_a_task(Code.MEMBER_UNREACHABLE, name, status, answer=answer)
         return _finding(FindingKind.OUT_OF_REACH, unreachable, name)
-    if status.state is TaskState.STAGING:
-        return _finding(FindingKind.STARTING, Reason(Code.MEMBER_LAUNCHING, member=name), name)
-    if status.state is TaskState.STARTING:
-        starting = Reason(Code.MEMBER_STARTING, member=name, said=status.complaint)
-        return _finding(FindingKind.STARTING, starting, name)
+    if status.state in (TaskState.STAGING, TaskState.STARTING):
+        return _finding(FindingKind.STARTING, not_started(model, member, status, now), name)
     if silent:
         said = "; ".join(filter(None, (view.failure, status.complaint)))
         return _finding(

@@ -110,6 +110,8 @@ def _bootstrapping(model: Model, now: float) -> Iterator[Reason]:
         yield Reason(Code.WAITING_FOR_MEMBERS)
         yield from _apart(model, now)
         yield from _found(model, assess(model, now), now)
+        if model.record.failed_attempts:
+            yield from _before(model)
 
 
 FOUND_WITHIN = 90.0
