@@ -190,7 +190,8 @@ def batches(keys: Iterable[Difference]) -> Iterator[list[Difference]]:
     batch: list[Difference] = []
     size = 0
     for one in keys:
-        more = len(one.wanted.value) if one.wanted is not None else 0
+        # etcd also loads the present value, to compare its revision.
+        more = max(len(entry.value) for entry in (one.wanted, one.present) if entry is not None)
         if batch and (len(batch) == BATCH_KEYS or size + more > BATCH_BYTES):
             yield batch
             batch, size = [], 0

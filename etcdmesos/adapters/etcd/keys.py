@@ -19,16 +19,13 @@ from attrs import evolve
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.backups.keys import Difference, Entry, Progress, Wanted, as_wanted, batches, due
+from etcdmesos.etcd.paging import Page
 
 PATIENCE = 60.0
 """Seconds for which members are asked in turn: more than an election takes, or a restart."""
 AGAIN = 0.2
 """Seconds until the next one is asked."""
-PAGE = 1000
-"""Keys asked for at once."""
-_TOO_MUCH = re.compile(
-    "too many operations|request is too large|larger than max|answer is longer than"
-)
+_TOO_MUCH = re.compile("too many operations|request is too large|larger than max")
 """Half of it may do."""
 _BUSY = "too many requests"
 
@@ -37,7 +34,8 @@ class Keys:
     """Used by one thread."""
 
     def __init__(self, members: Sequence[Gateway]) -> None:
-        self._members = deque(members)
+        # One value may be as large as the largest request that etcd is configured to accept.
+        self._members = deque(evolve(one, longest=sys.maxsize) for one in members)
         self.too_large: set[bytes] = set()
         """Keys that were not put back, as etcd takes no value so large."""
 
@@ -50,21 +48,15 @@ class Keys:
     def below(self, prefix: bytes) -> Iterator[Entry]:
         """The keys that begin with `prefix`, in their order.  Each is as it was when its page was
         read, which is when the last key of the page before had been taken."""
-        start, limit = prefix or b"\0", PAGE
-        while True:
-            wanted = {"key": _text(start), "range_end": _text(after(prefix)), "limit": limit}
-            try:
-                answer = self._ask("range", wanted, whole=limit == 1)
-            except GatewayError as error:
-                if limit == 1 or not _TOO_MUCH.search(str(error)):
-                    raise
-                limit //= 2
-                continue
+        page: Page | None = Page.first(prefix)
+        while page is not None:
+            wanted = {"key": _text(page.start), "range_end": _text(page.end), "limit": page.limit}
+            # The size of the page may be why a member did not answer: spare the next one.
+            answer = self._ask("range", wanted, retry={**wanted, "limit": 1})
             entries = _entries(answer)
             yield from entries
-            if not answer.get("more"):
-                return
-            start, limit = entries[-1].key + b"\0", min(2 * limit, PAGE)
+            found = [(one.key, len(one.value)) for one in entries]
+            page = page.following(found, int(answer.get("count", 0)))
 
     def put_back(self, differences: Sequence[Difference]) -> list[Difference]:
         """Make these keys as they are wanted, all in one transaction if etcd takes that.
@@ -72,40 +64,23 @@ class Keys:
         Returns those that are left alone: somebody else has changed them since they were read, or
         they are `too_large`.
         """
-        left: list[Difference] = []
-        while differences:
-            try:
-                now = self._try(differences)
-            except GatewayError as error:
-                if not _TOO_MUCH.search(str(error)):
-                    raise
-                if len(differences) == 1:
-                    self.too_large.add(differences[0].key)
-                    return [*left, *differences]
-                half = len(differences) // 2
-                return [
-                    *left,
-                    *self.put_back(differences[:half]),
-                    *self.put_back(differences[half:]),
-                ]
-            if now is None:
-                break
-            changed = {
-                one.key: present
-                for one, present in zip(differences, now, strict=True)
-                if one.revision != (present.revision if present else 0)
-            }
-            # It is as wanted if an earlier try was carried out, and its answer lost.
-            left += [
-                one
-                for one in differences
-                if one.key in changed and not as_wanted(one.wanted, changed[one.key])
-            ]
-            differences = [one for one in differences if one.key not in changed]
-        return left
+        try:
+            if not differences or self._try(differences):
+                return []
+        except GatewayError as error:
+            if not _TOO_MUCH.search(str(error)):
+                raise
+            if len(differences) == 1:
+                self.too_large.add(differences[0].key)
+        if len(differences) == 1:
+            return list(differences)
+        half = len(differences) // 2
+        return [*self.put_back(differences[:half]), *self.put_back(differences[half:])]
 
-    def _try(self, differences: Sequence[Difference]) -> list[Entry | None] | None:
-        """None if it is done; else how the keys are now, as one or more were changed."""
+    def _try(self, differences: Sequence[Difference]) -> bool:
+        """Whether the keys are now known to be as wanted.  After a conflict only a single key is
+        read, because the new values may have any size."""
+        first, alone = differences[0], len(differences) == 1
         answer = self._ask(
             "txn",
             {
@@ -119,42 +94,36 @@ class Keys:
                     for one in differences
                 ],
                 "success": [_operation(one) for one in differences],
-                "failure": [{"request_range": {"key": _text(one.key)}} for one in differences],
+                "failure": [{"request_range": {"key": _text(first.key)}}] if alone else [],
             },
-            whole=len(differences) == 1,
         )
         if answer.get("succeeded"):
-            return None
-        found = (_entries(each["response_range"]) for each in answer["responses"])
-        return [entries[0] if entries else None for entries in found]
+            return True
+        if not alone:
+            return False
+        # It is as wanted if an earlier try was carried out, and its answer lost.
+        present = _entries(answer["responses"][0]["response_range"])
+        return as_wanted(first.wanted, present[0] if present else None)
 
     def _ask(
-        self, method: str, request: Mapping[str, Any], *, whole: bool = False
+        self, method: str, request: Mapping[str, Any], *, retry: Mapping[str, Any] | None = None
     ) -> dict[str, Any]:
-        """The answer of the first member that has one; `whole`, however long it is: one value may
-        be as large as that etcd takes requests.
+        """The answer of the first member that has one.  After a failure, `retry` is sent in place
+        of `request`.
 
         All that is asked may be asked twice: a transaction changes nothing that has changed.
         """
         deadline = time.monotonic() + PATIENCE
         while True:
             try:
-                member = self._members[0]
-                if whole:
-                    member = evolve(member, longest=sys.maxsize)
-                return member.call(f"/v3/kv/{method}", request)
+                return self._members[0].call(f"/v3/kv/{method}", request)
             except GatewayError as error:
                 final = error.outcome in (Outcome.REFUSED, Outcome.NOT_ETCD)
                 if (final and _BUSY not in str(error)) or time.monotonic() > deadline:
                     raise
+            request = retry or request
             self._members.rotate(-1)
             time.sleep(AGAIN)
-
-
-def after(prefix: bytes) -> bytes:
-    """The first key after all that begin with `prefix`; etcd takes b"\\0" for the end of all."""
-    head = prefix.rstrip(b"\xff")
-    return head[:-1] + bytes([head[-1] + 1]) if head else b"\0"
 
 
 def _operation(one: Difference) -> dict[str, Any]:

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import math
+import threading
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
 import pytest
 
-from etcdmesos.adapters.etcd import keys as etcd_keys
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
-from etcdmesos.adapters.etcd.keys import Keys, after, put_back
+from etcdmesos.adapters.etcd.keys import Keys, put_back
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.backups import keys as backup_keys
 from etcdmesos.backups.keys import Difference, Entry, Kind, Wanted
+from etcdmesos.etcd import paging
 from tests.real_etcd import PATIENCE, enable_users, etcd_cluster, etcdctl
 
 pytestmark = pytest.mark.real
@@ -71,7 +77,7 @@ def test_what_was_deleted_or_changed_is_there_again(keys):
 
 def test_what_somebody_writes_meanwhile_stays(keys, cluster, monkeypatch):
     """Whether that is before its page is read, or between that and the transaction."""
-    monkeypatch.setattr(etcd_keys, "PAGE", 10)
+    monkeypatch.setattr(paging, "PAGE_KEYS", 10)
     monkeypatch.setattr(backup_keys, "BATCH_KEYS", 5)
     backup = {f"/{n:03}": "old" for n in range(40)}
     write(keys, dict.fromkeys(backup, "new"))
@@ -155,5 +161,64 @@ def test_where_etcd_has_users(tmp_path):
         assert put_back(backup, keys, wanted, told).done.total() == 1
 
 
-def test_the_end_of_a_prefix():
-    assert [after(one) for one in (b"/a", b"a\xff", b"\xff\xff")] == [b"/b", b"b", b"\0"]
+def test_reads_keep_answers_small(keys, cluster):
+    """Also when a transaction finds that its keys have grown since they were read."""
+    backup = {f"/{n:03}": "old" for n in range(100)}
+    large = "x" * 200_000
+    for key in backup:
+        write(keys, {key: large})
+    with relayed(cluster.members[0].client_url) as (url, sizes):
+        watched = Keys([Gateway(url, PATIENCE)])
+        assert texts_below(watched) == dict.fromkeys(backup, large)
+        stale = [Difference(wanted=one, present=None) for one in entries(backup)]
+        assert watched.put_back(stale) == stale
+    assert sizes[0] < 2 * len(large)
+    assert max(sizes) < 1.5 * paging.PAGE_BYTES  # base64 adds a third
+
+
+def test_the_next_member_is_asked_for_one_key(keys, cluster):
+    """A member that dies may have died of the page."""
+    texts = {f"/{n:03}": "x" * 10_000 for n in range(40)}
+    write(keys, texts)
+    member = cluster.members[0].client_url
+    with relayed(member, answers=4) as (dying, _), relayed(member) as (other, sizes):
+        assert texts_below(Keys([Gateway(dying, PATIENCE), Gateway(other, PATIENCE)])) == texts
+    assert sizes[0] < 20_000
+
+
+def test_narrowed_ranges_miss_no_key(keys, monkeypatch):
+    monkeypatch.setattr(paging, "RANGE_KEYS", 3)
+    texts = {f"/{n * 7}": "" for n in range(200)}
+    write(keys, {**texts, "0": "outside"})
+    assert [one.key.decode() for one in keys.below(b"/")] == sorted(texts)
+
+
+@contextmanager
+def relayed(url, answers=math.inf):
+    """Another address of that member, and the size of each answer.  After that many `answers` it
+    closes connections without one."""
+    sizes = []
+
+    class Relay(BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            if len(sizes) >= answers:
+                return
+            with closing(HTTPConnection(url.removeprefix("http://"), timeout=PATIENCE)) as etcd:
+                etcd.request("POST", self.path, body)
+                answer = etcd.getresponse()
+                content = answer.read()
+            sizes.append(len(content))
+            self.send_response_only(answer.status)
+            self.send_header("Content-Length", str(len(content)))
+            self.end_headers()
+            self.wfile.write(content)
+
+    with HTTPServer(("127.0.0.1", 0), Relay) as server:
+        thread = threading.Thread(target=server.serve_forever)
+        thread.start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}", sizes
+        finally:
+            server.shutdown()
+            thread.join()

@@ -1,0 +1,51 @@
+"""Pages cover every key once, and stay small."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from itertools import product
+
+import pytest
+
+from etcdmesos.etcd import paging
+from etcdmesos.etcd.paging import Page, after
+
+MIB = 1024 * 1024
+
+
+def pages(sizes, prefix):
+    """What etcd answers to each request: the keys with their sizes, and the count of the range."""
+    keys, page = sorted(sizes), Page.first(prefix)
+    while page is not None:
+        first = bisect_left(keys, page.start)
+        last = len(keys) if page.end == b"\0" else bisect_left(keys, page.end)
+        found = [(key, sizes[key]) for key in keys[first : min(last, first + page.limit)]]
+        yield found, last - first
+        page = page.following(found, last - first)
+
+
+@pytest.mark.parametrize("prefix", [b"", b"\0", b"a", b"a\xff", b"\xff", b"\xff\xff", b"none"])
+@pytest.mark.parametrize("range_keys", [0, 5, 100])
+def test_every_key_is_read_once(prefix, range_keys, monkeypatch):
+    monkeypatch.setattr(paging, "RANGE_KEYS", range_keys)
+    keys = sorted(bytes(one) for n in range(1, 6) for one in product(b"\0ab\xff", repeat=n))
+    read = [key for found, _ in pages(dict.fromkeys(keys, 1), prefix) for key, _ in found]
+    assert read == [key for key in keys if key.startswith(prefix)]
+
+
+def test_large_values_after_small_ones():
+    sizes = {b"%05d" % n: 10 if n < 5000 else MIB for n in range(6000)}
+    totals = sorted(sum(size for _, size in found) for found, _ in pages(sizes, b""))
+    assert totals[-1] <= 32 * MIB
+    assert totals[-2] <= paging.PAGE_BYTES
+
+
+def test_etcd_does_not_count_all_keys_for_every_page():
+    sizes = {b"/orders/%07d" % n: 10 for n in range(200_000)}
+    counts = [count for _, count in pages(sizes, b"/")]
+    assert len(counts) < 1.1 * len(sizes) / paging.PAGE_KEYS
+    assert sum(counts) / len(counts) < paging.RANGE_KEYS
+
+
+def test_the_end_of_a_prefix():
+    assert [after(one) for one in (b"/a", b"a\xff", b"\xff\xff")] == [b"/b", b"b", b"\0"]
