@@ -98,6 +98,54 @@ def settle_own_python() -> None:
     # Otherwise `top` and the like show the name of the loader.
     with open("/proc/self/comm", "w") as name:
         name.write(os.path.basename(sys.argv[0]))
+    with open("/proc/self/status", "rb") as status:
+        if b"\nSeccomp:\t2" in status.read():
+            do_without_clone3()
+
+
+CLONE3 = 435
+"""The number of that system call, on x86, ARM, POWER, s390 and RISC-V alike."""
+PR_SET_SECCOMP, SECCOMP_MODE_FILTER, PR_SET_NO_NEW_PRIVS = 22, 2, 38
+
+
+def do_without_clone3() -> None:
+    """Make threads work under a seccomp profile that answers clone3 with EPERM, or exit.
+
+    Profiles that are older than clone3 do so.  glibc falls back to clone only after ENOSYS, so this
+    adds a filter that answers ENOSYS.  It permits nothing new: the kernel applies all filters, and
+    returns the error of the latest.  etcd inherits it.
+    """
+    import _thread
+    import ctypes
+    import errno
+    import struct
+
+    libc = ctypes.CDLL(None, use_errno=True)
+
+    def call(function: "Any", *arguments: int) -> int:
+        """Returns errno, or 0."""
+        padded = (*arguments, 0, 0, 0, 0)[:5]
+        return ctypes.get_errno() if function(*map(ctypes.c_ulong, padded)) == -1 else 0
+
+    if call(libc.syscall, CLONE3) != errno.EPERM:  # without arguments it starts nothing
+        return
+    steps = (
+        (0x20, 0, 0, 0),  # load the number of the system call
+        (0x15, 0, 1, CLONE3),  # skip a step unless it is this one
+        (0x06, 0, 0, 0x00050000 | errno.ENOSYS),  # SECCOMP_RET_ERRNO
+        (0x06, 0, 0, 0x7FFF0000),  # SECCOMP_RET_ALLOW
+    )
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+    program = ctypes.create_string_buffer(struct.pack("HP", len(steps), ctypes.addressof(code)))
+    call(libc.prctl, PR_SET_NO_NEW_PRIVS, 1)  # only root may add a filter without this
+    if call(libc.prctl, PR_SET_SECCOMP, SECCOMP_MODE_FILTER, ctypes.addressof(program)):
+        try:
+            _thread.start_new_thread(int, ())  # glibc before 2.34 does not use clone3
+        except RuntimeError:
+            sys.exit(
+                f"{os.path.basename(sys.argv[0])}: cannot start threads, because the seccomp "
+                "profile answers clone3 with EPERM: allow clone3, or answer it with ENOSYS"
+            )
 
 
 class NativeModules:

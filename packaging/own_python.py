@@ -20,12 +20,14 @@ import sys
 import sysconfig
 import tarfile
 import zipfile
+import zlib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
 import byte_code
+import unpacked_python
 from executable_start import OWN_PYTHON
 
 from steps import CACHE, Refused
@@ -35,6 +37,7 @@ STANDARD_LIBRARY = Path(sysconfig.get_path("stdlib"))
 EXTENSIONS = Path(sysconfig.get_config_var("DESTSHARED") or STANDARD_LIBRARY / "lib-dynload")
 """Where its compiled modules are, but for those within the interpreter."""
 NAME = f"python{sys.version_info.major}.{sys.version_info.minor}"
+SCRIPT = Path(unpacked_python.__file__)
 
 # What is asked for in case it is there, or for tests and tools alone.
 LEFT_OUT = re.compile(
@@ -47,8 +50,18 @@ IMPORT = re.compile(
     rb"(?:import[ \t]+(.+)|from[ \t]+(\.*)(\S*)[ \t]+import[ \t]+(\([^)]*\)|.+))",
     re.MULTILINE,
 )
-ALWAYS = ("_strptime", "runpy", "encodings")
-"""Imported by what is no Python source."""
+ALWAYS = ("_strptime", "runpy", "encodings", "zlib")
+"""Imported by what is no Python source, or by SCRIPT."""
+PARTS_OF_GLIBC = (
+    "libanl.so.1",
+    "libdl.so.2",
+    "libpthread.so.0",
+    "libresolv.so.2",
+    "librt.so.1",
+    "libutil.so.1",
+)
+"""Bundled even if Python does not need them.  The host's NSS modules may, and the host's own copies
+work only with the host's version of the C library."""
 
 
 START = """\
@@ -66,22 +79,28 @@ elsewhere=; [ -n "$MESOS_SANDBOX" ] || elsewhere="; CACHE_DIRECTORY=FOLDER choos
 [ -z "$MESOS_SANDBOX" ] || [ -d "$folder" ] ||
   fail 126 "its user may not enter $folder: the agent's --work_dir must let others pass (chmod o+x,\
  and umask 022 for the agent)"
-if [ ! -d "$own" ]; then
+# That is made for the host's C library, which may be newer than this one.
+unset LD_PRELOAD
+unpacked() {{
+  "$1/lib/{loader}" --library-path "$1/lib" "$1/bin/{python}" -X utf8 -IS "$1/{script}" "$2"
+}}
+# Only its output shows that it is intact: the shell runs an empty file with success.
+{{ [ -d "$own" ] && found=$(ulimit -c 0; unpacked "$own") || found=; }} 2>/dev/null
+if [ "$found" != {checksum} ]; then
   machine=$(uname -m)
   [ "$machine" = {machine} ] ||
     fail 126 "is for {machine}, and this machine is $machine: build it on such a machine"
-  mkdir -p "$own.$$" && {{
+  new=$own.$$
+  abandon() {{ rm -rf "$new"; fail "$1" "$2 $folder$elsewhere"; }}
+  mkdir -p "$new" && {{
     while read -r line && [ "$line" != "# tar" ]; do :; done
-    tar -xf - -C "$own.$$"
-  }} <"$0" && mv "$own.$$" "$own" || {{
-    rm -rf "$own.$$"
-    fail 1 "cannot unpack its Python into $folder$elsewhere"
-  }}
+    tar -xf - -C "$new"
+  }} <"$0" || abandon 1 "cannot unpack its Python into"
+  "$new/lib/{loader}" --version >/dev/null 2>&1 ||
+    abandon 126 "no program can run here: this must not be mounted noexec:"
+  unpacked "$new" "$own" || abandon 1 "cannot unpack its Python into"
+  rm -rf "$new"
 fi
-# That is made for the host's C library, which may be newer than this one.
-unset LD_PRELOAD
-"$own/lib/{loader}" --version >/dev/null 2>&1 ||
-  fail 126 "no program can run here: this must not be mounted noexec: $folder$elsewhere"
 exec "$own/lib/{loader}" --library-path "$own/lib" "$own/bin/{python}" -X utf8 -IS "$0" "$@"
 # tar
 """
@@ -91,22 +110,27 @@ def before_the_zip(library: "Library", compiled: Iterable[Path]) -> bytes:
     """The beginning of an executable that needs this much of the standard library, and has modules
     of others that are `compiled`."""
     loader = loader_of(INTERPRETER)
-    archive = packed(loader, library, compiled)
+    files = files_of(loader, library, compiled)
+    archive = packed(files)
     start = START.format(
         python=NAME,
         hash=hashlib.sha256(archive).hexdigest()[:12],
         machine=platform.machine(),
         loader=loader.name,
+        script=SCRIPT.name,
+        checksum=zlib.crc32(b"".join(files.values())),
     )
     return start.encode() + archive
 
 
-def packed(loader: Path, library: "Library", compiled: Iterable[Path]) -> bytes:
-    """A tar archive, not compressed: it is unpacked while a member waits for it."""
+def files_of(loader: Path, library: "Library", compiled: Iterable[Path]) -> dict[str, bytes]:
+    """The content of each file of the Python, in the order in which SCRIPT reads them."""
     libraries = needed_by(loader, [INTERPRETER, *library.compiled, *compiled])
+    libraries |= parts_of_glibc(loader)
     folder = f"{sys.platlibdir}/{NAME}"
     files = {
         OWN_PYTHON: wrapper(loader.name).encode(),
+        SCRIPT.name: SCRIPT.read_bytes(),
         f"bin/{NAME}": trimmed(INTERPRETER.read_bytes()),
         f"lib/{loader.name}": trimmed(loader.read_bytes()),
         f"{sys.platlibdir}/{NAME.replace('.', '')}.zip": library.byte_code(),
@@ -118,9 +142,16 @@ def packed(loader: Path, library: "Library", compiled: Iterable[Path]) -> bytes:
         files[f"{folder}/lib-dynload/{path.name}"] = trimmed(path.read_bytes())
     for name, path in licences_of([INTERPRETER, loader, *libraries.values()]).items():
         files[f"licences/{name}"] = path.read_bytes()
+    names = sorted([*files, unpacked_python.NAMES])
+    files[unpacked_python.NAMES] = "\n".join(names).encode()
+    return {name: files[name] for name in names}
+
+
+def packed(files: Mapping[str, bytes]) -> bytes:
+    """A tar archive, not compressed: it is unpacked while a member waits for it."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.USTAR_FORMAT) as archive:
-        for name, content in sorted(files.items()):
+        for name, content in files.items():
             member = tarfile.TarInfo(name)  # the year 1970, root's
             member.size, member.mode = len(content), 0o755
             archive.addfile(member, io.BytesIO(content))
@@ -131,7 +162,7 @@ def system_files(compiled: Iterable[Path]) -> list[Path]:
     """The interpreter, loader, C libraries and licences that go with these compiled modules."""
     loader = loader_of(INTERPRETER)
     found = {path for file in (INTERPRETER, *compiled) for _, path in linked_to(loader, file)}
-    programs = [INTERPRETER, loader, *filter(None, found)]
+    programs = [INTERPRETER, loader, *filter(None, found), *parts_of_glibc(loader).values()]
     return [*programs, *licences_of(programs).values()]
 
 
@@ -250,6 +281,13 @@ def needed_by(loader: Path, files: Iterable[Path]) -> dict[str, Path]:
                 raise Refused(f"{file} needs {name}, which is not on this machine")
             libraries[name] = path
     return libraries
+
+
+def parts_of_glibc(loader: Path) -> dict[str, Path]:
+    """Those of PARTS_OF_GLIBC that the interpreter's C library has, by name."""
+    libc = dict(linked_to(loader, INTERPRETER)).get("libc.so.6")
+    paths = [libc.with_name(name) for name in PARTS_OF_GLIBC] if libc else []
+    return {path.name: path for path in paths if path.exists()}
 
 
 def linked_to(loader: Path, file: Path) -> Iterator[tuple[str, Path | None]]:

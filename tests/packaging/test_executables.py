@@ -5,6 +5,7 @@ They are built by `make`; `make test` sees to it.
 """
 
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -12,6 +13,8 @@ import sys
 import tempfile
 import tomllib
 import zipfile
+import zlib
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -201,7 +204,7 @@ def host(tmp_path):
     """The PATH of a host without a Python; its home is `tmp_path`."""
     tools = tmp_path / "tools"
     tools.mkdir()
-    for name in ("sh", "uname", "mkdir", "mv", "rm", "tar"):
+    for name in ("sh", "uname", "mkdir", "rm", "tar"):
         (tools / name).symlink_to(shutil.which(name))
     return str(tools)
 
@@ -226,6 +229,66 @@ def test_one_that_was_built_where_there_is_no_dpkg(host, tmp_path):
     subprocess.run(build, env=dict(os.environ, PATH=host), check=True)
     answer = run_bare(tmp_path / "etcd-mesos-executor", "-version", home=tmp_path, path=host)
     assert answer.returncode == 0, answer.stderr
+
+
+DAMAGE = {
+    "emptied": lambda path: path.write_bytes(b""),
+    "zeroed": lambda path: path.write_bytes(bytes(path.stat().st_size)),
+    "halved": lambda path: os.truncate(path, path.stat().st_size // 2),
+    "deleted": Path.unlink,
+    "not executable": lambda path: path.chmod(0o644),
+}
+
+
+def files_below(folder: Path) -> dict[Path, int]:
+    """The checksum of each."""
+    return {path: zlib.crc32(path.read_bytes()) for path in folder.rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize(
+    ("damage", "pattern"),
+    [
+        *((damage, "*") for damage in DAMAGE),
+        ("halved", "libc.so.6"),  # Python crashes
+        ("zeroed", "libssl*"),  # Python starts, and would fail later
+        ("emptied", "files"),
+    ],
+)
+def test_a_damaged_python_is_unpacked_again(damage, pattern, host, tmp_path):
+    """After a power cut, or after a job that deletes old files."""
+    command, cache = (executable("etcd-mesos-ctl"), "-version"), tmp_path / ".cache"
+    version = run_bare(*command, home=tmp_path, path=host).stdout
+    intact = files_below(cache)
+    damaged = [path for path in intact if path.match(pattern)]
+    assert damaged
+    for path in damaged:
+        DAMAGE[damage](path)
+    answer = run_bare(*command, home=tmp_path, path=host)
+    assert (answer.returncode, answer.stdout, answer.stderr) == (0, version, "")
+    assert files_below(cache) == intact
+    (Path(host) / "tar").unlink()  # an intact one is not unpacked again
+    assert run_bare(*command, home=tmp_path, path=host).stdout == version
+
+
+def test_programs_that_start_together_share_one_python(host, tmp_path):
+    def start(_):
+        return run_bare(executable("etcd-mesos-ctl"), "-version", home=tmp_path, path=host)
+
+    with ThreadPoolExecutor(4) as pool:
+        answers = list(pool.map(start, range(4)))
+    assert {(answer.returncode, answer.stderr) for answer in answers} == {(0, "")}
+    assert len(list((tmp_path / ".cache").rglob("python-*"))) == 1
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc has NSS modules")
+def test_nss_modules_get_no_part_of_the_hosts_c_library(host, tmp_path):
+    """Those of Debian 11 need libpthread.so.0, and Debian 11's does not load with a newer glibc."""
+    run_bare(executable("etcd-mesos-executor"), "-version", home=tmp_path, path=host)
+    (own,) = (tmp_path / ".cache" / "etcd-mesos").glob("*/etcd-mesos-python")
+    names = ["libpthread.so.0", "libdl.so.2", "librt.so.1", "libresolv.so.2"]
+    loads = f"import ctypes; [*map(ctypes.CDLL, {names})]; print(open('/proc/self/maps').read())"
+    loaded = run_bare(own, "-ISc", loads, home=tmp_path, path=host).stdout.split()
+    assert {f"{own.parent}/lib/{name}" for name in names} <= set(loaded)
 
 
 def test_on_a_full_disk_nothing_is_left_of_its_python(host, tmp_path):
