@@ -80,6 +80,7 @@ events:
   restore_asked: The operator wants the cluster made from a backup.
   close_asked: The operator wants writes stopped, and all of them stored at the backup target.
   reopen_asked: The operator wants a closed cluster to take writes again.
+  restore_keys_asked: The operator begins or ends a restore of some keys.
   backup_asked: The operator wants a backup now.
   replace_asked: The operator wants a member replaced by a new one.
   restart_asked: The operator wants a member restarted on its data.
@@ -148,6 +149,7 @@ transitions:
   - {trigger: release_asked, source: '*', before: take_release, why: "that data may take the room for a restore, or for a new member"}
   - {trigger: pause_asked, source: [recovering, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost], before: take_pause, why: "what is in flight is finished first"}
   - {trigger: resume_asked, source: '*', before: take_resume, why: "a pause may be on record in any phase"}
+  - {trigger: restore_keys_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: take_restore_keys, why: "the client writes the keys, after a backup"}
   - {trigger: backup_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: take_backup_asked, why: it is taken as soon as a member can give one}
   - {trigger: close_asked, source: [healthy, degraded, reconfiguring, closed], before: take_close, why: "a quorum can prove the last revision"}
   - {trigger: reopen_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, closed, lost], before: take_reopen, why: "a move can be called off at any stage"}
@@ -169,7 +171,7 @@ transitions:
   - {trigger: pause_asked, source: bootstrapping, before: refuse, why: the cluster has not served yet}
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked], source: [bootstrapping, reseeding, restoring, lost], before: refuse, why: "members are changed one by one only while a quorum serves"}
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, defrag_asked, reseed_asked, restore_asked, close_asked, reopen_asked], source: paused, before: refuse, why: "nothing is changed: etcd-mesos-ctl resume ends the pause"}
-  - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, pause_asked, backup_asked, defrag_asked, reseed_asked, restore_asked, close_asked, reopen_asked], source: uninstalling, before: refuse, why: the cluster is being uninstalled}
+  - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, move_leader_asked, pause_asked, backup_asked, restore_keys_asked, defrag_asked, reseed_asked, restore_asked, close_asked, reopen_asked], source: uninstalling, before: refuse, why: the cluster is being uninstalled}
   - {trigger: move_leader_asked, source: [recovering, bootstrapping, reseeding, restoring, lost], before: refuse, why: "it is not known whether a quorum follows a leader"}
   - {trigger: defrag_asked, source: [recovering, bootstrapping, reseeding, restoring, lost], before: refuse, why: "all members must serve first, as each stops answering while it is defragmented"}
   - {trigger: [replace_asked, restart_asked, resize_asked, rollout_asked, move_in_asked, move_out_asked, reseed_asked], source: recovering, before: refuse, why: it is not known yet which members are alive}

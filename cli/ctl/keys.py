@@ -44,6 +44,9 @@ ACCESS_FLAGS = (
     f.Flag("key-file", f.text, "", "its private key"),
 )  # fmt: skip
 """Where the backups are, and how to reach etcd."""
+SKIP_LEASED = f.Flag(
+    "skip-leased", f.boolean, False, "leave out keys that had a lease or have one, such as locks"
+)
 
 ANSWER_SECONDS = 10.0
 """For one page or transaction."""
@@ -86,7 +89,7 @@ def snapshot_file(client: AdminClient, values: Values, output: Output) -> Iterat
         return
     values, name = target.of_source(client, values, text)
     with target.with_advice(values):
-        folder, route = target.find(client, values, output, name, snapshot_alone=True)
+        folder, route = target.find(client, values, output, name, snapshot_alone=True, living=True)
         by_default = name == LATEST and not values.get("at")
         if by_default and folder.timeline.end(route.base) > route.base.revision:
             output.note(SNAPSHOT_ALONE)

@@ -28,6 +28,7 @@ from etcdmesos.foreign_text import printable
 from .client import AdminClient
 from .keys import (
     ACCESS_FLAGS,
+    SKIP_LEASED,
     NotPutBack,
     Teller,
     check_snapshot,
@@ -51,7 +52,7 @@ FLAGS = (
            "-prefix or -all"),
     f.Flag("all", f.boolean, False, "choose all keys"),
     f.Flag("overwrite", f.boolean, False, "also put back keys that the cluster has changed since"),
-    f.Flag("skip-leased", f.boolean, False, "leave out keys that had a lease, such as locks"),
+    SKIP_LEASED,
     f.Flag("dry-run", f.boolean, False, "only print what -put-back would do"),
     f.Flag("snapshot", f.text, "", "a copy of the member's snapshot on this machine, if its agent "
            "does not send it"),
@@ -210,10 +211,10 @@ def _put_back(found: Iterable[LostWrite], keys: Keys, values: Values, output: Ou
 
     def due() -> Iterator[Difference]:
         for one in found:
-            difference, wanted = one.difference, one.difference.wanted
+            difference = one.difference
             if one.changed and not values["overwrite"]:
                 changed.add(difference.key)
-            elif values["skip_leased"] and wanted is not None and wanted.lease:
+            elif values["skip_leased"] and difference.leased:
                 progress.skipped.add(difference.key)
             else:
                 yield difference
@@ -234,7 +235,7 @@ def _put_back(found: Iterable[LostWrite], keys: Keys, values: Values, output: Ou
     lines = [
         Line(f"{counted} put back: {told['put']}; {counted} deleted: {deleted}"),
         *named_keys(progress.unleased, f"{would}put back without the lease that they had"),
-        *named_keys(progress.skipped, "skipped, as they had a lease"),
+        *named_keys(progress.skipped, "skipped, as they had or have a lease"),
         *named_keys(changed, "skipped, as this cluster has changed them since (see -overwrite)"),
         *named_keys(progress.left, "skipped, as a client changed them just now"),
         *named_keys(progress.too_large, "skipped, as etcd rejects a request of that size"),

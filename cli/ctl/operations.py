@@ -310,7 +310,7 @@ def defrag(client: AdminClient, values: Values, output: Output) -> None:
 
 def backup_now(client: AdminClient, values: Values, output: Output) -> None:
     """Take a backup now."""
-    _ask(client, values, output, Asked("backup", {}, outcome=_backed_up, steps=_sent))
+    _ask(client, values, output, Asked("backup", {}, outcome=backed_up, steps=_sent))
 
 
 def dry_run(client: AdminClient, operation: str, told: Mapping[str, Any]) -> dict[str, Any]:
@@ -445,7 +445,8 @@ def _defragmented(before: Status) -> Outcome:
     return outcome
 
 
-def _backed_up(before: Status) -> Outcome:
+def backed_up(before: Status) -> Outcome:
+    """The end of the first backup after the status `before`."""
     was = before["backups"]
 
     def outcome(status: Status) -> str | None:

@@ -21,8 +21,10 @@ from etcdmesos.errors import BadUsage
 
 from . import operations
 from .client import AdminClient
+from .key_restore import KeyRestore
 from .keys import (
     ACCESS_FLAGS,
+    SKIP_LEASED,
     NotPutBack,
     Teller,
     gateways,
@@ -46,7 +48,8 @@ FLAGS = (
     f.Flag("prefix", f.text, "", "only put back the keys that begin with this, while the cluster "
            "serves; the flags below are for that"),
     f.Flag("delete-newer", f.boolean, False, "delete keys that the backup does not have"),
-    f.Flag("skip-leased", f.boolean, False, "leave out keys that had a lease, such as locks"),
+    SKIP_LEASED,
+    f.Flag("without-backup", f.boolean, False, "do not take a backup before keys are changed"),
     *ACCESS_FLAGS,
 )  # fmt: skip
 
@@ -58,7 +61,7 @@ def restore(client: AdminClient, values: Values, output: Output) -> None:
     if values["prefix"]:
         _put_back(client, values, output)
         return
-    for name in ("delete_newer", "skip_leased"):
+    for name in ("delete_newer", "skip_leased", "without_backup"):
         if values[name]:
             raise BadUsage(f"-{name.replace('_', '-')} is for some keys: give their -prefix")
     if values["backup_private_key_file"] and not (values["at"] and values["dry_run"]):
@@ -82,13 +85,18 @@ def _put_back(client: AdminClient, values: Values, output: Output) -> None:
     )
     with snapshot_file(client, values, output) as path:
         try:
-            with Database(path) as database:
-                outcome = put_back(database.newest(asked.prefix), keys, asked, Teller(output))
+            with (
+                Database(path) as database,
+                KeyRestore(client, values, output, database.facts.revision) as restoring,
+            ):
+                backup = database.newest(asked.prefix)
+                outcome = put_back(backup, keys, asked, Teller(output), restoring.begin)
+                restoring.finish(outcome)
         except NotReadable as error:
             raise NotPutBack(f"{path}: {error}") from None
         except GatewayError as error:
             raise NotPutBack(f"etcd: {error}; repeat it for the rest") from None
-    output.show(_told(outcome), _lines(outcome, asked))
+    output.show({**_told(outcome), "backup_before": restoring.backup}, _lines(outcome, asked))
 
 
 # What came of it
@@ -116,6 +124,6 @@ def _lines(outcome: Progress, asked: Wanted) -> Iterator[Line]:
         yield Line(f"newer keys that stay: {outcome.newer} (-delete-newer deletes them)")
     yield Line(f"as they were: {outcome.same}")
     yield from named_keys(outcome.unleased, f"{put} without the lease that they had")
-    yield from named_keys(outcome.skipped, "left out, as they had a lease")
+    yield from named_keys(outcome.skipped, "left out, as they had or have a lease")
     yield from named_keys(outcome.left, "left alone, as somebody changed them meanwhile")
     yield from named_keys(outcome.too_large, "left alone, as etcd takes no request so large")

@@ -166,11 +166,13 @@ class Folder:
     behind: bool = False
     """Whether the scheduler has writes up to the wanted moment that it could not store yet."""
 
-    def route(self, source: Source, *, snapshot_alone: bool = False) -> Route:
+    def route(self, source: Source, *, snapshot_alone: bool = False, living: bool = False) -> Route:
         """Without a moment, the newest backup is extended to the end of the change log, unless the
         `snapshot_alone` is wanted.  Raises as `Timeline.route` does."""
-        way = self.timeline.snapshot if snapshot_alone and not source.at else self.timeline.route
-        return way(source, "" if source.name else self.origin)
+        origin = "" if source.name else self.origin
+        if snapshot_alone and not source.at:
+            return self.timeline.snapshot(source, origin, living=living)
+        return self.timeline.route(source, origin)
 
 
 def open_folder(client: AdminClient, values: Values, output: Output, at: Moment | None) -> Folder:
@@ -254,12 +256,18 @@ def chosen(route: Route, at: Moment | None) -> str:
 
 
 def find(
-    client: AdminClient, values: Values, output: Output, name: str, *, snapshot_alone: bool = False
+    client: AdminClient,
+    values: Values,
+    output: Output,
+    name: str,
+    *,
+    snapshot_alone: bool = False,
+    living: bool = False,
 ) -> tuple[Folder, Route]:
     """The way to the backup `name` at the moment of -at, which is printed."""
     source = source_named(name, at_of(values, output))
     folder = open_folder(client, values, output, source.at)
-    route = folder.route(source, snapshot_alone=snapshot_alone)
+    route = folder.route(source, snapshot_alone=snapshot_alone, living=living)
     output.note(chosen(route, source.at))
     return folder, route
 

@@ -71,6 +71,11 @@ class Difference:
         return self.present.lease if had and self.present is not None else 0
 
     @property
+    def leased(self) -> bool:
+        """Whether the key had a lease in the backup, or has one now."""
+        return any(entry is not None and entry.lease for entry in (self.wanted, self.present))
+
+    @property
     def loses_lease(self) -> bool:
         """Whether it had a lease, and is put back without one."""
         return self.wanted is not None and self.wanted.lease != 0 and not self.lease
@@ -118,7 +123,7 @@ class Wanted:
     delete_newer: bool = False
     """Whether keys that the backup does not have are deleted."""
     skip_leased: bool = False
-    """Whether keys that had a lease are left out."""
+    """Whether keys that had a lease, or have one now, are left out."""
     dry_run: bool = False
 
 
@@ -148,7 +153,7 @@ class Progress:
     unleased: Names = Factory(Names)
     """Keys put back without the lease that they had."""
     skipped: Names = Factory(Names)
-    """Keys that had a lease, and are left as they are."""
+    """Keys that had or have a lease, and are left as they are."""
     left: Names = Factory(Names)
     """Keys that somebody changed while this was done, and that are left as they are."""
     too_large: Names = Factory(Names)
@@ -177,7 +182,7 @@ def due(
             progress.same += 1
         elif one.kind is Kind.NEW and not wanted.delete_newer:
             progress.newer += 1
-        elif wanted.skip_leased and one.wanted is not None and one.wanted.lease:
+        elif wanted.skip_leased and one.leased:
             progress.skipped.add(one.key)
         elif one.revision > since:
             progress.left.add(one.key)

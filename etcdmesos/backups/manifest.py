@@ -151,6 +151,8 @@ class Manifest:
     leftover: bool = False
     """Of a former member that returned after a reseed or restore.  It has writes that the cluster
     lacks, and lacks all newer ones, so it is only used when it is named."""
+    before_restore: bool = False
+    """Taken before a restore of some keys, so it has the mistake that was being repaired."""
     restored_from: str = ""
     """The backup of another framework that the cluster was once made from; "" for none."""
     unchanged_from: int = 0

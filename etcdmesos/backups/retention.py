@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
+from itertools import accumulate
 
 from attrs import frozen
 
@@ -94,9 +95,11 @@ def expired(
     kept = _last_of_generations(ours) | _last_of_generations(usable) | _last_passed(usable, drills)
     kept |= _in_tiers(usable, keep, catalogue.read_at)
     ages = _ages(ours, catalogue.read_at, apart)
+    # A backup before a restore must not push out the one that is being restored.
+    newer = accumulate((not one.before_restore for one in ours), initial=0)
     gone = [
         (manifest.taken_at, manifest.name)
-        for number, manifest in enumerate(ours)
+        for number, manifest in zip(newer, ours, strict=False)
         if manifest.name not in kept and _unwanted(number, ages[manifest.name], keep)
     ]
     gone += [
@@ -140,9 +143,12 @@ def _in_tiers(ours: tuple[Manifest, ...], keep: Keep, read_at: float) -> set[str
     """The names that the tiers keep; `ours` are newest first.
 
     Periods without a backup are not counted, so an outage or a clock that jumps ahead empties no
-    tier.  A backup that may lack acknowledged writes, or is dated in the future, counts for none.
+    tier.  A backup that may lack acknowledged writes, precedes a restore of some keys, or is
+    dated in the future, counts for none.
     """
-    eligible = [one for one in ours if not one.survivor and one.taken_at <= read_at]
+    eligible = [
+        one for one in ours if not (one.survivor or one.before_restore) and one.taken_at <= read_at
+    ]
     kept: set[str] = set()
     for tier, length in TIERS.items():
         newest: dict[float, str] = {}

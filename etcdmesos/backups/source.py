@@ -135,11 +135,18 @@ NO_WHOLE = (
 
 
 def choose(
-    catalogue: Catalogue, source: Source, origin: str, refused: tuple[str, ...] = ()
+    catalogue: Catalogue,
+    source: Source,
+    origin: str,
+    refused: tuple[str, ...] = (),
+    *,
+    living: bool = False,
 ) -> Manifest:
     """The backup that `source` means: of the framework `origin` alone, if that is not "".
 
-    Those in `refused` are passed over.  Nothing else is: the newest one is it, whatever its state.
+    Those in `refused` are passed over.  For a `living` cluster, so are those taken before a restore
+    of some keys: otherwise repeating that restore would restore the mistake.  Nothing else is: the
+    newest one is it, whatever its state.
     Raises NoSuchBackup, and Unsound when nobody needs to read that one to see that it is.
     A backup that has failed its drill is taken only by its name.
     """
@@ -151,6 +158,8 @@ def choose(
 
     usable = (m for m in catalogue.backups if source.name or not m.leftover)
     found = newest_first(m for m in usable if wanted(m.name))
+    if living:
+        found = _regular(found)
     broken = [
         name
         for name in catalogue.broken
@@ -165,6 +174,12 @@ def choose(
     if drill is not None and not drill.passed and not source.name:
         raise Unsound(drill.backup, drill.result)
     return found[0]
+
+
+def _regular(backups: tuple[Manifest, ...]) -> tuple[Manifest, ...]:
+    """Without those taken before a restore of some keys, unless their cluster has no other."""
+    clusters = {one.cluster_id for one in backups if not one.before_restore}
+    return tuple(one for one in backups if not (one.before_restore and one.cluster_id in clusters))
 
 
 def last_parts(refused: Iterable[str]) -> tuple[str, ...]:

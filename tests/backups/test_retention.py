@@ -252,3 +252,10 @@ def test_keeps_the_last_backups_that_passed_a_drill() -> None:
     }
     listed = evolve(catalogue(*made), drills=drills)
     assert expired(listed, Keep(count=1), OURS) == (made[5].name, made[3].name)
+
+
+@pytest.mark.parametrize("keep", [Keep(count=1), Keep(daily=1)])
+def test_a_backup_before_a_restore_does_not_push_out_its_source(keep: Keep) -> None:
+    older, source = manifest(3 * DAY, number=1), manifest(2 * DAY, number=2)
+    before = evolve(manifest(0.0, number=3), before_restore=True)
+    assert expired(catalogue(before, source, older), keep, OURS) == (older.name,)

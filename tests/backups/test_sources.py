@@ -181,3 +181,12 @@ def test_there_being_none_is_said() -> None:
         choose(catalogue(), Source(), OURS)
     with pytest.raises(NoSuchBackup, match="newest of another one is"):
         choose(catalogue(manifest(2, OTHERS)), Source(), OURS)
+
+
+def test_a_backup_before_a_restore_is_not_the_latest_for_a_living_cluster() -> None:
+    good, before = manifest(1, revision=5), evolve(manifest(2, revision=6), before_restore=True)
+    both = catalogue(before, good)
+    assert choose(both, Source(), OURS, living=True) == good
+    assert choose(both, Source(), OURS) == before
+    assert choose(both, Source(name=before.name), OURS, living=True) == before
+    assert choose(catalogue(before), Source(), OURS, living=True) == before

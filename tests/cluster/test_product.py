@@ -329,6 +329,8 @@ def events_of(model: Model) -> Iterator[Event]:
     yield e.StopAsked()
     yield from reports_of(model)
     yield e.BackupAsked(number=1)
+    yield e.RestoreKeysAsked(number=1, prefix="/a/")
+    yield e.RestoreKeysAsked(number=1, prefix="/a/", result="done")
     yield e.CloseAsked(number=1)
     yield e.ReopenAsked(number=1)
     yield e.ReopenAsked(number=1, force=True)

@@ -46,6 +46,7 @@ def test_a_life_with_encrypted_backups(tmp_path: Path) -> None:
         url = healthy(here.scheduler)["members"][0]["clientURL"]
         last = int(call(url, "/v3/maintenance/status", {})["header"]["revision"])
         until(lambda: here.logged() >= last, "the change log has the keys that were put back")
+        name = here.scheduler.stats()["backups"]["newest"]["name"]  # restore -prefix took it
         here.lose()
         refused = here.ctl("restore", "-older", "-wait", status=1)
         assert f"{name} {NEEDS_KEY}: add it to -backup-private-key-file" in refused

@@ -42,6 +42,7 @@ from etcdmesos.cluster.state.events import (
     ResizeAsked,
     RestartAsked,
     RestoreAsked,
+    RestoreKeysAsked,
     ResumeAsked,
     RolloutAsked,
     UninstallAsked,
@@ -202,6 +203,19 @@ OPERATIONS = (
             now=now,
             at=moment_in(told["at"]),
         ),
+    ),
+    Operation(
+        name="restore-keys",
+        asks=RestoreKeysAsked,
+        summary="Take a backup for restore -prefix, and add it to the history; changes no keys",
+        about={
+            "prefix": "the prefix of the keys",
+            "source": "the backup that they come from",
+            "revision": "the revision that they are restored to",
+            "delete_newer": "whether newer keys are deleted",
+            "without_backup": "take no backup",
+            "result": "how the restore ended; no backup is taken then",
+        },
     ),
     Operation(
         name="close",

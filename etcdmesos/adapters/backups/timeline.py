@@ -183,9 +183,16 @@ class Timeline:
         assert source.at is not None
         return self._to(source.at, *self._usable(source, origin, refused))
 
-    def snapshot(self, source: Source, origin: str = "", refused: tuple[str, ...] = ()) -> Route:
+    def snapshot(
+        self,
+        source: Source,
+        origin: str = "",
+        refused: tuple[str, ...] = (),
+        *,
+        living: bool = False,
+    ) -> Route:
         """Like `route`, but to the backup as it is, even if it is the newest."""
-        base = choose(self.catalogue, source, origin, refused)
+        base = choose(self.catalogue, source, origin, refused, living=living)
         return Route(base=base, at=base.taken_at)
 
     def _newest(self, source: Source, origin: str, refused: tuple[str, ...]) -> Manifest:

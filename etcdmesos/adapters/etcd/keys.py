@@ -12,6 +12,7 @@ import time
 from base64 import b64decode, b64encode
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain, islice
 from typing import Any
 
 from attrs import evolve
@@ -152,18 +153,26 @@ def _text(content: bytes) -> str:
 
 
 def put_back(
-    backup: Iterable[Entry], keys: Keys, wanted: Wanted, tell: Callable[[Progress], None]
+    backup: Iterable[Entry],
+    keys: Keys,
+    wanted: Wanted,
+    tell: Callable[[Progress], None],
+    before_writing: Callable[[int], None] = lambda _: None,
 ) -> Progress:
     """Put the keys of `backup`, which come in their order, back into the cluster that serves.
 
     Nothing that somebody writes meanwhile is overwritten.  Cut off anywhere, it can be done again:
     what is as it was is left alone.
 
-    `tell` is called after each transaction.  Raises GatewayError.
+    `tell` is called after each transaction.  `before_writing` is called before the first one, with
+    a revision: no value that is newer will be overwritten.  Raises GatewayError.
     """
     progress, since = Progress(), keys.revision(wanted.prefix)
     found = due(backup, keys.below(wanted.prefix), wanted, progress, since)
-    return write(found, keys, progress, tell, dry_run=wanted.dry_run)
+    first = list(islice(found, 1))
+    if first and not wanted.dry_run:
+        before_writing(since)
+    return write(chain(first, found), keys, progress, tell, dry_run=wanted.dry_run)
 
 
 def write(

@@ -70,7 +70,7 @@ def _sound(
     source, refused = command.source.there, last_parts(command.refused)
     timeline = Timeline(library.log, library.catalogue(), recent)
     if built is None or not command.with_log:
-        route = timeline.snapshot(source, command.origin, refused)
+        route = timeline.snapshot(source, command.origin, refused, living=command.living)
     else:
         route = timeline.route(source, command.origin, refused)
     base = route.base

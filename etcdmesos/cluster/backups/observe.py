@@ -92,6 +92,7 @@ def take_verified(context: Context) -> Context:
         failures=0,
         failure="",
         last=manifest,
+        before_restore=view.before_restore and not manifest.before_restore,
         taken=view.taken + 1,
         look_at=context.now,
     )
@@ -182,6 +183,20 @@ def _is_older(report: BackupReport, than: BackupReport | None) -> bool:
 
 def take_backup_asked(context: Context) -> Context:
     """Take a backup now."""
+    return _back_up(context, before_restore=False)
+
+
+def take_restore_keys(context: Context) -> Context:
+    """Take the backup that undoes a restore of some keys.  Every request appears in the history."""
+    event = event_of(context, e.RestoreKeysAsked)
+    if event.result:
+        return accepted(context, "the restore has ended")
+    if event.without_backup:
+        return accepted(context, "the restore begins without a backup")
+    return _back_up(context, before_restore=True)
+
+
+def _back_up(context: Context, *, before_restore: bool) -> Context:
     settings, view = context.model.settings.backups, context.model.backups
     if settings is None:
         return refused(context, "this scheduler takes no backups: start it with -backup-url")
@@ -189,7 +204,8 @@ def take_backup_asked(context: Context) -> Context:
         return refused(context, refusal)
     if view.run is not None and not view.run.of_leftover:
         return accepted(context, f"a backup of {view.run.member} is under way")
-    asked = evolve(view, asked=True, look_at=min(view.look_at, context.now))
+    look_at = min(view.look_at, context.now)
+    asked = evolve(view, asked=True, before_restore=before_restore, look_at=look_at)
     when = "as soon as a member can give one"
     if context.model.phase == "recovering":
         when = "once Mesos has reported on all members: etcd-mesos-ctl explain"

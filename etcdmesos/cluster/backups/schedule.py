@@ -279,6 +279,7 @@ def _sent(context: Context, member: Member, run: BackupRun, settings: BackupSett
         tool=settings.tool,
         survivor=run.survivor is not None,
         leftover=run.of_leftover,
+        before_restore=model.backups.before_restore and run.survivor is None,
         restored_from=_ancestor(model.record),
         unchanged_from=0 if run.survivor else _unchanged_from(model.record, report.revision),
         data_hash=run.data_hash,

@@ -92,7 +92,7 @@ def origin_wanted(model: Model, source: Source) -> str:
     return origin_of(model.record.framework_id) if own else ""
 
 
-def known_backup(model: Model, source: Source) -> Manifest | None:
+def known_backup(model: Model, source: Source, *, living: bool = False) -> Manifest | None:
     """The backup named by `source`, from the last reading of the target; None for one elsewhere.
 
     Raises NoSuchBackup and Unsound.
@@ -104,7 +104,7 @@ def known_backup(model: Model, source: Source) -> Manifest | None:
         raise NoSuchBackup("the list of backups has not been read yet")
     if last is not None and last not in catalogue.backups:
         catalogue = evolve(catalogue, backups=(last, *catalogue.backups))
-    return choose(catalogue, source, origin_wanted(model, source))
+    return choose(catalogue, source, origin_wanted(model, source), living=living)
 
 
 def unfit(model: Model, source: Source) -> str:

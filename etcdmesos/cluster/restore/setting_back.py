@@ -127,6 +127,7 @@ def _check(context: Context, order: SettingBack) -> Context:
             room=room(context.model),
             trial=Trial.REQUIRED,
             with_log=order.source.at is not None,
+            living=True,
         )
     )
 

@@ -430,6 +430,8 @@ class CheckBackup(Paced):
     """A snapshot that is made with the change log keeps no history if it would be larger."""
     with_log: bool = field(default=True, eq=False, repr=False)
     """False: the newest backup is used as it is, too."""
+    living: bool = field(default=False, eq=False, repr=False)
+    """Whether it is to replace a cluster that serves; see `backups.source.choose`."""
 
 
 @frozen(kw_only=True)

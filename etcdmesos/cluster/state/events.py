@@ -522,6 +522,19 @@ class BackupAsked(OperatorAsked):
 
 
 @frozen(kw_only=True)
+class RestoreKeysAsked(OperatorAsked):
+    """A client is about to restore the keys below `prefix` itself: take a backup.  With a `result`
+    it has finished.  The other fields are only for the history."""
+
+    prefix: str
+    source: str = ""
+    revision: int = 0
+    delete_newer: bool = False
+    without_backup: bool = False
+    result: str = ""
+
+
+@frozen(kw_only=True)
 class DefragAsked(OperatorAsked):
     """Free space in etcd: compact, defragment, and disarm NOSPACE."""
 

@@ -166,7 +166,8 @@ def dry_run_of_restore(
     try:
         source = evolve(source_of(model, text), at=at)
         # Which backup leads to a moment is decided at the target.
-        backup = known_backup(model, source) if source.name or at in (None, END) else None
+        known = source.name or at in (None, END)
+        backup = known_backup(model, source, living=living and at is None) if known else None
     except (BadUsage, NoSuchBackup, Unsound) as error:
         refused = refused or str(error)
         return {"refused": refused, "backup": None, "lines": [_nothing(refused)]}

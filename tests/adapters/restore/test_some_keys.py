@@ -110,6 +110,18 @@ def test_leases(keys, cluster):
     assert found == {b"/dead": 0, b"/living": int(lease, 16)}
 
 
+def test_skip_leased_keeps_keys_that_have_a_lease_now(keys, cluster):
+    url = cluster.members[0].client_url
+    lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
+    for key in ("/lock", "/owner"):
+        etcdctl(VERSION, url, "put", key, "held", f"--lease={lease}")
+    write(keys, {"/newer": "1"})
+    wanted = Wanted(prefix=b"/", delete_newer=True, skip_leased=True)
+    outcome = put_back(entries({"/owner": "old"}), keys, wanted, told)
+    assert texts_below(keys) == {"/lock": "held", "/owner": "held"}
+    assert outcome.skipped.first == [b"/lock", b"/owner"]
+
+
 def test_an_answer_that_is_lost_changes_nothing(keys, monkeypatch):
     """The transaction is sent again, and finds its own work."""
     lost = []

@@ -13,7 +13,7 @@ from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.client import AdminClient
 from etcdmesos.cli.ctl.target import elsewhere
 from tests.adapters.finding.servers import Server
-from tests.real_etcd import PATIENCE, EtcdProcess, etcdctl
+from tests.real_etcd import PATIENCE, EtcdProcess, etcd_cluster, etcdctl
 from tests.waiting import until
 
 
@@ -48,6 +48,33 @@ def test_on_the_way_to_tls(tmp_path, monkeypatch):
             assert ask("get", "/a", "--print-value-only") == "1\n"
         finally:
             etcd.kill()
+
+
+@pytest.mark.real
+@pytest.mark.parametrize(
+    ("changes", "why"),
+    [
+        ({}, "this needs the token"),
+        ({"backups": None}, "this scheduler takes no backups"),
+        ({"outside": {"members": ["m"]}}, "external members cannot be backed up"),
+    ],
+)
+def test_warns_and_continues_if_no_backup_can_be_requested(tmp_path, capsys, changes, why):
+    with etcd_cluster("3.5.30", 1, tmp_path / "etcd") as cluster:
+        url = cluster.members[0].client_url
+        ask = partial(etcdctl, "3.5.30", url)
+        ask("put", "/a", "1")
+        ask("snapshot", "save", f"{tmp_path}/saved.db")
+        ask("del", "/a")
+        members = [{"name": "m", "client_url": url, "serving": True}]
+        told = {"role": "leader", "why": "", "members": members, "backups": {"taken": 1}, **changes}
+        with closing(Server({"/stats": told, "/v1/status": told})) as scheduler:
+            words = ["restore", f"file://{tmp_path}/saved.db", "-prefix=/"]
+            ctl.run([f"-admin={scheduler.address}", *words], {})
+        assert ask("get", "/a", "--print-value-only") == "1\n"
+    warning = capsys.readouterr().err.splitlines()[0]
+    assert "no backup is taken first" in warning
+    assert why in warning
 
 
 def test_an_s3_address_means_the_schedulers_servers():

@@ -86,7 +86,7 @@ export const backUp = ({ status, acts }, redraw) => acts && status.serving && or
 /** What concerns the whole cluster. */
 export function actions({ status, acts }, redraw) {
   if (!acts || known.value === null) return null; // at a standby: the leader's own page has them
-  const elsewhere = [...OF_A_MEMBER, ...DANGEROUS, "backup", "resume"];
+  const elsewhere = [...OF_A_MEMBER, ...DANGEROUS, "backup", "restore-keys", "resume"];
   if (["paused", "closed"].includes(status.phase)) elsewhere.push("pause");
   if (!changeable(status)) elsewhere.push("rollout", "resize", "defrag", "move-out");
   if (status.outside === null) elsewhere.push("move-in");

@@ -1,0 +1,50 @@
+"""restore -prefix takes a backup first, and appears in the history."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+from tests.end_to_end.acknowledged import keys, put
+from tests.end_to_end.schedulers import VERSION, healthy
+from tests.end_to_end.stand import until
+from tests.end_to_end.test_restore import restores
+
+
+def test_a_restore_of_keys_can_be_repeated_and_undone(tmp_path: Path) -> None:
+    target = f"file://{tmp_path}/backups"
+    # Without a change log, as a gap in it would cause another backup.
+    with restores(tmp_path, target, 1, VERSION, "-change-log-interval=0") as here:
+        url = healthy(here.scheduler)["members"][0]["clientURL"]
+        good = here.backed_up()
+        put(url, "key-3", "wrong")
+        put(url, "key-4", "wrong")
+
+        here.ctl("restore", "-prefix=key-3", "-dry-run")
+        assert here.scheduler.stats()["backups"]["newest"]["name"] == good
+        assert "restore-keys" not in here.ctl("events")
+
+        said = here.ctl("restore", "-prefix=key-3")
+        before = here.scheduler.stats()["backups"]["newest"]["name"]
+        assert f"backup {before} has the keys" in said
+        until(lambda: "1 keys put back, 0 deleted" in here.ctl("events"), "the history has it")
+        assert "ordered restore-keys (prefix key-3, source latest" in here.ctl("events")
+
+        # `latest` still means the backup from before the mistake.
+        dry_run = json.loads(here.ctl("restore", "-over-living", "-dry-run", "-o=json"))
+        assert dry_run["backup"] == good
+        here.ctl("restore", "-prefix=key-4", "-without-backup")
+        assert keys(url, "key-") == here.written
+        assert here.scheduler.stats()["backups"]["newest"]["name"] == before
+
+        here.ctl("restore", before, "-prefix=key-3")
+        assert keys(url, "key-3") == {"key-3": "wrong"}
+
+        # A file takes the place of the target, so backups fail.
+        (tmp_path / "backups").rename(tmp_path / "moved")
+        (tmp_path / "backups").touch()
+        words = ("restore", f"file://{tmp_path}/moved/mycluster/{good}.db", "-prefix=key-3")
+        assert "add -without-backup" in here.ctl(*words, status=1)
+        assert keys(url, "key-3") == {"key-3": "wrong"}
+        here.ctl(*words, "-without-backup")
+        assert keys(url, "key-") == here.written
