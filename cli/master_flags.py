@@ -135,9 +135,9 @@ def credentials_of(values: Mapping[str, Any]) -> Credentials | None:
 def detector_of(values: Mapping[str, Any], sessions: ZooKeeperSessions) -> MasterDetector:
     """What finds the leading master; it has begun to look.  Raises BadUsage."""
     url = values["master_zookeeper"]
-    if url is None:
-        return FixedMaster(values["master"])
     secure = values["mesos_who"] is not None
+    if url is None:
+        return FixedMaster(values["master"], secure=secure)
     detector = ZooKeeperMaster(sessions.of(url), url.path, secure=secure)
     detector.start()
     return detector

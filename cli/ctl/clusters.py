@@ -18,7 +18,8 @@ from kazoo.exceptions import KazooException, NoNodeError
 from etcdmesos.adapters.certificates.identity import of_files
 from etcdmesos.adapters.http.client import Limits, RequestFailed, connected, reason_of
 from etcdmesos.adapters.mesos.framework import ZooKeeperMaster
-from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader
+from etcdmesos.adapters.mesos.http import MasterAddress, perhaps_https
+from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, Unreadable
 from etcdmesos.adapters.zookeeper.client import (
     AnswerLost,
     NotConnected,
@@ -79,10 +80,8 @@ def _below(client: AdminClient, values: Values) -> Iterator[Mapping[str, Any]]:
 
 def _on_mesos(client: AdminClient, values: Values) -> Iterator[Mapping[str, Any]]:
     """Those at -master, or where the scheduler at -admin has its own."""
-    master = values["master"] or client.get("status")["master"]
-    if not master:
-        raise BadUsage("the scheduler at -admin is not connected to Mesos: give -master")
-    for framework in _frameworks(master, values):
+    master = values["master"]
+    for framework in _frameworks(master, values) if master else _at_its_master(client, values):
         try:
             place = addresses(framework.webui_url)
         except ValueError:
@@ -93,6 +92,20 @@ def _on_mesos(client: AdminClient, values: Values) -> Iterator[Mapping[str, Any]
         told = _described(framework.name, client.of(place))
         if told["phase"] or framework.value:  # else it may be anything that has such a name
             yield told
+
+
+def _at_its_master(client: AdminClient, values: Values) -> tuple[Labelled, ...]:
+    """The frameworks at the master of the scheduler at -admin.  Raises BadUsage and Unreadable."""
+    master = client.get("status")["master"]
+    if not master:
+        raise BadUsage("the scheduler at -admin is not connected to Mesos: give -master")
+    try:
+        return _frameworks(master, values)
+    except Unreadable as error:
+        # The status has host:port, and does not say whether the master uses HTTPS.
+        if values["mesos_ca_file"] or not perhaps_https(MasterAddress.parse(master), str(error)):
+            raise
+    return _frameworks(f"https://{master}", values)
 
 
 def _frameworks(master: str, values: Values) -> tuple[Labelled, ...]:

@@ -150,6 +150,16 @@ def perhaps_https(address: MasterAddress, said: str) -> str:
     return f" (if it uses HTTPS: give -master=https://{address}, or -mesos-ca-file with zk://)"
 
 
+def untrusted(said: str) -> str:
+    """What to do if the failure `said` is that a master's or agent's certificate was rejected; ""
+    for any other failure."""
+    if "certificate is not trusted" not in said:
+        return ""
+    if "mismatch" in said:
+        return " (its certificate must be issued for this name or address)"
+    return " (give -mesos-ca-file with the CA that signed it)"
+
+
 @contextlib.contextmanager
 def calling(address: MasterAddress) -> Iterator[None]:
     """Says of a request that fails inside whether it may have been carried out."""

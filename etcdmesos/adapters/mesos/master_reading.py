@@ -33,6 +33,7 @@ from etcdmesos.adapters.mesos.http import (
     calling,
     perhaps_https,
     remedy,
+    untrusted,
 )
 from etcdmesos.cluster.state.commands import Command, ReadLastWords
 from etcdmesos.cluster.state.events import Event, LastWordsRead
@@ -162,6 +163,8 @@ class MasterReader:
             ):
                 answered = True
                 yield answer
+        except NotSent as error:
+            raise NotSent(f"{error}{untrusted(str(error))}") from error
         except AnswerLost as error:
             hint = "" if answered else perhaps_https(address, str(error))
             raise AnswerLost(f"{error}{hint}") from error
@@ -284,7 +287,7 @@ class Sandboxes:
                 _check(agent, answer)
                 yield from answer.blocks()
         except (RequestFailed, BadUsage) as error:
-            raise Unreadable(f"agent {agent.place} does not answer: {error}") from error
+            raise _no_answer(agent, error) from error
 
     def close(self) -> None:
         """Give up what is under way, and what may come.  Does not block."""
@@ -328,9 +331,13 @@ class Sandboxes:
                 told = json.loads(answer.body(_ANSWER_BYTES).decode("utf-8", "surrogateescape"))
                 return int(told["offset"]), told["data"].encode("utf-8", "surrogateescape")
         except (RequestFailed, BadUsage) as error:
-            raise Unreadable(f"agent {agent.place} does not answer: {error}") from error
+            raise _no_answer(agent, error) from error
         except (AttributeError, KeyError, RecursionError, TypeError, ValueError) as error:
             raise Unreadable(f"the answer of agent {agent.place} cannot be read") from error
+
+
+def _no_answer(agent: MasterAddress, error: Exception) -> Unreadable:
+    return Unreadable(f"agent {agent.place} does not answer: {error}{untrusted(str(error))}")
 
 
 def _check(agent: MasterAddress, answer: Response) -> None:

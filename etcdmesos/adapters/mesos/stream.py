@@ -31,7 +31,7 @@ from etcdmesos.adapters.http.client import (
     one_line,
     reason_of,
 )
-from etcdmesos.adapters.mesos.http import MasterAddress, perhaps_https, remedy
+from etcdmesos.adapters.mesos.http import MasterAddress, perhaps_https, remedy, untrusted
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.mesos import json_text
 from etcdmesos.mesos.json_text import Decoder
@@ -124,7 +124,8 @@ class EventStream(Connection):  # type: ignore[misc]
         try:
             self._sock = self._opened.enter_context(opening)
         except RequestFailed as error:
-            raise StreamEnded(f"could not connect to {address}: {error}") from error
+            hint = untrusted(str(error)) if self.fenced else ""  # executors have no such flag
+            raise StreamEnded(f"could not connect to {address}: {error}{hint}") from error
         self._sock.setblocking(False)
         self.connected = True
 

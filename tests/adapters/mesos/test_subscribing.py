@@ -176,6 +176,14 @@ def test_a_master_with_https_is_recognised(
             reader.read(STATE_PATHS, StateReading("any"))
 
 
+def test_an_untrusted_certificate_names_the_flag(
+    tmp_path: Path, master: ScriptedMaster, schedulers: Schedulers, posted: Posted
+) -> None:
+    with tls_front(master.address, tmp_path) as front:
+        schedulers(f"https://{front.address}").submit(NEW)
+        assert "give -mesos-ca-file" in posted.next(Disconnected).reason
+
+
 def test_a_refusal_whose_body_never_ends(
     master: ScriptedMaster, schedulers: Schedulers, posted: Posted
 ) -> None:

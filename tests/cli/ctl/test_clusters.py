@@ -1,0 +1,56 @@
+"""`etcd-mesos-ctl clusters` against a master that uses HTTPS."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.adapters.mesos.master_reading import Unreadable
+from etcdmesos.cli import ctl
+from etcdmesos.cluster.state.events import Subscribed
+from tests.adapters.finding.servers import STATE, Server
+from tests.admin_stand import scheduler
+from tests.tls_front import TlsFront, tls_front
+from tests.waiting import until
+
+
+@pytest.fixture
+def master(tmp_path: Path) -> Iterator[TlsFront]:
+    """Its certificate is for 127.0.0.1 only."""
+    with (
+        closing(Server({STATE: {"frameworks": []}})) as plain,
+        tls_front(plain.address, tmp_path, anybody=True, places=["127.0.0.1"]) as front,
+    ):
+        yield front
+
+
+@pytest.fixture
+def admin(master: TlsFront) -> Iterator[str]:
+    """The flag for a scheduler that is subscribed at that master."""
+    with scheduler() as running:
+        running.runtime.post(Subscribed(framework_id="fw-1", master=master.address))
+        until(lambda: master.address in running.asked("GET", "/v1/status")[1], "it is subscribed")
+        yield f"-admin={running.address}"
+
+
+def test_a_ca_file_turns_https_on(
+    master: TlsFront, admin: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for given in ([], [f"-master={master.address}"], [f"-master=https://{master.address}"]):
+        ctl.run([admin, "clusters", f"-mesos-ca-file={master.ca_file}", *given], {})
+        assert capsys.readouterr().out == "no cluster runs there\n"
+
+
+def test_an_untrusted_certificate_names_the_flag(master: TlsFront, admin: str) -> None:
+    for given in ([], [f"-master=https://{master.address}"]):
+        with pytest.raises(Unreadable, match=r"not trusted: .*give -mesos-ca-file"):
+            ctl.run([admin, "clusters", *given], {})
+
+
+def test_a_certificate_for_another_name_does_not_blame_the_ca(master: TlsFront) -> None:
+    flags = [f"-master=localhost:{master.port}", f"-mesos-ca-file={master.ca_file}"]
+    with pytest.raises(Unreadable, match="must be issued for this name"):
+        ctl.run(["clusters", *flags], {})
