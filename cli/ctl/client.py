@@ -75,7 +75,7 @@ class Message:
     """One item of a stream: a status, an event, or why it was cut."""
 
     kind: str
-    """status, event or cut."""
+    """status, event, repeat (of an event) or cut."""
     told: Any
 
 

@@ -17,6 +17,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from etcdmesos.cli.logs import BOLD, GREEN, RED, YELLOW, complain, without_seconds
+from etcdmesos.cluster.status.entry import text_with_count
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.version import VERSION
 
@@ -268,7 +269,8 @@ def _wanted(values: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], bool]:
     member = re.compile(rf"(?<![\w-]){re.escape(values['member'])}(?![0-9])")
 
     def wanted(event: Mapping[str, Any]) -> bool:
-        late = not values["since"] or datetime.fromisoformat(event["time"]) >= since
+        last_time = event.get("last_time", event["time"])
+        late = not values["since"] or datetime.fromisoformat(last_time) >= since
         return (
             late
             and values["type"] in ("", event["kind"])
@@ -280,7 +282,7 @@ def _wanted(values: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], bool]:
 
 def _event(event: Mapping[str, Any]) -> Line:
     mark = "!" if event["warning"] else " "
-    text = f"{event['time']} {mark} {event['kind']:<10} {event['text']}"
+    text = f"{event['time']} {mark} {event['kind']:<10} {text_with_count(event)}"
     return Line(text, YELLOW if event["warning"] else "")
 
 

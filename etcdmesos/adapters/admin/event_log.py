@@ -13,12 +13,12 @@ import re
 import secrets
 import threading
 import time
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from attrs import evolve, frozen
+from attrs import define, evolve, frozen
 
 from etcdmesos.adapters.stores.memory import HistoryStore
 from etcdmesos.cluster.reason import Code, Reason, sentence
@@ -32,9 +32,15 @@ from etcdmesos.errors import StoreUnavailable
 from etcdmesos.statemachine.step import Event, Step
 
 KEPT = 5000
+"""Events in memory.  Operators' commands are evicted last, but may take only half of the space."""
 SAID_AGAIN = 600.0
-"""Seconds after which a warning is noted again that says the same as the last one of its kind.
-What is down for hours is tried again every few seconds, and would push out how it began."""
+"""Seconds after which an event that keeps repeating is logged again."""
+REPEATS_WITHIN = 3600.0
+"""Seconds.  An event that recurs after a longer pause gets a new entry."""
+FLAPS = 5
+"""Entries for an event that alternates with others.  Further occurrences are only counted."""
+SERIES = 200
+"""Different events that are watched for repeats at one time."""
 
 _SHOWN_ID = re.compile("([0-9a-f]{8})-([0-9]{1,18})")
 
@@ -51,6 +57,16 @@ class Entry:
     happening: HistoryEntry
     place: int = 0
     """Up by one with each that came into this log, whoever noted it."""
+    count: int = 1
+    last_time: datetime
+    """Of the last occurrence; `time` is that of the first."""
+    changed: int = 0
+    """The place of the last occurrence."""
+
+    @property
+    def is_command(self) -> bool:
+        """Whether it is an operator's command, or the result of one."""
+        return self.happening.kind is HistoryKind.ORDER
 
     @property
     def shown_id(self) -> str:
@@ -59,6 +75,7 @@ class Entry:
 
     def to_json(self) -> dict[str, Any]:
         """As GET /events shows it; the time in UTC, ISO 8601."""
+        last_time = self.last_time.isoformat(timespec="milliseconds")
         return {
             "id": self.id,
             "time": self.time.isoformat(timespec="milliseconds"),
@@ -67,6 +84,7 @@ class Entry:
             "reason": self.happening.reason,
             "warning": self.happening.warning,
             "about": dict(self.happening.about),
+            **({"count": self.count, "last_time": last_time} if self.count > 1 else {}),
         }
 
     def shown(self) -> dict[str, Any]:
@@ -84,8 +102,14 @@ class Entry:
             warning=bool(shown["warning"]),
             about=dict(shown["about"]),
         )
-        time = datetime.fromisoformat(shown["time"])
-        return cls(id=number, origin=origin, time=time.astimezone(UTC), happening=happening)
+        return cls(
+            id=number,
+            origin=origin,
+            time=datetime.fromisoformat(shown["time"]).astimezone(UTC),
+            happening=happening,
+            count=int(shown.get("count", 1)),
+            last_time=datetime.fromisoformat(shown.get("last_time", shown["time"])).astimezone(UTC),
+        )
 
 
 def _parts(shown_id: str) -> tuple[str, int]:
@@ -93,6 +117,18 @@ def _parts(shown_id: str) -> tuple[str, int]:
     if found is None:
         raise ValueError(f"{shown_id[:40]!r} is not the id of an event")
     return found[1], int(found[2])
+
+
+@define(kw_only=True)
+class _Series:
+    """The recent occurrences of one event."""
+
+    shown_id: str
+    """Of its newest entry."""
+    entries: int
+    seen: float
+    logged: float
+    superseded: bool = False
 
 
 class EventLog:
@@ -104,45 +140,83 @@ class EventLog:
         self._numbers = itertools.count(1)
         self._newest = 0
         """The place of what came in last."""
-        self._entries: deque[Entry] = deque(maxlen=KEPT)
-        """By time."""
+        self._entries: dict[str, Entry] = {}
+        """By shown id, oldest first."""
         self._orders: dict[str, Order] = {}
         self.serving: bool | None = None
         """Whether clients are served, as was noted last; None while that was not known."""
         self._counts: Counter[HistoryKind] = Counter()
-        self._last: dict[HistoryKind, tuple[HistoryEntry, float]] = {}
+        self._series: dict[tuple[HistoryKind, str, bool], _Series] = {}
+        """The least recently seen comes first."""
 
     def add(self, happening: HistoryEntry, now: float, at: datetime | None = None) -> bool:
         """Note `happening`, at `now` on a clock that never goes back; whether it is worth a line.
 
-        A warning that was noted a moment ago is only counted.  `at` is the time of day, by default
-        the present one.
+        A repeated event is counted in the entry that it already has.  `at` is the time of day, by
+        default the present one.
         """
+        at = at or datetime.now(UTC)
         with self._lock:
             self._counts[happening.kind] += 1
-            last, noted = self._last.get(happening.kind, (None, 0.0))
-            if happening.warning and happening == last and now - noted < SAID_AGAIN:
-                return False
-            self._last[happening.kind] = happening, now
+            self._update_series(happening, now)
+            key, place = (happening.kind, happening.text, happening.warning), self._next_place()
+            # The timeline needs each event with `about` at its own time.
+            series = None if happening.about else self._series.pop(key, None)
+            if series is not None and (not series.superseded or series.entries >= FLAPS):
+                entry = self._entries[series.shown_id]
+                self._entries[series.shown_id] = evolve(
+                    entry, count=entry.count + 1, last_time=at, changed=place
+                )
+                series.seen, self._series[key] = now, series
+                if due := now - series.logged >= SAID_AGAIN:
+                    series.logged = now
+                return due
             entry = Entry(
                 id=next(self._numbers),
                 origin=self.origin,
-                time=at or datetime.now(UTC),
+                time=at,
                 happening=happening,
-                place=self._next_place(),
+                place=place,
+                last_time=at,
+                changed=place,
             )
-            self._entries.append(entry)
+            self._entries[entry.shown_id] = entry
+            if not happening.about:
+                entries = series.entries + 1 if series else 1
+                self._series[key] = _Series(
+                    shown_id=entry.shown_id, entries=entries, seen=now, logged=now
+                )
             self._follow(entry)
+            self._evict()
             return True
 
+    def _update_series(self, happening: HistoryEntry, now: float) -> None:
+        """Forget the series that are over, and mark those that `happening` supersedes."""
+        for key, series in list(self._series.items()):
+            entry = self._entries.get(series.shown_id)
+            if entry is None or now - series.seen > REPEATS_WITHIN or len(self._series) > SERIES:
+                del self._series[key]
+            elif happening != entry.happening and happening.supersedes(entry.happening):
+                series.superseded = True
+
+    def _evict(self) -> None:
+        while len(self._entries) > KEPT:
+            older_half = itertools.islice(self._entries.values(), KEPT // 2 + 1)
+            others = (entry.shown_id for entry in older_half if not entry.is_command)
+            del self._entries[next(others, None) or next(iter(self._entries))]
+
     def recall(self, kept: Iterable[Entry]) -> None:
-        """Take in what other schedulers noted, as far as it is not here yet."""
+        """Take in what other schedulers noted, as far as it is not here yet.  Of several entries
+        with one id, the last has the current count."""
         with self._lock:
-            known = {entry.shown_id for entry in self._entries}
-            new = {entry.shown_id: entry for entry in kept if entry.shown_id not in known}
-            placed = [evolve(entry, place=self._next_place()) for entry in new.values()]
-            every = sorted([*placed, *self._entries], key=lambda entry: entry.time)
-            self._entries = deque(every, maxlen=KEPT)
+            new = {entry.shown_id: entry for entry in kept if entry.shown_id not in self._entries}
+            every = list(self._entries.values())
+            for entry in new.values():
+                place = self._next_place()
+                every.append(evolve(entry, place=place, changed=place))
+            every.sort(key=lambda entry: (entry.time, entry.id))
+            self._entries = {entry.shown_id: entry for entry in every}
+            self._evict()
             self._orders.clear()
             for entry in every:
                 self._follow(entry)
@@ -169,23 +243,24 @@ class EventLog:
     def after(self, number: int) -> list[Entry]:
         """Those of this process with a higher id than `number`, oldest first."""
         with self._lock:
-            return [e for e in self._entries if e.id > number and e.origin == self.origin]
+            return [e for e in self._entries.values() if e.id > number and e.origin == self.origin]
 
     def since(self, shown_id: str | None) -> tuple[list[Entry], int]:
         """Those later than the one that was shown under this id, all if it is not known, oldest
         first; and from where on to ask for `news`.  Raises ValueError if it is no id."""
         wanted = None if shown_id is None else _parts(shown_id)
         with self._lock:
-            every, newest = list(self._entries), self._newest
+            every, newest = list(self._entries.values()), self._newest
         at = next((n for n, e in enumerate(every, 1) if (e.origin, e.id) == wanted), 0)
         return every[at:], newest
 
     def news(self, place: int) -> tuple[list[Entry], int]:
-        """What has come in since `place`, oldest first, and from where on to ask the next time."""
+        """What has come in or was repeated since `place`, oldest first, and from where on to ask
+        the next time."""
         with self._lock:
             if place == self._newest:  # as nearly always
                 return [], place
-            return [entry for entry in self._entries if entry.place > place], self._newest
+            return [e for e in self._entries.values() if e.changed > place], self._newest
 
     def counts(self) -> Mapping[HistoryKind, int]:
         """How many this process noted of each kind."""
@@ -195,10 +270,11 @@ class EventLog:
 
 # Keeps what a scheduler that leads notes, so that the history goes on when another one takes over.
 #
-# It is in pieces of some lines, one for each event.  A scheduler writes none but its own, so two
-# that both take themselves for the leader do each other's no harm; it goes on with the last one by
-# taking that one's lines into its own.  Events noted in the last second before a scheduler is
-# killed may be missing.
+# It is in pieces of some lines, one for each event.  A scheduler adds events only to its own
+# pieces, so two that both act as the leader do not overwrite each other's; it goes on with the last
+# one by taking that one's lines into its own.  When an event of a full piece is repeated, its line
+# is written again to the open piece.  If a scheduler is killed, the events of its last second and
+# the repeats of its last minute may be missing.
 
 
 log = logging.getLogger(__name__)
@@ -206,15 +282,32 @@ log = logging.getLogger(__name__)
 PIECE = 32 * 1024
 """Bytes, more or less: so much is written anew for one event."""
 MOST = 1024 * 1024
-"""Bytes of all pieces."""
+"""Bytes of all pieces.  Operators' commands are evicted last, but may take only half of them."""
 LONGEST = timedelta(days=31)
 PAUSE = 1.0
 """Seconds between two writings."""
+COUNTS_PAUSE = 60.0
+"""Seconds between two writes that only update the counts of repeated events."""
 AGAIN = 10.0
 """Seconds after which a store that failed is tried again."""
 _CLOSE_SECONDS = 2.0
+_NEVER = datetime.min.replace(tzinfo=UTC)
 _PIECE_NAME = re.compile("[0-9]+-[0-9a-f]+")
 """What else is there is not ours."""
+
+
+@frozen
+class _Piece:
+    """What eviction needs to know about a stored piece."""
+
+    size: int
+    last: datetime
+    only_commands: bool
+
+    @classmethod
+    def of(cls, data: bytes, entries: Sequence[Entry]) -> _Piece:
+        last = max((entry.last_time for entry in entries), default=_NEVER)
+        return cls(len(data), last, bool(entries) and all(entry.is_command for entry in entries))
 
 
 class KeptEvents:
@@ -224,73 +317,97 @@ class KeptEvents:
         self._events = events
         self._store = store
         self._place = 0
-        self._pieces: dict[str, tuple[int, datetime]] | None = None
-        """By name, in their order: its size, and the time of its last event; None before they were
-        read."""
+        self._pieces: dict[str, _Piece] | None = None
+        """By name, in their order; None before they were read."""
         self._open = ""
         """The piece that is being written."""
-        self._lines: list[bytes] = []
+        self._lines: dict[int, bytes] = {}
+        """Those of the open piece, by the id of their event.  Another scheduler's are under 0."""
         self._unwritten = False
-        self._last = datetime.min.replace(tzinfo=UTC)
+        self._last = _NEVER
         self._continued = ""
         """The piece of another scheduler whose lines are in ours."""
 
-    def keep(self) -> None:
-        """Recall what was kept before, the first time; write what is new.  Raises
-        StoreUnavailable, and goes on from there the next time."""
+    def keep(self, *, counts: bool = True) -> None:
+        """Recall what was kept before, the first time; write what is new.  Without `counts`,
+        repeats alone cause no write.  Raises StoreUnavailable, and goes on from there the next
+        time."""
         if self._pieces is None:
             self._recall()
-        new, place = self._events.news(self._place)
-        for entry in [entry for entry in new if entry.origin == self._events.origin]:
-            if sum(map(len, self._lines)) > PIECE:
-                self._write()
-                self._begin()
-            self._lines.append(json.dumps(entry.shown()).encode() + b"\n")
-            self._last, self._place, self._unwritten = entry.time, entry.place, True
-        self._place = place
+        news, place = self._events.news(self._place)
+        ours = [entry for entry in news if entry.origin == self._events.origin]
+        if counts or any(entry.place > self._place for entry in ours):
+            for entry in sorted(ours, key=lambda entry: entry.changed):
+                if sum(map(len, self._lines.values())) > PIECE:
+                    self._write()
+                    self._begin()
+                self._lines[entry.id] = _line(entry)
+                self._last, self._place, self._unwritten = entry.last_time, entry.changed, True
+            self._place = place
         if self._unwritten:
             self._write()
             self._tidy()
 
     def _recall(self) -> None:
-        pieces: dict[str, tuple[int, datetime]] = {}
+        pieces: dict[str, _Piece] = {}
         entries: list[Entry] = []
         data = b""
         for name in filter(_PIECE_NAME.fullmatch, self._store.names()):
             data = self._store.read(name)
             found = list(_entries(data))
             entries += found
-            last = max((entry.time for entry in found), default=datetime.min.replace(tzinfo=UTC))
-            pieces[name] = len(data), last
+            pieces[name] = _Piece.of(data, found)
         self._pieces = pieces
         self._begin()
         if pieces and len(data) < PIECE:
             self._continued = list(pieces)[-1]
-            self._lines = [line + b"\n" for line in data.splitlines()]
+            self._lines = {0: b"".join(line + b"\n" for line in data.splitlines())}
         self._events.recall(entries)
 
     def _begin(self) -> None:
         """Another piece, whose name comes after all others."""
         assert self._pieces is not None
         number = max((int(name.partition("-")[0]) for name in self._pieces), default=0) + 1
-        self._open, self._lines = f"{number:08}-{self._events.origin}", []
+        self._open, self._lines = f"{number:08}-{self._events.origin}", {}
 
     def _write(self) -> None:
         assert self._pieces is not None
-        data = b"".join(self._lines)
+        data = b"".join(self._lines.values())
         self._store.write(self._open, data)
-        self._pieces[self._open], self._unwritten = (len(data), self._last), False
+        self._pieces[self._open], self._unwritten = _Piece(len(data), self._last, False), False
         if self._continued:
             self._remove(self._continued)
             self._continued = ""
 
     def _tidy(self) -> None:
-        """Remove the oldest pieces, if there is too much, or they are too old."""
-        assert self._pieces is not None
-        for name, (_, last) in list(self._pieces.items()):
-            size = sum(size for size, _ in self._pieces.values())
-            if name != self._open and (size > MOST or self._last - last > LONGEST):
+        """Remove pieces that are too old, and evict the oldest events if there are too many."""
+        pieces = self._pieces
+        assert pieces is not None
+        for name, piece in list(pieces.items()):
+            if name != self._open and self._last - piece.last > LONGEST:
                 self._remove(name)
+        while len(pieces) > 1 and sum(piece.size for piece in pieces.values()) > MOST:
+            names = list(pieces)
+            spared = list(itertools.takewhile(lambda name: pieces[name].only_commands, names))
+            oldest = names[len(spared)]  # the open piece is the last, and is never spared
+            if oldest == self._open or sum(pieces[name].size for name in spared) > MOST // 2:
+                self._remove(names[0])
+            elif spared and pieces[spared[-1]].size < PIECE:
+                self._keep_commands(spared[-1], oldest)
+            else:
+                self._keep_commands(oldest)
+
+    def _keep_commands(self, *names: str) -> None:
+        """Replace these pieces with one that has only their operators' commands."""
+        assert self._pieces is not None
+        stored = (entry for name in names for entry in _entries(self._store.read(name)))
+        commands = [entry for entry in stored if entry.is_command]
+        if commands:
+            data = b"".join(map(_line, commands))
+            self._store.write(names[0], data)
+            self._pieces[names[0]] = _Piece.of(data, commands)
+        for name in names[1:] if commands else names:
+            self._remove(name)
 
     def _remove(self, name: str) -> None:
         assert self._pieces is not None
@@ -298,12 +415,16 @@ class KeptEvents:
         del self._pieces[name]
 
 
+def _line(entry: Entry) -> bytes:
+    return json.dumps(entry.shown()).encode() + b"\n"
+
+
 def _entries(data: bytes) -> Iterator[Entry]:
     """The events in a piece, but for lines that another version wrote, or nobody."""
     for line in data.splitlines():
         try:
             yield Entry.of(json.loads(line))
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except (ValueError, KeyError, TypeError, AttributeError, OverflowError):
             continue
 
 
@@ -340,11 +461,13 @@ class EventKeeper:
 
     def _run(self, kept: KeptEvents) -> None:
         trouble = ""
-        closing = False
+        closing, counts_due = False, 0.0
         while not closing:
             closing = self._closed.is_set()  # once more, for what came last
+            if counts := closing or time.monotonic() >= counts_due:
+                counts_due = time.monotonic() + COUNTS_PAUSE
             try:
-                kept.keep()
+                kept.keep(counts=counts)
                 trouble = ""
             except StoreUnavailable as error:
                 if not trouble:

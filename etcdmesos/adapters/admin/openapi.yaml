@@ -141,7 +141,8 @@ paths:
       operationId: watch
       description: >
         Server-sent events.  A message `status` holds the body of /v1/status: one comes at once, then one
-        whenever it has changed.  A message `event` holds one event of /v1/events.  At least every 5
+        whenever it has changed.  A message `event` holds one event of /v1/events.  A message `repeat`
+        holds an earlier event with its new `count` and `last_time`.  At least every 5
         seconds something is sent, if only a comment.
       parameters:
         - {$ref: "#/components/parameters/After"}
@@ -643,6 +644,8 @@ components:
         text: {type: string}
         reason: {type: string}
         warning: {type: boolean, description: Whether somebody should look}
+        count: {type: integer, description: How often it occurred; absent if only once}
+        last_time: {type: string, format: date-time, description: When it last occurred; absent if only once}
         about:
           type: object
           description: For a timeline

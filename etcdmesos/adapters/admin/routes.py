@@ -34,6 +34,7 @@ from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.backups import listed
 from etcdmesos.cluster.status.dry_runs import dry_run_of_reseed
 from etcdmesos.cluster.status.dry_runs import dry_run_of_restore as restore_dry_run
+from etcdmesos.cluster.status.entry import text_with_count
 from etcdmesos.cluster.status.progress import dry_run_of_defrag as defrag_dry_run
 from etcdmesos.errors import BadUsage
 from etcdmesos.finding.holder import admin_of
@@ -71,7 +72,7 @@ def page(stats: Mapping[str, Any], events: Sequence[Mapping[str, Any]]) -> str:
         f"{member['name']} at {member['clientURL']}{', serving' if member['serving'] else ''}"
         for member in stats["members"]
     ]
-    lately = [f"{event['time'][:19]} {event['kind']}: {event['text']}" for event in events]
+    lately = [f"{one['time'][:19]} {one['kind']}: {text_with_count(one)}" for one in events]
     values = {
         "title": escape(f"{stats['cluster_name']}: {stats['phase']}"),
         "told": "".join(

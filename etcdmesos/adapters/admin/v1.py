@@ -337,7 +337,7 @@ class Watch:
         self, entries: list[Entry], place: int, *, status: bool, events: bool
     ) -> AsyncIterator[str]:
         yield f"retry: {RETRY}\n\n"
-        shown, silent = "", 0.0
+        shown, silent, sent = "", 0.0, 0
         # Whoever comes may have been told of something newer than what others were shown last.
         self._looked_at = -TICK
         while True:
@@ -346,13 +346,17 @@ class Watch:
                 shown = text
                 said += f"event: status\ndata: {text}\n\n"
             for entry in entries if events else ():
-                said += f"id: {entry.shown_id}\nevent: event\ndata: {json_line(entry.shown())}\n\n"
+                # A repeat has no id, so that a client that reconnects does not go back to it.
+                new = entry.place > sent
+                said += f"id: {entry.shown_id}\nevent: event\n" if new else "event: repeat\n"
+                said += f"data: {json_line(entry.shown())}\n\n"
             silent = 0.0 if said else silent + TICK
             if silent >= HEARTBEAT:
                 said, silent = ": nothing new\n\n", 0.0
             if said:
                 yield said
             await asyncio.sleep(TICK)
+            sent = place
             entries, place = self._events.news(place)
 
     async def _latest(self) -> str:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
+from typing import Any
 
 from attrs import field, frozen
 
@@ -52,3 +53,16 @@ class HistoryEntry:
     about: Mapping[str, str | bool] = {}
     """What a timeline needs to know: the `phase` and whether the cluster is `serving` in it, the
     `member` that leads, or whether there is a `quorum`."""
+
+    def supersedes(self, earlier: HistoryEntry) -> bool:
+        """Whether `earlier` is news again if it recurs after this event, as a disconnection is
+        after a reconnection.  Failures and requests to stop a task do not undo each other."""
+        independent = self.kind is HistoryKind.END or (self.warning and earlier.warning)
+        return self.kind is earlier.kind and not independent
+
+
+def text_with_count(event: Mapping[str, Any]) -> str:
+    """The text of an event of /v1/events, and how often it occurred if it was repeated."""
+    if "count" not in event:
+        return str(event["text"])
+    return f"{event['text']} ({event['count']} times, last at {event['last_time']})"

@@ -135,6 +135,8 @@ def test_it_follows_without_being_loaded_again(window):
         shown.events.add(HistoryEntry(kind=HistoryKind.END, text="etcd-2 ended"), 0.0)
         window.wait(SHOWN.format("findings"), "etcd-2 is dead")
         window.wait(SHOWN.format("events"), "etcd-2 ended")
+        shown.events.add(HistoryEntry(kind=HistoryKind.END, text="etcd-2 ended"), 0.0)
+        window.wait(SHOWN.format("events"), "etcd-2 ended (2 times, last at ")
     window.wait(SHOWN.format("connection"), "No answer from the scheduler")
     assert window.run("return document.documentElement.dataset.state") == "unknown"
     assert window.run(f"return {SHOWN.format('members')}", "etcd-2")

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-from etcdmesos.adapters.admin.event_log import SAID_AGAIN, EventLog
+from etcdmesos.adapters.admin.event_log import FLAPS, KEPT, REPEATS_WITHIN, SAID_AGAIN, EventLog
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 
 DOWN = HistoryEntry(kind=HistoryKind.MASTER, text="disconnected: refused", warning=True)
 UP = HistoryEntry(kind=HistoryKind.MASTER, text="subscribed: 10.0.0.1:5050")
 
 
-def texts(events: EventLog) -> list[str]:
-    return [entry.happening.text for entry in events.after(0)]
+def counted(events: EventLog) -> list[tuple[str, int]]:
+    return [(entry.happening.text, entry.count) for entry in events.after(0)]
 
 
 def test_what_is_down_for_hours_does_not_push_out_how_it_began() -> None:
-    """Tried again every few seconds, it is told every ten minutes, and counted each time."""
+    """Tried again every few seconds, it is logged every ten minutes, and counted each time."""
     events = EventLog()
     noted = [events.add(DOWN, now) for now in (0.0, 15.0, SAID_AGAIN - 1, SAID_AGAIN, 605.0)]
     assert noted == [True, False, False, True, False]
-    assert texts(events) == [DOWN.text] * 2
+    assert counted(events) == [(DOWN.text, 5)]
     assert events.counts()[HistoryKind.MASTER] == 5
 
 
@@ -30,7 +30,52 @@ def test_what_came_in_between_makes_it_news_again() -> None:
     assert [events.add(one, 1.0) for one in (record, DOWN, record)] == [True, False, False]
 
 
-def test_what_is_no_warning_is_always_told() -> None:
+def test_retries_for_a_vanished_machine_are_stored_once() -> None:
+    """Although they alternate, and other events come in between."""
+    kill = HistoryEntry(kind=HistoryKind.END, text="kills etcd-1-1")
+    shutdown = HistoryEntry(kind=HistoryKind.END, text="shuts etcd-1-1 down", warning=True)
     events = EventLog()
-    assert [events.add(UP, 1.0) for _ in range(3)] == [True] * 3
-    assert [entry.id for entry in events.after(1)] == [2, 3]
+    for now in range(0, 86400, 20):
+        for one in (kill, shutdown, *([UP] if now == 600 else [])):
+            events.add(one, now)
+    assert counted(events) == [(kill.text, 4320), (shutdown.text, 4320), (UP.text, 1)]
+
+
+def test_alternating_failures_are_stored_once() -> None:
+    other = HistoryEntry(kind=HistoryKind.MASTER, text="disconnected: timeout", warning=True)
+    events = EventLog()
+    for one in 3 * (DOWN, other):
+        events.add(one, 1.0)
+    assert counted(events) == [(DOWN.text, 3), (other.text, 3)]
+
+
+def test_a_flapping_state_is_only_counted_after_a_while() -> None:
+    events = EventLog()
+    for one in 100 * (DOWN, UP):
+        events.add(one, 1.0)
+    first = (FLAPS - 1) * [(DOWN.text, 1), (UP.text, 1)]
+    assert counted(events) == [*first, (DOWN.text, 101 - FLAPS), (UP.text, 101 - FLAPS)]
+
+
+def test_changes_of_phase_are_never_merged() -> None:
+    """The timeline is drawn from them."""
+    events = EventLog()
+    for phase in 20 * ("degraded", "healthy"):
+        events.add(HistoryEntry(kind=HistoryKind.PHASE, text=phase, about={"phase": phase}), 1.0)
+    assert len(counted(events)) == 40
+
+
+def test_an_event_after_a_long_pause_gets_a_new_entry() -> None:
+    events = EventLog()
+    assert [events.add(UP, now) for now in (0.0, 1.0, REPEATS_WITHIN + 2)] == [True, False, True]
+    assert counted(events) == [(UP.text, 2), (UP.text, 1)]
+    assert [entry.id for entry in events.after(1)] == [2]
+
+
+def test_commands_are_evicted_last_but_leave_room_for_other_events() -> None:
+    events = EventLog()
+    for kind in (HistoryKind.ORDER, HistoryKind.TASK):
+        for number in range(KEPT // 2 + 10):
+            events.add(HistoryEntry(kind=kind, text=str(number)), number * REPEATS_WITHIN)
+    newest = [(str(number), 1) for number in range(10, KEPT // 2 + 10)]
+    assert counted(events) == 2 * newest

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -104,3 +105,68 @@ def test_what_came_last_is_kept_at_the_end(tmp_path: Path) -> None:
     keeper.begin()
     keeper.close()
     assert b"the end" in store.read(store.names()[0])
+
+
+def recalled(store: FileHistory) -> EventLog:
+    """As the next scheduler has them."""
+    events = EventLog()
+    KeptEvents(events, store).keep()
+    return events
+
+
+def test_a_repeated_event_is_stored_once_with_its_count(tmp_path: Path) -> None:
+    """Also when its piece has become full since."""
+    store, events = FileHistory(tmp_path, ""), EventLog()
+    kept, kill = KeptEvents(events, store), HistoryEntry(kind=HistoryKind.END, text="kills")
+    for number in range(60):
+        events.add(kill, 0.0, NOON + timedelta(minutes=number))
+        events.add(happened(f"{number} {1000 * 'x'}"), 0.0, NOON + timedelta(minutes=number))
+        kept.keep()
+    pieces = [store.read(name) for name in store.names()]
+    assert len(pieces) > 1
+    assert all(piece.count(b"kills") == 1 for piece in pieces)
+    (entry,) = (one for one in recalled(store).since(None)[0] if one.happening == kill)
+    assert (entry.count, entry.time, entry.last_time) == (60, NOON, NOON + timedelta(minutes=59))
+
+
+def test_a_repeat_alone_is_written_later(tmp_path: Path) -> None:
+    store, events = FileHistory(tmp_path, ""), EventLog()
+    kept = KeptEvents(events, store)
+    for _ in range(3):
+        events.add(happened("again"), 0.0)
+        kept.keep(counts=False)
+    assert [entry.count for entry in recalled(store).since(None)[0]] == [1]
+    kept.keep()
+    assert [entry.count for entry in recalled(store).since(None)[0]] == [3]
+
+
+@pytest.mark.parametrize(("every", "all_stay"), [(20, True), (2, False)])
+def test_commands_are_evicted_last(tmp_path: Path, every: int, all_stay: bool) -> None:
+    """Across restarts, and as long as they fill at most half of the history."""
+    store, commands = FileHistory(tmp_path, ""), []
+    for start in range(0, 2000, 500):
+        events = EventLog()
+        kept = KeptEvents(events, store)
+        for number in range(start, start + 500):
+            kind = HistoryKind.TASK if number % every else HistoryKind.ORDER
+            entry = HistoryEntry(kind=kind, text=f"{number} {1000 * 'x'}")
+            events.add(entry, 0.0, NOON + timedelta(seconds=number))
+            commands += [] if number % every else [entry.text]
+        kept.keep()
+    assert sum(len(store.read(name)) for name in store.names()) <= MOST
+    assert len(store.names()) <= MOST // PIECE + 2
+    left = recalled(store).since(None)[0]
+    stayed = [entry.happening.text for entry in left if entry.is_command]
+    assert stayed == (commands if all_stay else commands[-len(stayed) :])
+    assert left[0].is_command
+    assert 200 < len(left) - len(stayed) < 1000
+
+
+def test_the_history_of_a_released_version_opens(tmp_path: Path) -> None:
+    store = FileHistory(tmp_path, "")
+    line = (
+        b'{"id": "7e334467-21", "time": "2026-12-21T12:00:00.000+00:00", "kind": "end", '
+        b'"text": "kills etcd-1-1", "reason": "", "warning": false, "about": {}}\n'
+    )
+    store.write("00000001-7e334467", line)
+    assert [entry.shown() for entry in recalled(store).since(None)[0]] == [json.loads(line)]

@@ -187,6 +187,23 @@ def test_events_can_be_chosen(capsys, flags, shown):
     assert [line.split(maxsplit=2)[2] for line in lines] == shown
 
 
+def test_a_repeated_event_is_one_line_with_a_count(capsys):
+    """-since goes by its last occurrence, and -f shows each repeat."""
+    events, now = EventLog(), datetime.now(UTC)
+    kill = HistoryEntry(kind=HistoryKind.END, text="kills etcd-1-1")
+    for minutes in (100, 50, 0):
+        events.add(kill, 0.0, now - timedelta(minutes=minutes))
+    with admin(HEALTHY, events) as address:
+        ctl.run([f"-admin={address}", "events", "-since=30m"], {})
+        with closing(AdminClient(address).follow("event")) as messages:
+            first = next(messages)
+            events.add(kill, 0.0)
+            repeat = next(messages)
+    (line,) = capsys.readouterr().out.splitlines()
+    assert line.endswith(f"{kill.text} (3 times, last at {now.isoformat(timespec='milliseconds')})")
+    assert (repeat.kind, repeat.told["id"], repeat.told["count"]) == ("repeat", first.told["id"], 4)
+
+
 def test_scripts_wait_until_all_is_well(capsys):
     """At once if it is; a limit ends in the reason why it is not."""
     assert said(capsys, HEALTHY, "wait", "healthy") == "all 3 members are healthy\n"

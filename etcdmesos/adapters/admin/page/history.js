@@ -25,7 +25,7 @@ function line(event, now) {
   return h("li", { class: event.warning ? "warning" : null },
     h("time", { datetime: event.time }, moment(event.time, now)),
     h("span", { class: "kind" }, event.kind),
-    h("span", {}, event.text));
+    h("span", {}, event.text, event.count ? ` (${event.count} times, last at ${moment(event.last_time, now)})` : null));
 }
 
 export function past({ status }) {

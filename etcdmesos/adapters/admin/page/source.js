@@ -134,6 +134,10 @@ function take(view, message) {
   const lines = message.split("\n").map((line) => line.split(/: ?(.*)/s));
   const { event, data } = Object.fromEntries(lines);
   if (event === "status") view.status = JSON.parse(data);
+  if (event === "repeat") {
+    const repeated = JSON.parse(data);
+    view.events = view.events.map((one) => (one.id === repeated.id ? repeated : one));
+  }
   if (event !== "event") return;
   // A scheduler that begins to lead also tells what was kept, under the ids that it had.
   const told = JSON.parse(data);

@@ -20,8 +20,9 @@ function range(status, now) {
 
 export function timeline({ status, events, now }, redraw) {
   const present = range(status, now);
-  // Nothing is known of the time before the oldest event that is kept.
-  const from = Math.max(now - RANGES[present] * 1000, Date.parse(events[0]?.time ?? status.phase_since));
+  // Nothing is known of the time before the oldest event that is kept.  Operators' commands are kept longer.
+  const oldest = events.find((event) => event.kind !== "order");
+  const from = Math.max(now - RANGES[present] * 1000, Date.parse(oldest?.time ?? status.phase_since));
   const at = (time) => `${((100 * (Math.max(time, from) - from)) / (now - from)).toFixed(3)}%`;
   // An svg within the svg cuts off a label that is longer than its bar.
   const bar = (lane) => (one) => one.until > from && h("svg",
