@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 from attrs import evolve
@@ -13,7 +14,7 @@ from etcdmesos.adapters.mesos.framework import FixedMaster, MasterDetector, ZooK
 from etcdmesos.adapters.mesos.http import Credentials, MasterAddress
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperTls, ZooKeeperUrl
 from etcdmesos.cli import flags as f
-from etcdmesos.cli.secret_file import read_secret_of, read_user
+from etcdmesos.cli.secret_file import SecretFile, read_secret_of, read_user
 from etcdmesos.errors import BadUsage
 
 
@@ -129,7 +130,11 @@ def credentials_of(values: Mapping[str, Any]) -> Credentials | None:
     """The principal and secret for the master; None without authentication.  Raises BadUsage."""
     if not values["secret"]:
         return None
-    return Credentials(principal=values["mesos_authentication_principal"], secret=values["secret"])
+    return Credentials(
+        principal=values["mesos_authentication_principal"],
+        secret=values["secret"],
+        reread=values["secret_source"].current,
+    )
 
 
 def detector_of(values: Mapping[str, Any], sessions: ZooKeeperSessions) -> MasterDetector:
@@ -143,8 +148,9 @@ def detector_of(values: Mapping[str, Any], sessions: ZooKeeperSessions) -> Maste
     return detector
 
 
-def secret_of(values: Mapping[str, Any]) -> str:
-    """The secret that proves the principal, "" if there is none.  Raises BadUsage."""
+def secret_of(values: dict[str, Any]) -> str:
+    """The secret that proves the principal, "" if there is none.  Adds its file to `values`, for
+    `credentials_of`.  Raises BadUsage."""
     path, principal = (
         values["mesos_authentication_secret_file"],
         values["mesos_authentication_principal"],
@@ -153,7 +159,9 @@ def secret_of(values: Mapping[str, Any]) -> str:
         return ""
     if not principal:
         raise BadUsage("-mesos-authentication-secret-file needs -mesos-authentication-principal")
-    return read_secret_of(principal, "mesos-authentication-secret-file", path)
+    read = partial(read_secret_of, principal, SECRET_FILE.name, path)
+    values["secret_source"] = source = SecretFile(SECRET_FILE.name, path, read)
+    return source.current()
 
 
 def read_certificates(values: dict[str, Any]) -> None:

@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import json
+import logging
 import os
 import re
 import secrets
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, ItemsView, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from etcdmesos.errors import BadUsage
 from etcdmesos.foreign_text import decoded
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+U = TypeVar("U")
 
 COMMENT = "#"
 
@@ -73,6 +79,42 @@ def read_secret_of(principal: str, flag: str, path: str) -> str:
     return text
 
 
+class SecretFile(Generic[T]):
+    """A file that a daemon reads again whenever it needs the secret.  Safe to use from any thread.
+
+    A pipe is read only once.
+    """
+
+    def __init__(self, flag: str, path: str, read: Callable[[], T]) -> None:
+        """Raises BadUsage if `read` does.  Later, a failure is only logged."""
+        self._flag, self._path, self._read = flag, Path(path), read
+        self._last_valid = read()
+        self._is_pipe = not self._path.is_file()
+        self._problem = ""
+
+    def current(self) -> T:
+        """What the file holds now, or `_fallback` while it is unreadable or invalid."""
+        if self._is_pipe:
+            return self._last_valid
+        try:
+            self._last_valid = found = self._reread(self._read)
+        except BadUsage as error:
+            if str(error) != self._problem:
+                log.warning("a secret file is unusable: repair it", extra={"reason": str(error)})
+            self._problem = str(error)
+            return self._fallback(self._last_valid)
+        self._problem = ""
+        return found
+
+    def _reread(self, read: Callable[[], U]) -> U:
+        if os.path.exists(self._path) and not os.path.isfile(self._path):  # a pipe would block
+            raise BadUsage(f"-{self._flag}={self._path}: is no longer a regular file")
+        return read()
+
+    def _fallback(self, last_valid: T) -> T:
+        return last_valid
+
+
 # The tokens that the admin interface asks for before anything is changed.  The operator makes them,
 # as all schedulers of a cluster share them.
 
@@ -95,6 +137,8 @@ def read_tokens(flag: str, path: str) -> dict[str, str]:
     for line in lines:
         name, _, token = line.partition(":")
         named = _NAME.fullmatch(name) is not None and len(token) >= SHORTEST
+        if _COMMENTED_NAME.fullmatch(name) and len(token) >= SHORTEST:
+            raise BadUsage(f"-{flag}={path}: its only line is a comment ({COMMENT})")
         if len(lines) == 1 and not named:
             return {"": checked_token(line, f"-{flag}={path}")}
         if not named or name in found:
@@ -106,30 +150,43 @@ def read_tokens(flag: str, path: str) -> dict[str, str]:
     return found
 
 
-class TokenFile(Mapping[str, str]):
-    """What `read_tokens` finds, each time that they are gone through: a token that others have seen
-    is to be worth nothing once it was exchanged.  While the file makes no sense, what it said
-    before counts."""
+class TokenFile(SecretFile[dict[str, str]], Mapping[str, str]):
+    """The tokens that are in the file now, so that a removed token is refused at once."""
 
     def __init__(self, flag: str, path: str) -> None:
         """Raises BadUsage as `read_tokens` does."""
-        self._read, self._path = partial(read_tokens, flag, path), Path(path)
-        self._known = self._read()
+        super().__init__(flag, path, partial(read_tokens, flag, path))
+
+    def _fallback(self, last_valid: dict[str, str]) -> dict[str, str]:
+        """The tokens whose lines are still there: a mistake in one line locks no other operator
+        out, and does not keep a removed token valid."""
+        try:
+            text = self._reread(partial(read_secret, self._flag, str(self._path)))
+        except BadUsage:
+            return {}
+        lines = {line.strip() for line in text.split("\n")}
+        return {
+            name: token
+            for name, token in last_valid.items()
+            if (f"{name}:{token}" if name else token) in lines
+        }
+
+    def items(self) -> ItemsView[str, str]:
+        """From one reading of the file."""
+        return self.current().items()
 
     def __iter__(self) -> Iterator[str]:
-        with suppress(BadUsage):
-            if self._path.is_file():  # a pipe can be read only once
-                self._known = self._read()
-        return iter(self._known)
+        return iter(self.current())
 
     def __getitem__(self, name: str) -> str:
-        return self._known[name]
+        return self.current()[name]
 
     def __len__(self) -> int:
-        return len(self._known)
+        return len(self.current())
 
 
 _NAME = re.compile(r"[A-Za-z0-9._@-]{1,64}")
+_COMMENTED_NAME = re.compile(rf"{COMMENT}+\s*{_NAME.pattern}")
 
 
 def checked_token(text: str, origin: str) -> str:

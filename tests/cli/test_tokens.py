@@ -1,11 +1,13 @@
 """The file of -admin-token-file: one token, or one for each operator."""
 
+import os
 from pathlib import Path
 
 import pytest
 
 from etcdmesos.cli.secret_file import TokenFile, read_token, read_tokens
 from etcdmesos.errors import BadUsage
+from tests.admin_stand import scheduler
 
 ONE, OTHER = "correct-horse-battery", "staple-battery-horse-correct"
 
@@ -45,9 +47,55 @@ def test_a_token_is_exchanged_while_the_scheduler_runs(tmp_path: Path) -> None:
     file = tmp_path / "tokens"
     file.write_text(ONE)
     tokens = TokenFile("admin-token-file", str(file))
-    for text, known in ((f"alice:{OTHER}", OTHER), ("", OTHER), (ONE, ONE)):
+    for text, known in ((f"alice:{OTHER}", [OTHER]), ("", []), (ONE, [ONE])):
         file.write_text(text)
-        assert [token for _, token in tokens.items()] == [known]
+        assert [token for _, token in tokens.items()] == known
+
+
+@pytest.mark.parametrize(
+    ("content", "statuses"),
+    [
+        (f"bob:{OTHER}", [401, 200]),
+        (f"bob:{OTHER}\ncarol:short", [401, 200]),
+        (f"#alice:{ONE}\nbob:{OTHER}\nmistake", [401, 200]),
+        (f"#alice:{ONE}\n#bob:{OTHER}", [403, 403]),
+        (f"#alice:{ONE}", [403, 403]),
+        ("", [403, 403]),
+        (Path.mkdir, [403, 403]),
+        (os.mkfifo, [403, 403]),
+        (Path.exists, [403, 403]),  # it stays missing
+    ],
+)
+def test_a_removed_token_is_refused_whatever_is_left(tmp_path: Path, content, statuses) -> None:
+    """The port never opens to everybody, and a repaired file works without a restart."""
+    link, valid, edited = (tmp_path / name for name in ("tokens", "valid", "edited"))
+    valid.write_text(f"alice:{ONE}\nbob:{OTHER}")
+    if isinstance(content, str):
+        edited.write_text(content)
+    else:
+        content(edited)
+    link.symlink_to(valid)
+    with scheduler(tokens=TokenFile("admin-token-file", str(link))) as running:
+
+        def status(token: str) -> int:
+            return running.asked("GET", "/v1/whoami", "", {"Authorization": f"Bearer {token}"})[0]
+
+        for target, expected in ((edited, statuses), (valid, [200, 200])):
+            link.unlink()
+            link.symlink_to(target)
+            assert [status(ONE), status(OTHER)] == expected
+            assert {status(""), status(f"#alice:{ONE}")} <= {401, 403}
+
+
+def test_an_unusable_file_is_logged_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    file = tmp_path / "tokens"
+    file.write_text(ONE)
+    tokens = TokenFile("admin-token-file", str(file))
+    file.write_text(f"{ONE}\n{OTHER}")
+    assert [dict(tokens.items()) for _ in range(2)] == 2 * [{"": ONE}]
+    (logged,) = (vars(one) for one in caplog.records if "secret file" in one.message)
+    assert logged["reason"].startswith(f"-admin-token-file={file}: each of its lines")
+    assert ONE not in str(logged)
 
 
 def test_a_missing_file_is_made_by_schedulers_alone(tmp_path: Path) -> None:

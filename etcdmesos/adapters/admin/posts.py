@@ -146,11 +146,15 @@ def who_asks(
 
     Raises Refused for everybody else; `refused` is what nobody gets without a token.
     """
-    if not tokens:
-        how = "start the scheduler with -admin-token-file=FILE, and send the token in it"
+    valid = tokens.items()
+    if not valid:
+        how = (
+            "start the scheduler with -admin-token-file=FILE, and send the token in it; if it has "
+            "that flag, its log says what is wrong with the file"
+        )
         raise Refused(403, f"{refused}, as no token is set: {how}")
     scheme, _, shown = request.headers.get("Authorization", "").partition(" ")
-    known = [name for name, token in tokens.items() if _is_shown(shown.strip(), name, token)]
+    known = [name for name, token in valid if _is_shown(shown.strip(), name, token)]
     if not (scheme.lower() == "bearer" and known):
         wrong = "the token is wrong" if shown else "a token is needed: Authorization: Bearer TOKEN"
         raise Refused(401, wrong, {"WWW-Authenticate": "Bearer"})

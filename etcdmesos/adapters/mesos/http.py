@@ -120,6 +120,8 @@ class Credentials:
 
     principal: str = field()
     secret: str = field(repr=False)
+    reread: Callable[[], str] | None = field(default=None, repr=False, eq=False)
+    """Returns the current secret, if it can change.  It must not raise."""
 
     @principal.validator
     def _no_colon(self, _attribute: object, value: str) -> None:
@@ -128,7 +130,7 @@ class Credentials:
 
     def authorization(self) -> str:
         """The value of the Authorization header."""
-        pair = f"{self.principal}:{self.secret}".encode()
+        pair = f"{self.principal}:{self.reread() if self.reread else self.secret}".encode()
         return "Basic " + base64.b64encode(pair).decode("ascii")
 
 

@@ -82,6 +82,11 @@ class StateLimits:
     body_bytes: int = 1024 * 1024 * 1024
 
 
+def _authorization(credentials: Credentials | None) -> Mapping[str, str]:
+    """The header for one request: the secret may have changed since the last one."""
+    return {} if credentials is None else {"Authorization": credentials.authorization()}
+
+
 class MasterReader:
     """Reads, one thing at a time; `close` from another thread ends what is under way."""
 
@@ -97,9 +102,7 @@ class MasterReader:
         self._detector = detector
         self._who = who
         self._limits = limits or StateLimits()
-        self._headers: Mapping[str, str] = {"Accept": "application/json"}
-        if credentials is not None:
-            self._headers = {**self._headers, "Authorization": credentials.authorization()}
+        self._credentials = credentials
         self._cancellation = Cancellation()
 
     def read(self, paths: Sequence[str], reading: Reading[T]) -> T:
@@ -156,7 +159,7 @@ class MasterReader:
                     "GET",
                     f"{address.url}{path}",
                     limits=limits,
-                    headers=self._headers,
+                    headers={"Accept": "application/json", **_authorization(self._credentials)},
                     cancellation=self._cancellation,
                     who=self._who,
                 ) as answer,
@@ -235,9 +238,7 @@ class Sandboxes:
     ) -> None:
         """`who` we are where Mesos speaks HTTPS."""
         self._detector, self._who = detector, who
-        self._headers: Mapping[str, str] = (
-            {} if credentials is None else {"Authorization": credentials.authorization()}
-        )
+        self._credentials = credentials
         self._master = MasterReader(
             detector, credentials=credentials, limits=StateLimits(seconds=SECONDS), who=who
         )
@@ -280,7 +281,7 @@ class Sandboxes:
                 "GET",
                 f"{agent.url}/files/download?{urlencode({'path': path})}",
                 limits=DOWNLOAD,
-                headers=self._headers,
+                headers=_authorization(self._credentials),
                 cancellation=self._cancellation,
                 who=self._who,
             ) as answer:
@@ -322,7 +323,7 @@ class Sandboxes:
                 "GET",
                 f"{agent.url}/files/read?{query}",
                 limits=Limits(total=SECONDS),
-                headers={"Accept": "application/json", **self._headers},
+                headers={"Accept": "application/json", **_authorization(self._credentials)},
                 cancellation=self._cancellation,
                 who=self._who,
             ) as answer:

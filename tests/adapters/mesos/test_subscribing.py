@@ -13,6 +13,8 @@ from etcdmesos.adapters.mesos.framework import FixedMaster, FrameworkDescription
 from etcdmesos.adapters.mesos.http import Credentials
 from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, Unreadable
 from etcdmesos.adapters.mesos.scheduler import MesosScheduler
+from etcdmesos.cli import scheduler_flags
+from etcdmesos.cli.master_flags import credentials_of
 from etcdmesos.cluster.state.commands import Revive, Subscribe
 from etcdmesos.cluster.state.events import (
     CommandDone,
@@ -321,6 +323,25 @@ def refuse_principals(known: str, *, demands: bool = False) -> Script:
 
 NAMED = FrameworkDescription(name="f", user="root", failover_timeout_seconds=60.0, principal="etcd")
 SECRET = Credentials(principal="etcd", secret="hush")
+
+
+def test_a_changed_secret_file_is_used_for_the_next_subscription(
+    master: ScriptedMaster, schedulers: Schedulers, posted: Posted, tmp_path: Path
+) -> None:
+    """While the file is unusable, the last valid secret is sent."""
+    file = tmp_path / "secret"
+    file.write_text("old")
+    given = ["-mesos-authentication-principal=etcd", f"-mesos-authentication-secret-file={file}"]
+    credentials = credentials_of(scheduler_flags.parse(["-master=m:1", *given], {}))
+    scheduler = schedulers(master.address, framework=NAMED, credentials=credentials)
+    for content, secret in (("old", "old"), ("new", "new"), ("", "new")):
+        file.write_text(content)
+        scheduler.submit(NEW)
+        if content != "old":
+            posted.next(Disconnected)
+        posted.next(Subscribed)
+        expected = Credentials(principal="etcd", secret=secret).authorization()
+        assert master.requests[-1].headers["authorization"] == expected
 
 
 def test_a_principal_that_the_framework_had_not(
