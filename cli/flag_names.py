@@ -24,6 +24,7 @@ OF_ANY_PROGRAM = (
     "agent-port",
     "agents",
     "all",
+    "allow-mixed-versions",
     "artifact-dir",
     "artifact-port",
     "as-user",

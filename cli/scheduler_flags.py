@@ -134,6 +134,8 @@ FLAGS = (
         f.Flag("rolling-update", f.OneOf(tuple(one.value for one in RollingUpdate)), "manual",
                "when members are updated, one by one, to the present flags, etcd and executor: "
                "after etcd-mesos-ctl rollout start (manual), at once (auto), or never (off)"),
+        f.Flag("allow-mixed-versions", f.boolean, False, "let etcd 3.5 join members with 3.4 "
+               "although authentication is enabled; set no passwords until all members run 3.5"),
     ),
     *f.group(
         "TLS, for members and their clients",

@@ -93,6 +93,7 @@ def settings(values: Mapping[str, Any], artifacts: Artifacts) -> Settings:
         compare_interval=values["compare_interval"],
         auto_defrag=values["auto_defrag"],
         rolling_update=RollingUpdate(values["rolling_update"]),
+        allow_mixed_versions=values["allow_mixed_versions"],
         auto_reseed=values["auto_reseed"],
         reseed_timeout=reseed_timeout(values),
         reseed_policy=ReseedPolicy(values["reseed_policy"]),

@@ -344,6 +344,15 @@ class Code(enum.Enum):
         "check failed on {member} ({said}); start the scheduler with etcd {runs}, then take a "
         "backup and restore it, which drops all v2 keys"
     )
+    ETCD_MIX_UNCONFIRMED = (
+        "no member can be launched: authentication is enabled, and once etcd {given} of -etcd-bin "
+        "joins, members with 3.4 store new passwords as empty; start the scheduler with etcd 3.4, "
+        "or confirm with -allow-mixed-versions and set no passwords until all members run 3.5"
+    )
+    ETCD_VERSIONS_MIXED = (
+        "etcd 3.4 ({old}) and 3.5 ({new}) are mixed, and members with 3.4 store new passwords as "
+        "empty: do not add users or change passwords until all members run the same version"
+    )
     ETCD_LOG_OLD = (
         "no member can be launched: etcd {given} of -etcd-bin cannot read what etcd 3.5 left in "
         "the log of {member} ({said}); start the scheduler with etcd {runs} until that is gone"

@@ -148,6 +148,8 @@ class FoundCluster:
     """etcd's cluster version; "" if it was not told."""
     refusal: str = ""
     """With what etcd refuses us, as it has users; "" if it does not."""
+    auth: bool = False
+    """Whether we had to log in, as authentication is enabled."""
     members: tuple[FoundMember, ...]
     """In the order of their ids."""
 

@@ -275,7 +275,7 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
         (folder / "user").write_text(":".join(ROOT))
         # With the usual cost, logins alone can keep a busy machine from healing.
         cheap = "-etcd-option=bcrypt-cost=4"
-        flags = (*flags, f"-etcd-credentials-file={folder}/user", cheap)
+        flags = (*flags, f"-etcd-credentials-file={folder}/user", cheap, "-allow-mixed-versions")
     with (
         machines(folder, HOSTS, apart=apart) as hosts,
         closing(ZooKeeperServers(1, folder / "zookeeper")) as servers,

@@ -70,7 +70,7 @@ class Etcd:
             if "progress" in self.options:
                 return e.CommandFailed(command=asked, reason="timed out")
             self.committed += 1
-            return e.ProgressMade(member=asked.member)
+            return e.ProgressMade(member=asked.member, user_token=self.options.get("token", ""))
         if isinstance(asked, c.ListMembers):
             if not self._quorum():
                 return e.CommandFailed(command=asked, reason="no quorum")

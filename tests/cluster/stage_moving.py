@@ -72,14 +72,15 @@ class MovingDirectives:
 
     def do_outside(self, *words: str) -> None:
         """The cluster that -adopt names is looked at: `outside a b c`, of which the first leads;
-        `silent=b`, `learner=b`, `runs=3.4.23`, `election-timeout=5000`."""
+        `silent=b`, `learner=b`, `runs=3.4.23`, `token=t` with authentication,
+        `election-timeout=5000`."""
         names = [word for word in words if "=" not in word]
         options = dict(word.split("=", 1) for word in words if "=" in word)
         silent, learner = options.pop("silent", ""), options.pop("learner", "")
-        runs = options.pop("runs", "3.5.30")
+        runs, token = options.pop("runs", "3.5.30"), options.pop("token", "")
         self.etcd = Etcd(
             up=tuple(name for name in names if name != silent),
-            options={"leader": names[0], "runs": runs},
+            options={"leader": names[0], "runs": runs, "token": token},
             members=tuple(evolve(listed(name), learner=name == learner) for name in names),
         )
         members = tuple(
@@ -88,7 +89,7 @@ class MovingDirectives:
             else evolve(found(entry), client_url="", health=None, failure="connection refused")
             for entry in self.etcd.members
         )
-        cluster = FoundCluster(cluster_id="c1", members=members)
+        cluster = FoundCluster(cluster_id="c1", members=members, auth=bool(token))
         self.feed(e.OutsidersFound(cluster=cluster), " ".join(words))
 
     def do_move_in(self) -> None:

@@ -106,6 +106,7 @@ class Operator:
             *ON_VOLUMES,
             f"-etcd-credentials-file={folder}/user",
             f"-backup-url=file://{folder}/backups",
+            "-allow-mixed-versions",
         )
         began = self.scheduler(f"-etcd-bin={etcd_binary(OLD)}")
         urls = (member["clientURL"] for member in began.stats()["members"])

@@ -52,6 +52,7 @@ class Finder:
             cluster_id=listing.cluster_id,
             version=version,
             refusal=listing.refusal,
+            auth=bool(self.user and self.user.token),
             members=members,
         )
 

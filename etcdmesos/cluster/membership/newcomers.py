@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from etcdmesos.cluster.health.assessment import NOSPACE, memoised
+from etcdmesos.cluster.membership.mixed_versions import auth_enabled, would_mix
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.reseed.members import in_reach
 from etcdmesos.cluster.state.model import Context, Model
@@ -77,7 +78,8 @@ V3_ALONE = (3, 7)
 
 def mismatch(model: Model) -> Reason | None:
     """Why no member can be launched with this etcd, and what to do; None when one can be."""
-    return _objection(model, running(model))
+    runs = running(model)
+    return _objection(model, runs) or would_mix(model, runs, auth=auth_enabled(model))
 
 
 def unfit_for_data(model: Model) -> Reason | None:

@@ -10,7 +10,8 @@ from collections.abc import Iterator
 
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.membership.departure import LARGEST
-from etcdmesos.cluster.membership.newcomers import barred
+from etcdmesos.cluster.membership.mixed_versions import would_mix
+from etcdmesos.cluster.membership.newcomers import barred, running
 from etcdmesos.cluster.moving.decisions import MOVE, Adopted, named, taken_in
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.origin import awaits, obstacle
@@ -85,7 +86,7 @@ def objections(model: Model, found: FoundCluster, now: float) -> Iterator[Reason
     ):
         yield Reason(Code.OUTSIDERS_SECURE)
     after = taken_in(model, found, now)
-    if (reason := barred(after)) is not None:
+    if (reason := barred(after) or would_mix(after, running(after), auth=found.auth)) is not None:
         yield reason
 
 

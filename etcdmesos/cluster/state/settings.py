@@ -308,6 +308,8 @@ class Settings:
     5 s (its HealthInterval), and how long that is repeated before the waits grow."""
 
     rolling_update: RollingUpdate = RollingUpdate.MANUAL
+    allow_mixed_versions: bool = False
+    """Whether etcd 3.5 may join members with 3.4 while authentication is enabled."""
     rollout_settle: float = 10.0
     """How long all members must have been healthy before a rollout changes the next one."""
     auto_defrag: bool = False

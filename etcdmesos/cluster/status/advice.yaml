@@ -139,6 +139,9 @@ findings:
   etcd_version:
     means: The etcd of `-etcd-bin` can't join the cluster, or can't run on the data of members that ended
     do: Start the scheduler with the version it names; see [which may join](etcd.md#another-version)
+  mixed_versions:
+    means: Authentication is enabled, and members run both etcd 3.4 and 3.5.  Members with 3.4 store new passwords as empty
+    do: Finish the rollout or the adoption.  Then set again every password that was set meanwhile; see [3.4 to 3.5](etcd.md#another-version)
   quota:
     means: The database is larger than the quota of new members, so no member can be replaced
     do: Start the scheduler with a [quota](etcd.md#the-quota) as large as the members have

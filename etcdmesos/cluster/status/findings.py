@@ -27,6 +27,7 @@ from etcdmesos.cluster.health.assessment import (
 )
 from etcdmesos.cluster.membership import newcomers
 from etcdmesos.cluster.membership.departure import departing
+from etcdmesos.cluster.membership.mixed_versions import mixed
 from etcdmesos.cluster.membership.own_data import without_etcd, without_role
 from etcdmesos.cluster.reason import Code, Reason, of_a_task, of_an_end
 from etcdmesos.cluster.state.model import MemberView, Model
@@ -77,6 +78,7 @@ class FindingKind(enum.Enum):
     CHANGE_LOG = "change_log"
     PRINCIPAL = "principal"
     ETCD_VERSION = "etcd_version"
+    MIXED_VERSIONS = "mixed_versions"
     QUOTA = "quota"
     RECORD_EXPOSED = "record_exposed"
     CERTIFICATE = "certificate"
@@ -126,6 +128,7 @@ def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
         *_of_the_principal(model),
         *_of_the_role(model),
         *_of_newcomers(model, now),
+        *_of_mixed_versions(model),
         *_of_secrets(model, now),
         *(_finding(FindingKind.LOST_WRITES, reason, name) for name, reason in lost_writes(model)),
     ]
@@ -321,6 +324,11 @@ def _of_newcomers(model: Model, now: float) -> Iterator[Finding]:
         yield _finding(FindingKind.ETCD_VERSION, reason)
     if (reason := newcomers.too_small(model)) is not None:
         yield _finding(FindingKind.QUOTA, reason)
+
+
+def _of_mixed_versions(model: Model) -> Iterator[Finding]:
+    if (reason := mixed(model, newcomers.running(model))) is not None:
+        yield _finding(FindingKind.MIXED_VERSIONS, reason)
 
 
 def _of_secrets(model: Model, now: float) -> Iterator[Finding]:

@@ -1,0 +1,80 @@
+"""With authentication enabled, etcd 3.5 joins members with 3.4 only if the operator confirms."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.cluster.state.events import MemberProbed
+from tests.cluster import make
+from tests.cluster.stage import Stage
+
+CONFIRMED = "allow_mixed_versions=true"
+OLD = "runs=3.4.23 version=3.4.0"
+ALL = "etcd etcd-1 etcd-2 etcd-3"
+
+
+def with_new_etcd(flags: str = "", auth: str = "token=t") -> Stage:
+    """A cluster of 3.4, taken over by a scheduler with 3.5."""
+    stage = Stage()
+    stage.play(f"given healthy etcd=3.4.23\nstart etcd=3.5.30 {flags}\nrecord stored")
+    stage.play(f"subscribed fw-1\nrunning etcd-1 etcd-2 etcd-3\n{ALL} {OLD} {auth}\ntick 5")
+    return stage
+
+
+def test_a_rollout_is_refused() -> None:
+    """The answer names the danger and the flag."""
+    said = with_new_etcd().play("rollout start")
+    (answer,) = (line for line in said.splitlines() if "answer refused" in line)
+    assert "store new passwords as empty" in answer
+    assert "-allow-mixed-versions" in answer
+
+
+@pytest.mark.parametrize(("flags", "auth"), [(CONFIRMED, "token=t"), ("", "")])
+def test_a_rollout_starts_if_confirmed_or_without_authentication(flags: str, auth: str) -> None:
+    """The first member is about to be replaced."""
+    assert "(leaving)" in with_new_etcd(flags, auth).play("rollout start\ntick 30")
+
+
+@pytest.mark.parametrize("confirmed", [False, True])
+def test_an_automatic_rollout_waits_for_the_confirmation(confirmed: bool) -> None:
+    """Until then the status says why."""
+    said = with_new_etcd(f"rolling_update=auto {CONFIRMED * confirmed}").play("tick 30")
+    assert ("(leaving)" in said) is confirmed
+    assert ("etcd_mix_unconfirmed" in said) is not confirmed
+
+
+@pytest.mark.parametrize("confirmed", [False, True])
+def test_a_replacement_waits_for_the_confirmation(confirmed: bool) -> None:
+    """It would mix the versions as a rollout does."""
+    stage = with_new_etcd(CONFIRMED * confirmed)
+    said = stage.play("replace etcd-3\ntick 5\noffers d\ntick 5")
+    assert ("etcd-4" in said) is confirmed
+
+
+@pytest.mark.parametrize(
+    ("flags", "auth", "adopted"),
+    [("", "token=t", False), (CONFIRMED, "token=t", True), ("", "", True)],
+)
+def test_an_adoption_waits_for_the_confirmation(flags: str, auth: str, adopted: bool) -> None:
+    """No member is saved before that."""
+    stage = Stage()
+    stage.play(
+        f"start adopt=http://a:2379 etcd=3.5.30 {flags}\nrecord none\nsubscribed fw-1\nstate"
+    )
+    said = stage.play(f"outside a b c runs=3.4.23 {auth}")
+    assert stage.model is not None
+    assert bool(stage.model.record.members) is adopted
+    assert ("etcd_mix_unconfirmed" in said) is not adopted
+
+
+@pytest.mark.parametrize("flags", ["", CONFIRMED])
+def test_a_finding_shows_while_versions_are_mixed(flags: str) -> None:
+    """Nothing is refused then, so that the upgrade can be finished."""
+    stage = with_new_etcd(flags)
+    assert "etcd_versions_mixed" not in stage.play("")
+    stage.feed(MemberProbed(member="etcd-2", health=make.health("etcd-2", version="3.5.30")))
+    said = stage.play("findings")
+    assert "finding mixed_versions: etcd_versions_mixed(old=etcd-1+etcd-3, new=etcd-2)" in said
+    assert "etcd_mix_unconfirmed" not in said
+    stage.play(f"{ALL} runs=3.5.30 token=t\ntick 5")
+    assert "mixed" not in stage.play("findings")
