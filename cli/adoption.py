@@ -13,6 +13,7 @@ from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.moving.adoption import objections, remarks, steps
 from etcdmesos.cluster.state.settings import Settings
+from etcdmesos.cluster.status.ignored_flags import deferred_by_adoption
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import place_of
 
@@ -90,6 +91,8 @@ def dry_run(settings: Settings, user: EtcdUser | None, who: Who | None) -> int:
         say(f"note: {line}")
     if objected:
         return 1
+    for reason in deferred_by_adoption(Controller().start(settings), found):
+        say(f"note: {reason}")
     for line in steps(found):
         say(line)
     return 0

@@ -202,6 +202,11 @@ class Code(enum.Enum):
         "-etcd-option={option}={theirs}"
     )
     MOVING_IN = "members here will take the place of {members}"
+    TLS_NOT_ENFORCED = (
+        "-ca-cert-file does not enforce TLS yet: the adopted cluster has none, so new members "
+        "accept clients and peers without it; to enforce it, run etcd-mesos-ctl move-in, then "
+        "etcd-mesos-ctl rollout start"
+    )
     LAST_OUTSIDER = (
         "{member} still runs outside, for clients that know no other address: once they know the "
         "others, run etcd-mesos-ctl move-in"
@@ -610,6 +615,7 @@ class Code(enum.Enum):
         "cluster {cluster} is uninstalled; once all its schedulers are stopped, "
         "-uninstall={cluster} deletes its record, and the next start begins a new cluster"
     )
+    FLAG_IGNORED = "{flag} has no effect on this cluster: {said}"
 
     def __str__(self) -> str:
         """The name that machines read."""

@@ -38,6 +38,7 @@ from etcdmesos.cluster.status.closing import closure_news
 from etcdmesos.cluster.status.corruption import corruption_news
 from etcdmesos.cluster.status.disks import slow_leader_news
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
+from etcdmesos.cluster.status.ignored_flags import flag_news
 from etcdmesos.cluster.status.leftovers import leftover_news
 from etcdmesos.cluster.status.progress import defrag_news
 from etcdmesos.cluster.status.recovery import reseed_news, restore_news
@@ -71,7 +72,8 @@ def history_of(
         *leftover_news(before.record, step.model),
         *_asked(step),
         *_backed_up(before, step.model),
-        *_restored(event, before, step.model),
+        *flag_news(event, before, step.model),
+        *_restored(before, step.model),
         *closure_news(before, step.model, now),
         *_of_newcomers(before, step.model),
         *_defragmented(before, step.model),
@@ -98,8 +100,8 @@ def _defragmented(before: Model, after: Model) -> Iterator[HistoryEntry]:
         yield HistoryEntry(kind=HistoryKind.DEFRAG, text=text, warning=warning, reason=code)
 
 
-def _restored(event: Event, before: Model, after: Model) -> Iterator[HistoryEntry]:
-    for text, warning in restore_news(event, before, after):
+def _restored(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    for text, warning in restore_news(before, after):
         yield HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=warning)
 
 

@@ -16,6 +16,7 @@ from etcdmesos.cluster.moving.record import MoveStage
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Step
+from etcdmesos.cluster.status.ignored_flags import deferred_tls
 from etcdmesos.cluster.tasks.launch import etcd_options, initial_cluster
 from etcdmesos.etcd.members import bracketed, secure_options
 
@@ -46,6 +47,7 @@ def of_the_move(model: Model) -> Iterator[Reason]:
         yield Reason(Code.LAST_OUTSIDER, member=outside[0].name)
     elif outside:
         yield Reason(Code.MOVING_IN, members=tuple(member.name for member in outside))
+    yield from deferred_tls(model)
 
 
 def outside(model: Model) -> dict[str, Any] | None:

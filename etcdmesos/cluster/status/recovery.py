@@ -43,11 +43,10 @@ from etcdmesos.cluster.safety.acts import (
     StopOldCluster,
     Wait,
 )
-from etcdmesos.cluster.safety.origin import is_new, obstacle
+from etcdmesos.cluster.safety.origin import obstacle
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.mesos.tasks import TaskState
-from etcdmesos.statemachine.step import Event, RecordLoaded
 from etcdmesos.units import iso, iso_ms
 
 # What people are told about a lost quorum and reseeding: sentences, and a part of /stats.
@@ -446,10 +445,8 @@ def _setting_back(model: Model) -> dict[str, Any] | None:
     }
 
 
-def restore_news(event: Event, before: Model, after: Model) -> Iterator[tuple[str, bool]]:
+def restore_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     """What a step changed, each a line and whether somebody should look."""
-    if isinstance(event, RecordLoaded) and after.store.loaded and not before.store.loaded:
-        yield from _unused(after)
     order, former = after.setting_back, before.setting_back
     if order is not None and order.failure and (former is None or not former.failure):
         yield f"the cluster was not set back to {order.source}: {order.failure}", True
@@ -466,16 +463,6 @@ def restore_news(event: Event, before: Model, after: Model) -> Iterator[tuple[st
         if was is None or name not in was.refused:
             yield f"{name} {reason}", True
     yield from _succeeded(before.record, after.record)
-
-
-def _unused(after: Model) -> Iterator[tuple[str, bool]]:
-    """That -restore-from has no effect, as this is no new cluster."""
-    record, source = after.record, after.settings.restore.source
-    if source is None or is_new(record):
-        return
-    last = record.restores[-1:]
-    known = f"it was restored from {last[0].source}" if last else "it is not new"
-    yield f"-restore-from={source} has no effect on this cluster: {known}", True
 
 
 def _succeeded(before: Record, after: Record) -> Iterator[tuple[str, bool]]:

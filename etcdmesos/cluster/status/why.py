@@ -41,6 +41,7 @@ from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.backups import remedy
 from etcdmesos.cluster.status.closing import of_the_closure
 from etcdmesos.cluster.status.findings import FindingKind, findings
+from etcdmesos.cluster.status.ignored_flags import ignored_origins
 from etcdmesos.cluster.status.leftovers import of_the_room
 from etcdmesos.cluster.status.moving import of_the_adoption, of_the_move
 from etcdmesos.cluster.status.progress import of_the_rollout
@@ -274,6 +275,7 @@ def _uninstalling(model: Model, _now: float) -> Iterator[Reason]:
         moved = record.moves_out and outsiders(record) == record.members
         code = Code.MOVED_OUT if moved else Code.UNINSTALLED
         yield Reason(code, cluster=model.settings.cluster_name)
+        yield from ignored_origins(model)
     elif left:
         yield Reason(Code.UNINSTALLING, tasks=left)
     elif volumes := model.record.volumes_left:

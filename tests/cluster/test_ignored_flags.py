@@ -1,0 +1,63 @@
+"""A flag that has no effect on the cluster gets a message."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.cluster.state.events import RecordLoaded
+from etcdmesos.cluster.state.settings import TlsSettings
+from etcdmesos.cluster.status.history import history_of
+from etcdmesos.cluster.status.why import why
+from tests.cluster import make
+from tests.cluster.stage import Stage
+
+ADOPT = "adopt=http://a:2379"
+UNINSTALLED = "given healthy\noperator uninstall\ntick 1\nfinished etcd-1 etcd-2 etcd-3"
+DELETE_IT = (
+    "-adopt has no effect on this cluster: it was uninstalled, so first delete its record with "
+    "-uninstall=c"
+)
+
+
+@pytest.mark.parametrize(
+    ("earlier", "warnings"),
+    [
+        (UNINSTALLED, [DELETE_IT]),
+        ("given connected\noperator uninstall", [DELETE_IT]),
+        ("given healthy", ["-adopt has no effect on this cluster: it is not new"]),
+        ("given connected", []),
+        ("given-outside a b c", []),
+    ],
+    ids=["uninstalled", "uninstalled while new", "running", "new", "being adopted"],
+)
+def test_an_ignored_adopt_is_logged(earlier: str, warnings: list[str]) -> None:
+    """At the start of a scheduler, depending on what an earlier one has stored."""
+    stage = Stage()
+    stage.play(earlier)
+    assert stage.model is not None
+    loaded = RecordLoaded(record=stage.model.record)
+    stage.play(f"start {ADOPT}")
+    step = make.CONTROLLER.step(stage.model, loaded, stage.now)
+    entries = history_of(loaded, stage.model, step, stage.now)
+    assert [entry.text for entry in entries if entry.warning] == warnings
+
+
+def test_the_status_of_an_uninstalled_cluster_names_adopt() -> None:
+    """The operator is waiting for an adoption that will never start."""
+    stage = Stage()
+    stage.play(f"{UNINSTALLED}\noutcome done tear\nstart {ADOPT}\nrecord stored")
+    stage.play("framework-refused Framework has been removed")
+    assert stage.model is not None
+    assert DELETE_IT in why(stage.model, stage.now)
+
+
+@pytest.mark.parametrize("optional", [False, True])
+def test_the_status_says_that_an_adopted_plain_cluster_does_not_enforce_tls(optional: bool) -> None:
+    """With -tls-optional that is what the operator asked for."""
+    stage = Stage()
+    tls = TlsSettings(lifetime=86400.0, optional=optional)
+    stage.settings = make.settings(adopt=("http://a:2379",), tls=tls)
+    stage.play("start\nrecord none\nsubscribed fw-1\nstate\noutside a b c\ntick 1")
+    assert stage.model is not None
+    assert stage.model.record.members
+    assert ("-ca-cert-file does not enforce TLS" in why(stage.model, stage.now)) is not optional
