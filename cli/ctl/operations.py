@@ -65,8 +65,7 @@ def uninstall(client: AdminClient, values: Values, output: Output) -> None:
     """End the cluster of this name."""
 
     def ended(status: Status) -> str | None:
-        first = status["reasons"][0]
-        return str(first["text"]) if first["reason"] == "uninstalled" else None
+        return str(status["why"]) if status["reasons"][0]["reason"] == "uninstalled" else None
 
     told = {"cluster": values["name"]}
     _ask(

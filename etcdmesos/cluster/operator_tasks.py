@@ -40,7 +40,7 @@ from etcdmesos.cluster.state.record import (
 )
 from etcdmesos.cluster.state.settings import RunMode, Settings
 from etcdmesos.cluster.tasks.launch import Labels
-from etcdmesos.cluster.volumes import leave_volumes
+from etcdmesos.cluster.volumes import SETTLED, leave_volumes
 from etcdmesos.etcd.members import ListedMember, MemberList, addresses, place_of
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask
 from etcdmesos.mesos.tasks import ALIVE, DEAD, HEARSAY, MAY_RUN
@@ -76,8 +76,12 @@ def plan_uninstall(context: Context) -> Context:
     if left and context.now < limit:
         return _stop(context, left.values()).wake_by(limit)
     context = _leave_volumes(context)
+    volumes = context.model.record.volumes_left
     patience = limit + model.settings.member_timeout
-    if context.model.record.volumes_left and context.now < patience:
+    if all(one.agent_id in model.gone_agents and not one.asked for one in volumes):
+        # If their machines were back under other agent ids, they would be offered by then.
+        patience = model.phase_since + SETTLED
+    if volumes and context.now < patience:
         # A task that is back with its agent would keep its volume.
         return _stop(context, left.values()).wake_by(patience)
     return gate.tear_down(context)

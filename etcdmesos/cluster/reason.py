@@ -615,6 +615,14 @@ class Code(enum.Enum):
         "cluster {cluster} is uninstalled; once all its schedulers are stopped, "
         "-uninstall={cluster} deletes its record, and the next start begins a new cluster"
     )
+    VOLUMES_ABANDONED = (
+        "volumes on absent agents were not destroyed, and may still hold data: {volumes}; if those "
+        "machines return, destroy these volumes with the Mesos operator API"
+    )
+    VOLUME_ON_GONE_AGENT = (
+        "volume {volume} was not destroyed, as its agent was marked gone: it may still hold data, "
+        "and is destroyed only if that machine offers it again"
+    )
     FLAG_IGNORED = "{flag} has no effect on this cluster: {said}"
 
     def __str__(self) -> str:

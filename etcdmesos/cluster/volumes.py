@@ -6,17 +6,18 @@ Mesos would keep both for ever, and any framework with that role could read the 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
+from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.copies import is_newer
 from etcdmesos.cluster.state.commands import Reconcile
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import LeftVolume, Member, Record
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import claim_of, volume_id
+from etcdmesos.mesos.resources import Claim, claim_of, volume_id
 
 SETTLED = 5.0
 """Seconds within which Mesos offers a volume that exists, again if it was not destroyed."""
@@ -40,21 +41,27 @@ def leave_volumes(
     record, unix = context.model.record, context.model.unix_time(context.now)
     known = {left.member for left in record.volumes_left}
     gone = [
-        LeftVolume(
-            member=member.name,
-            framework_id=record.framework_id,
-            size=member.volume,
-            agent_id=member.agent_id,
-            hostname=member.hostname,
-            since=unix,
+        evolve(
+            _volume_of(record, member, unix),
             until=unix + keep if keep else 0.0,
-            started=bool(member.sandbox),
             disposable=disposable or not member.sandbox,
         )
         for member in members
         if member.volume and member.tasks and member.name not in known
     ]
     return context.update(record=_with_more(record, gone)) if gone else context
+
+
+def _volume_of(record: Record, member: Member, since: float) -> LeftVolume:
+    return LeftVolume(
+        member=member.name,
+        framework_id=record.framework_id,
+        size=member.volume,
+        agent_id=member.agent_id,
+        hostname=member.hostname,
+        since=since,
+        started=bool(member.sandbox),
+    )
 
 
 def give_up_volumes(context: Context, names: Collection[str]) -> Context:
@@ -200,12 +207,47 @@ def _settled_at(model: Model, left: LeftVolume) -> float | None:
     is not known."""
     if not model.mesos.subscribed:
         return None
-    gone, uninstalling = left.agent_id in model.gone_agents, model.record.uninstalling
-    if gone and not uninstalling:
+    if left.agent_id in model.gone_agents and not model.record.uninstalling:
         return 0.0  # if its host is back under another id, with the volume, that is found later
     if left.asked:
         # Nothing was offered before the subscription, and no offer used in another phase.
         since = max(model.mesos.since, model.phase_since)
         return max(left.asked, model.unix_time(since)) + SETTLED
-    # Nobody can destroy it once the framework has ended.
-    return model.unix_time(model.phase_since) + SETTLED if gone else None
+    return None
+
+
+# Volumes that cannot be destroyed, as their agents are absent.
+
+
+def abandoned(record: Record) -> Iterator[Reason]:
+    """The volumes that are left after the framework has ended."""
+    if volumes := tuple(_named(record, left) for left in record.volumes_left):
+        yield Reason(Code.VOLUMES_ABANDONED, volumes=volumes)
+
+
+def with_abandoned(text: str, record: Record) -> str:
+    """`text`, which reports the end of an uninstall, followed by those volumes."""
+    return "; ".join([text, *map(str, abandoned(record))])
+
+
+def gone_with_agents(before: Record, after: Model) -> Iterator[Reason]:
+    """The volumes that a step has dropped from the record because their agents were marked gone."""
+    if before is after.record or not after.gone_agents:
+        return
+    kept = _stored(after.record)
+    for name, one in _stored(before).items():
+        if name not in kept and one.agent_id in after.gone_agents and not one.asked:
+            yield Reason(Code.VOLUME_ON_GONE_AGENT, volume=_named(before, one))
+
+
+def _stored(record: Record) -> dict[str, LeftVolume]:
+    """Every volume in the record, by member.  A member's may be left and dropped in one step."""
+    members = (*record.members, *record.lost_members, *(one.member for one in record.leftovers))
+    in_use = (_volume_of(record, one, 0.0) for one in members if one.volume and one.tasks)
+    return {one.member: one for one in (*in_use, *record.volumes_left)}
+
+
+def _named(record: Record, left: LeftVolume) -> str:
+    """Its id in Mesos, and its machine."""
+    claim = Claim(framework_id=left.framework_id, cluster=record.cluster_name, member=left.member)
+    return f"{claim.volume_id} on {left.hostname}"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import base64
 
+import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.observe.tasks import take_task_update
 from etcdmesos.cluster.state.commands import DestroyVolumes, Reconcile
 from etcdmesos.cluster.state.events import OffersReceived, TaskUpdated, TimerFired
@@ -27,6 +27,7 @@ from etcdmesos.mesos.resources import Resource, as_volume, reserved, volume_id
 from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make
 from tests.cluster.stage import Stage
+from tests.cluster.test_orders import ToldStage
 
 DAY = 86400.0
 MEMBERS = [make.member(n, agent, volume=512.0, sandbox="/s") for n, agent in enumerate("abc", 1)]
@@ -40,7 +41,7 @@ def record(*members: int, **changes: object) -> Record:
 
 def in_charge(record: Record, **changes: object) -> Model:
     """Of a connected scheduler."""
-    model = Controller().start(make.settings())
+    model = make.CONTROLLER.start(make.settings())
     links = {"store": StoreLink(loaded=True), "mesos": MesosLink(subscribed=True)}
     return evolve(model, record=record, **{**links, **changes})
 
@@ -120,7 +121,7 @@ def test_what_was_destroyed_is_forgotten_without_another_offer() -> None:
     """An agent with nothing left to offer would keep an uninstall waiting."""
     left = leaving(record(1, 3), 2)
     asked = evolve(left, volumes_left=tuple(evolve(v, asked=10.0) for v in left.volumes_left))
-    model = evolve(Controller().start(make.settings()), record=asked)
+    model = evolve(make.CONTROLLER.start(make.settings()), record=asked)
     # While nobody is subscribed, nothing is offered, destroyed or not.
     away = plan_volumes(Context(model=model, event=TimerFired(), now=100.0))
     assert away.model.record.volumes_left
@@ -152,7 +153,7 @@ def test_a_volume_is_gone_with_its_agent() -> None:
     gone for good, but of every task that was there."""
     left = leaving(record(1, 3), 2)
     link = MesosLink(subscribed=True)
-    model = evolve(Controller().start(make.settings()), record=left, mesos=link)
+    model = evolve(make.CONTROLLER.start(make.settings()), record=left, mesos=link)
     context = plan_volumes(Context(model=model, event=TimerFired(), now=1.0))
     assert context.commands == (Reconcile(tasks=(("etcd-2-1", "b"),)),)
     for state, kept in ((TaskState.UNREACHABLE, 1), (TaskState.GONE_BY_OPERATOR, 0)):
@@ -162,23 +163,53 @@ def test_a_volume_is_gone_with_its_agent() -> None:
         assert len(after.model.record.volumes_left) == kept
 
 
+def on_volumes() -> ToldStage:
+    """A healthy cluster with volumes, and its history."""
+    stage = ToldStage()
+    stage.play("given healthy role=etcd volume=512\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
+    return stage
+
+
+def history(stage: ToldStage) -> list[str]:
+    return [entry.happening.text for entry in stage.events.since(None)[0]]
+
+
+def test_the_volume_on_an_agent_that_was_marked_gone_is_named() -> None:
+    """Once, when the scheduler stops tracking it."""
+    stage = on_volumes()
+    stage.play("etcd etcd-1 etcd-3\ngone_by_operator etcd-2\ntick 8\noutcome done remove etcd-2")
+    stage.play("tick 30")
+    (line,) = (line for line in history(stage) if "was not destroyed" in line)
+    assert line.startswith("volume etcd-2.fw-1 on host-b was not destroyed")
+
+
 def test_an_uninstall_waits_for_hosts_that_may_be_back_under_another_id() -> None:
     """They offer the volume of the agent that is gone; once the framework has ended, nobody could
     destroy it."""
-    left = evolve(leaving(record(1, 3), 2), uninstalling=True)
-    link = MesosLink(subscribed=True)
-    model = Controller().start(make.settings())
-    model = evolve(model, record=left, gone_agents=frozenset("b"), mesos=link)
-    soon = plan_volumes(Context(model=model, event=TimerFired(), now=1.0))
-    assert soon.model.record.volumes_left
-    settled = plan_volumes(Context(model=model, event=TimerFired(), now=soon.wake_at))
-    assert settled.model.record.volumes_left == ()
+    stage = on_volumes()
+    stage.play("operator uninstall\ntick 1\netcd\ngone_by_operator etcd-1 etcd-2 etcd-3")
+    assert "tear the framework down" not in stage.play(f"tick {SETTLED - 2:g}")
+    assert "tear the framework down" in stage.play("tick 20")
+
+
+@pytest.mark.parametrize("absent", ["unreachable", "gone_by_operator"])
+def test_an_uninstall_names_the_volumes_on_absent_agents(absent: str) -> None:
+    """In the status, in the history, and in the last line of the scheduler's -uninstall."""
+    stage = on_volumes()
+    stage.play(f"operator uninstall\ntick 1\netcd\n{absent} etcd-1 etcd-2 etcd-3\ntick 120")
+    stage.play("outcome done tear")
+    named = "etcd-1.fw-1 on host-a, etcd-2.fw-1 on host-b, etcd-3.fw-1 on host-c"
+    assert stage.model is not None
+    assert named in why(stage.model, stage.now)
+    assert any(named in line for line in history(stage))
+    stage.play("start run_mode=uninstall\nrecord stored")
+    assert named in stage.play("framework-refused Framework has been removed\noutcome done delete")
 
 
 def test_an_uninstall_names_what_it_waits_for() -> None:
     """The member whose volume is left, and the machine."""
     left = evolve(leaving(record(), 1, 2, 3), uninstalling=True)
-    model = evolve(Controller().start(make.settings()), record=left, phase="uninstalling")
+    model = evolve(make.CONTROLLER.start(make.settings()), record=left, phase="uninstalling")
     sentence = why(model, 1.0)
     for member in MEMBERS:
         assert member.name in sentence
@@ -188,7 +219,7 @@ def test_an_uninstall_names_what_it_waits_for() -> None:
 def test_an_uninstall_ends_though_somebody_has_removed_a_volume() -> None:
     """The agent offers all but that.  At first another framework of the role may be holding it."""
     left = evolve(leaving(record(1, 3), 2), uninstalling=True)
-    model = Controller().start(make.settings())
+    model = make.CONTROLLER.start(make.settings())
     rest = {"b-1": HeldOffer(offer=make.offer("b-1", "b"), since=0.0)}
     model = evolve(model, record=left, offers=rest, mesos=MesosLink(subscribed=True))
     for now, waits in ((IN_VAIN - 1.0, True), (IN_VAIN, False)):

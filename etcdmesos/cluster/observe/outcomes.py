@@ -251,9 +251,7 @@ def _teardown_settled(context: Context, _command: c.Command) -> Context:
 def _deletion_settled(context: Context, command: c.Command) -> Context:
     """Done, nothing is left to be done.  Otherwise the record is read again."""
     if isinstance(context.event, e.CommandDone):
-        return context.emit(
-            c.Exit(status=0, reason=uninstalled(context.model.settings, context.model.record))
-        )
+        return context.emit(c.Exit(status=0, reason=uninstalled(context.model)))
     return _aside_failed(context, command)
 
 

@@ -10,11 +10,11 @@ from etcdmesos.cluster.rollout.given import as_reached
 from etcdmesos.cluster.safety.origin import awaits, with_origin
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.model import Context, StoreLink, ended_on_record, still_known
+from etcdmesos.cluster.state.model import Context, Model, StoreLink, ended_on_record, still_known
 from etcdmesos.cluster.state.record import BY_DRAIN, Member, Origin, Pause, Record
 from etcdmesos.cluster.state.record import Step as MemberStep
 from etcdmesos.cluster.state.settings import AUTO_COMPACTION, RunMode, Settings
-from etcdmesos.cluster.volumes import note_volumes
+from etcdmesos.cluster.volumes import note_volumes, with_abandoned
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 
@@ -48,7 +48,7 @@ def take_record(context: Context) -> Context:
         again = StoreLink(load_at=context.now + settings.standby_look)
         return context.update(record=record, store=again)
     if loaded is None and ours and context.model.record.uninstalling:
-        return context.emit(c.Exit(status=0, reason=uninstalled(settings)))
+        return context.emit(c.Exit(status=0, reason=uninstalled(context.model)))
     if loaded is None and settings.run_mode in (RunMode.UNINSTALL, RunMode.FORGET):
         reason = f"there is no record of cluster {settings.cluster_name}"
         return context.emit(c.Exit(status=2, reason=reason))
@@ -130,14 +130,9 @@ def _mistake_about_tls(record: Record, settings: Settings) -> str:
     return ""
 
 
-def uninstalled(settings: Settings, record: Record | None = None) -> str:
+def uninstalled(model: Model) -> str:
     """That a cluster is uninstalled, and which volumes could not be destroyed."""
-    said = f"cluster {settings.cluster_name} is uninstalled"
-    left = record.volumes_left if record is not None else ()
-    if not left:
-        return said
-    volumes = ", ".join(f"{one.member}.{one.framework_id} on {one.hostname}" for one in left)
-    return f"{said}, but agents were away: destroy the volumes {volumes} when they are back"
+    return with_abandoned(f"cluster {model.settings.cluster_name} is uninstalled", model.record)
 
 
 def note_exposure(context: Context) -> Context:

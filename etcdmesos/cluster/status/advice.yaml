@@ -201,7 +201,7 @@ events:
   reseed: A new cluster is started from a survivor.
   restore: The cluster is made from a backup.
   closure: The cluster is closed for a move to another data centre, or reopened.
-  leftover: A former member has returned after a reseed or restore, or its data is no longer kept.
+  leftover: A former member has returned after a reseed or restore, its data is no longer kept, or its volume stays on an agent that was marked gone.
   backup: A backup was completed, failed or was deleted; or the change log needs one, or cannot be stored.
   defrag: Space was freed in etcd.
   task: What Mesos or an executor reports of a member's task.

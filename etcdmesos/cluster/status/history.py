@@ -43,6 +43,7 @@ from etcdmesos.cluster.status.leftovers import leftover_news
 from etcdmesos.cluster.status.progress import defrag_news
 from etcdmesos.cluster.status.recovery import reseed_news, restore_news
 from etcdmesos.cluster.status.why import reasons, why
+from etcdmesos.cluster.volumes import gone_with_agents
 from etcdmesos.mesos.tasks import ALIVE, HEARSAY
 from etcdmesos.statemachine.step import Event
 from etcdmesos.statemachine.step import Step as Taken
@@ -70,6 +71,7 @@ def history_of(
         *_recorded(before.record, step.model.record),
         *corruption_news(before, step.model),
         *leftover_news(before.record, step.model),
+        *_of_volumes(before, step.model),
         *_asked(step),
         *_backed_up(before, step.model),
         *flag_news(event, before, step.model),
@@ -87,6 +89,12 @@ def _refused(event: Event, before: Model) -> Iterator[HistoryEntry]:
     """That an executor asked for a certificate that is not its own."""
     if text := objection_to_certificate(event, before):
         yield HistoryEntry(kind=HistoryKind.FAILURE, text=text, warning=True)
+
+
+def _of_volumes(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    for reason in gone_with_agents(before.record, after):
+        text, code = str(reason), str(reason.code)
+        yield HistoryEntry(kind=HistoryKind.LEFTOVER, text=text, warning=True, reason=code)
 
 
 def _backed_up(before: Model, after: Model) -> Iterator[HistoryEntry]:

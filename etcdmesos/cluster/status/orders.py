@@ -21,6 +21,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.cluster.status.recovery import of_a_reseeding, of_a_restore
+from etcdmesos.cluster.volumes import with_abandoned
 from etcdmesos.foreign_text import cut, printable
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.step import Event, Step
@@ -235,7 +236,9 @@ def _reopened(_order: Order, _before: Model, after: Model, _now: float) -> End |
 
 
 def _uninstalled(_order: Order, _before: Model, after: Model, _now: float) -> End | None:
-    return ("Mesos has removed the framework", False) if after.framework_is_over else None
+    if not after.framework_is_over:
+        return None
+    return with_abandoned("Mesos has removed the framework", after.record), False
 
 
 def _taken_over(order: Order, after: Model) -> bool:

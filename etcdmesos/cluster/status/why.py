@@ -56,6 +56,7 @@ from etcdmesos.cluster.status.recovery import (
     unseen,
 )
 from etcdmesos.cluster.tasks.stopping import strays_kept
+from etcdmesos.cluster.volumes import abandoned
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
 
@@ -275,6 +276,7 @@ def _uninstalling(model: Model, _now: float) -> Iterator[Reason]:
         moved = record.moves_out and outsiders(record) == record.members
         code = Code.MOVED_OUT if moved else Code.UNINSTALLED
         yield Reason(code, cluster=model.settings.cluster_name)
+        yield from abandoned(record)
         yield from ignored_origins(model)
     elif left:
         yield Reason(Code.UNINSTALLING, tasks=left)
