@@ -420,3 +420,29 @@ class AgentReading:
             address, _, port = str(value["pid"]).rpartition("@")[2].rpartition(":")
             host = value.get("hostname") if self._by_name else ""
             self._found = f"{host or address}:{port}"
+
+
+class CapabilitiesReading:
+    """Reads a master's `/slaves` for one agent's capabilities: `feed` it the body, then ask for the
+    `result`, which is empty if the agent is not listed.
+
+    Both raise KeyError, TypeError, ValueError or RecursionError when the body is no such list.
+    """
+
+    def __init__(self, agent_id: str) -> None:
+        self._agent_id = agent_id
+        self._pieces = JsonPieces(opened=lambda _path, _is: None, piece=self._piece, depths={})
+        self._found: frozenset[str] = frozenset()
+
+    def feed(self, data: bytes) -> None:
+        """Take in the next bytes of the body."""
+        self._pieces.feed(data)
+
+    def result(self) -> frozenset[str]:
+        """The capabilities, once all of the body was fed."""
+        self._pieces.finish()
+        return self._found
+
+    def _piece(self, path: Path, value: Any) -> None:
+        if path[:1] == ("slaves",) and value["id"] == self._agent_id:
+            self._found = frozenset(value.get("capabilities", ()))

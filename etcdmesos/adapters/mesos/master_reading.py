@@ -52,6 +52,12 @@ ROLES_PATHS = ("/roles", "/master/roles")
 _REDIRECTS_MAX = 3
 
 
+def agent_paths(agent_id: str) -> tuple[str, ...]:
+    """Where a master shows that agent."""
+    query = urlencode({"slave_id": agent_id})
+    return f"/slaves?{query}", f"/master/slaves?{query}"
+
+
 class Unreadable(EtcdMesosError):
     """Nothing could be read; the text says why."""
 
@@ -296,11 +302,9 @@ class Sandboxes:
         self._cancellation.cancel()
 
     def _agent(self, agent_id: str) -> MasterAddress:
-        query = urlencode({"slave_id": agent_id})
-        paths = (f"/slaves?{query}", f"/master/slaves?{query}")
         # Certificates are for names.
         secure = (self._detector.leading() or "").startswith("https://")
-        found = self._master.read(paths, AgentReading(agent_id, by_name=secure))
+        found = self._master.read(agent_paths(agent_id), AgentReading(agent_id, by_name=secure))
         if not found:
             raise Unreadable(f"agent {agent_id} is not connected to the master")
         try:

@@ -31,6 +31,7 @@ from etcdmesos.adapters.mesos.master_reading import (
     MasterReader,
     StateLimits,
     Unreadable,
+    agent_paths,
 )
 from etcdmesos.cluster.state.commands import (
     AcceptInverseOffers,
@@ -57,7 +58,7 @@ from etcdmesos.cluster.state.events import (
     MaintenanceRead,
     MasterStateRead,
 )
-from etcdmesos.mesos.master_state import QuotaReading, StateReading
+from etcdmesos.mesos.master_state import CapabilitiesReading, QuotaReading, StateReading
 from etcdmesos.mesos.offers import ScheduleReading
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import Task, TaskStatus, task_info
@@ -67,6 +68,7 @@ from etcdmesos.statemachine.threads import OrderedWorker, Port, WorkerClosed
 logger = logging.getLogger(__name__)
 
 _CLOSE_SECONDS = 2.0
+_OPERATION_FEEDBACK = "AGENT_OPERATION_FEEDBACK"
 
 
 class MesosScheduler(Port):
@@ -76,7 +78,8 @@ class MesosScheduler(Port):
     `limits.subscribe_seconds` of its turn.  Every other command ends, within twice
     `limits.call_seconds` of being submitted, in CommandDone (the master took the call),
     CommandFailed (not subscribed, not reached, refused) or CommandUnknown (the answer was lost).
-    Resolving the master's name, if it is no address, comes on top.
+    Resolving the master's name, if it is no address, comes on top; and for a launch that reserves
+    resources, half of `limits.call_seconds` for each agent, to read its capabilities.
 
     An established subscription ends in exactly one Disconnected, after which nothing of it is
     posted any more.
@@ -116,6 +119,8 @@ class MesosScheduler(Port):
         self._framework = framework
         self._credentials = credentials
         self._limits = limits or Limits()
+        reading = StateLimits(seconds=self._limits.call_seconds / 2)
+        self._reader = MasterReader(detector, credentials=credentials, limits=reading, who=who)
         self._lock = threading.Lock()
         self._subscription: Subscription | None = None
         self._subscription_events: SubscriptionEvents | None = None
@@ -130,7 +135,7 @@ class MesosScheduler(Port):
             return
         with self._lock:  # so that none slips into a newer subscription
             subscription = self._subscription
-            self._begin(command, lambda: _call(subscription, command))
+            self._begin(command, lambda: _call(subscription, command, self._reader))
 
     def close(self) -> None:
         """End the subscription, not the framework, and all threads.  Takes 4 s at the very most."""
@@ -139,6 +144,7 @@ class MesosScheduler(Port):
             self._subscription.join(_CLOSE_SECONDS)
 
     def _break_off(self) -> None:
+        self._reader.close()
         self._end("the Mesos adapter was closed")
 
     def master_changed(self, leading: str) -> None:
@@ -234,7 +240,7 @@ class MesosScheduler(Port):
             logger.debug("closed: no more answers")
 
 
-def _call(subscription: Subscription | None, command: Command) -> Event:
+def _call(subscription: Subscription | None, command: Command, reader: MasterReader) -> Event:
     """Make the call that `command` stands for.  Raises NotSent or AnswerLost."""
     if subscription is None:
         raise NotSent("not subscribed")
@@ -245,8 +251,9 @@ def _call(subscription: Subscription | None, command: Command) -> Event:
             raise NotSent("there is no task to launch")
         case Launch(offer_ids=offer_ids, tasks=tasks):
             infos = [task_info(task, subscription.framework_id or "") for task in tasks]
+            capable = _with_feedback(reader, tasks) if subscription.operation_feedback else ()
             first = [
-                {**operation, **_feedback(subscription, operation, task)}
+                _with_id(operation, task) if task.agent_id in capable else operation
                 for task in tasks
                 for operation in (
                     *_operation("RESERVE", "resources", task.reserve),
@@ -309,12 +316,26 @@ def _operation(kind: str, what: str, resources: Sequence[Resource]) -> list[dict
     return [{"type": kind, kind.lower(): {what: [one.to_json() for one in resources]}}]
 
 
-def _feedback(
-    subscription: Subscription, operation: Mapping[str, Any], task: Task
-) -> dict[str, Any]:
-    """The id for which Mesos says what becomes of `operation`; none where it would refuse one."""
-    named = f"{operation['type'].lower()}-{task.id}"
-    return {"id": {"value": named}} if subscription.operation_feedback else {}
+def _with_feedback(reader: MasterReader, tasks: Sequence[Task]) -> set[str]:
+    """The agents, of those where `tasks` need operations, that are known to report on operations.
+
+    The master drops an operation that has an id if its agent cannot.  Offers do not show an agent's
+    capabilities, and these change when it is restarted, so they are read for each launch.
+    """
+    capable = set()
+    try:
+        for agent_id in sorted({task.agent_id for task in tasks if task.reserve or task.create}):
+            capabilities = reader.read(agent_paths(agent_id), CapabilitiesReading(agent_id))
+            if _OPERATION_FEEDBACK in capabilities:
+                capable.add(agent_id)
+    except Unreadable as error:
+        logger.info("operations are sent without ids", extra={"reason": str(error)})
+    return capable
+
+
+def _with_id(operation: Mapping[str, Any], task: Task) -> dict[str, Any]:
+    """`operation` with an id, so that Mesos reports its result."""
+    return {**operation, "id": {"value": f"{operation['type'].lower()}-{task.id}"}}
 
 
 def _accept(

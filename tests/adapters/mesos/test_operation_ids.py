@@ -1,0 +1,49 @@
+"""RESERVE and CREATE get ids only where the master would not drop them for that."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.mesos.scheduler import MesosScheduler
+from etcdmesos.cluster.state.commands import Launch
+from etcdmesos.cluster.state.events import CommandDone
+from tests.adapters.mesos.conftest import Posted
+from tests.adapters.mesos.scripted_master import ScriptedMaster
+from tests.adapters.mesos.test_calls import TASK
+from tests.adapters.mesos.test_captures import CAPTURES
+
+WITH_IDS = ["reserve-etcd-1.1", "create-etcd-1.1", None]
+WITHOUT_IDS = [None, None, None]
+
+
+@pytest.mark.parametrize(
+    ("status", "capability", "ids"),
+    [
+        ("200 OK", "AGENT_OPERATION_FEEDBACK", WITH_IDS),
+        ("200 OK", "SOMETHING_ELSE", WITHOUT_IDS),
+        ("403 Forbidden", "AGENT_OPERATION_FEEDBACK", WITHOUT_IDS),
+    ],
+    ids=["capable", "not capable", "unknown"],
+)
+def test_ids_depend_on_the_agent(
+    master: ScriptedMaster,
+    subscribed: MesosScheduler,
+    posted: Posted,
+    status: str,
+    capability: str,
+    ids: list[str | None],
+) -> None:
+    """The master and its other agents have the capability in each case."""
+    captured = (CAPTURES / "get_slaves.txt").read_text(encoding="utf-8")
+    listed, _ = json.JSONDecoder().raw_decode(captured, captured.index('{"slaves"'))
+    agent = listed["slaves"][1]
+    agent["capabilities"][agent["capabilities"].index("AGENT_OPERATION_FEEDBACK")] = capability
+    master.on_get = lambda peer: peer.answer(status, json.dumps(listed).encode())
+    task = evolve(TASK, agent_id=agent["id"], reserve=TASK.resources, create=TASK.resources)
+    subscribed.submit(Launch(offer_ids=("o-1",), tasks=(task,)))
+    posted.next(CommandDone)
+    operations = master.wait_for("ACCEPT").message["accept"]["operations"]
+    assert [one.get("id", {}).get("value") for one in operations] == ids
