@@ -27,6 +27,9 @@ _REFUSED = re.compile(
 
 _WITHOUT_LOGIN = re.compile(r"user name is empty|invalid auth token|revision of auth store is old")
 
+NO_USER = "etcdserver: user name is empty"
+"""etcd's answer to a client that has not logged in."""
+
 HAS_A_COMMON_NAME = "etcd has users, so its JSON gateway takes no certificate with a common name"
 
 # As our HTTP client and gRPC say it.

@@ -16,8 +16,11 @@ from attrs import evolve, frozen
 
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.grpc_call import CUT, NOT_GRPC
+from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within, options_told_to_all
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.errors import NO_USER
 from etcdmesos.etcd.members import (
     FoundCluster,
     FoundMember,
@@ -45,6 +48,8 @@ class Finder:
         with ThreadPoolExecutor(max(8, len(client_urls))) as pool:
             answers = list(pool.map(self._status, client_urls))
             listing, version = self._list(client_urls, answers)
+            if any(isinstance(one, GatewayError) and one.lacks_access for one in answers):
+                answers = list(pool.map(self._status, client_urls))  # the user has logged in now
             known = {one.member_id: url for url, one in zip(client_urls, answers, strict=True)
                      if isinstance(one, MemberHealth)}  # fmt: skip
             members = tuple(pool.map(partial(self._member, known), listing.members))
@@ -57,13 +62,13 @@ class Finder:
         )
 
     def _gateway(self, url: str) -> Gateway:
-        return Gateway(url, self.timeout, self.user, self.who)
+        return GrpcGateway(url, self.timeout, self.user, self.who)
 
     def _status(self, url: str) -> MemberHealth | GatewayError:
         try:
             return self._gateway(url).status()
         except GatewayError as error:
-            return GatewayError(error.outcome, f"{error}{_remedy(error)}", error.code)
+            return GatewayError(error.outcome, f"{error}{_remedy(url, error)}", error.code)
 
     def _list(
         self, urls: Sequence[str], answers: Iterable[MemberHealth | GatewayError]
@@ -82,10 +87,34 @@ class Finder:
         for url in urls:
             gateway = self._gateway(url)
             try:
-                return gateway.list_members(), gateway.cluster_version()
+                listing = gateway.list_members()
+                refusal = listing.refusal or self._refusal_without_certificate(url)
+                return evolve(listing, refusal=refusal), version_at(gateway)
             except GatewayError as error:
                 failures.setdefault(url, f"{url}: {error}")
         raise GatewayError(Outcome.UNREACHABLE, "; ".join(failures.values()))
+
+    def _refusal_without_certificate(self, url: str) -> str:
+        """Why new members would refuse the scheduler; "" if they would not.  Raises GatewayError.
+
+        Old members may take the common name in -adopt-cert-file for a user.  New members are not
+        shown that certificate, so name and password must work, too.
+        """
+        anonymous = GrpcGateway(url, self.timeout, None, self.who)
+        if not url.startswith("https:") or not _has_users(anonymous):
+            return ""
+
+        def needs_token(token: str) -> None:
+            if not token:
+                raise GatewayError(Outcome.REFUSED, NO_USER)
+
+        if self.user is None:
+            return NO_USER
+        try:
+            self.user.speaking(needs_token, anonymous.authenticate, self.timeout)
+        except GatewayError as error:
+            return str(error)
+        return ""
 
     def _member(self, known: Mapping[str, str], entry: ListedMember) -> FoundMember:
         member = FoundMember(
@@ -124,10 +153,26 @@ class Finder:
         return failure
 
 
-def _remedy(error: GatewayError) -> str:
-    """What to look at where something listens, and is not etcd's JSON gateway; "" for the rest."""
-    if error.outcome is Outcome.NOT_ETCD:
-        return " (etcd needs --enable-grpc-gateway, which a --config-file of 3.4 leaves off)"
-    if "connection was cut" in str(error):
-        return " (if it uses TLS, give https://; it must not have --listen-client-http-urls)"
-    return ""
+def version_at(gateway: Gateway) -> str:
+    """The cluster's version; "" when it is not told: the list is of use without it."""
+    try:
+        return gateway.cluster_version()
+    except GatewayError:
+        return ""
+
+
+def _has_users(gateway: Gateway) -> bool:
+    """Whether authentication is enabled; 3.4 has no call that tells.  Raises GatewayError."""
+    try:
+        gateway.authenticate("", "")
+    except GatewayError as error:
+        if not error.lacks_access:
+            raise
+        return True
+    return False
+
+
+def _remedy(url: str, error: GatewayError) -> str:
+    """A hint for a port that accepts a plain connection, but does not speak gRPC on it."""
+    unspoken = str(error) in (CUT, NOT_GRPC) or "connection reset" in str(error)
+    return " (if it uses TLS, give https://)" if unspoken and url.startswith("http:") else ""

@@ -43,6 +43,7 @@ __all__ = [
     "MemberList",
     "Outcome",
     "TakesNoUser",
+    "error_of_etcd",
     "host_and_port",
 ]
 
@@ -295,9 +296,14 @@ def _answer(status: int, body: bytes) -> dict[str, Any]:
     if not isinstance(code, int) or not message:
         outcome = Outcome.UNKNOWN if status >= 500 else Outcome.NOT_ETCD
         raise GatewayError(outcome, f"HTTP status {status}, not an answer of etcd")
+    raise error_of_etcd(code, message)
+
+
+def error_of_etcd(code: int, message: str) -> GatewayError:
+    """The error for etcd's answer with this gRPC status code and text."""
     refused = code in _NOTHING_CHANGED or message.startswith(_NOT_PROPOSED)
     outcome = Outcome.REFUSED if refused else Outcome.UNKNOWN
-    raise GatewayError(outcome, " ".join(message.split()), code)
+    return GatewayError(outcome, " ".join(message.split()), code)
 
 
 def _health(answer: dict[str, Any]) -> MemberHealth:

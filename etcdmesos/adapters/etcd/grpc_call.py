@@ -30,6 +30,8 @@ MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 """gRPC's own default; etcd's messages of a snapshot have 32 KiB."""
 _PREFIX = struct.Struct(">BI")
 """Whether a message is compressed, and its length."""
+_UNKNOWN = 2
+"""gRPC's status code for any other error."""
 STREAM = 1
 UNIX = "unix://"
 REFUSED = "refused: "
@@ -44,6 +46,19 @@ class StreamFailed(EtcdMesosError):
 
 class MessageTooLong(StreamFailed):
     """A message exceeds the limit."""
+
+
+class NoConnection(StreamFailed):
+    """The request was not sent."""
+
+
+class Rejected(StreamFailed):
+    """etcd answered with an error: `code` is gRPC's status code, and `said` is etcd's text."""
+
+    def __init__(self, code: int, said: str) -> None:
+        super().__init__(f"{REFUSED}{said}")
+        self.code = code
+        self.said = said
 
 
 def messages(
@@ -65,9 +80,9 @@ def messages(
     try:
         connection = connect(client_url, min(idle_seconds, seconds), who)
     except TimeoutError as error:
-        raise StreamFailed("no connection within the time limit") from error
+        raise NoConnection("no connection within the time limit") from error
     except OSError as error:
-        raise StreamFailed(reason_of(error)) from error
+        raise NoConnection(reason_of(error)) from error
     with connection:
         try:
             http2 = begin(connection, client_url, method, request, user_token)
@@ -101,7 +116,7 @@ def _secured(connection: socket.socket, host: str, who: Who | None) -> socket.so
     """The connection with TLS.  Raises StreamFailed and OSError."""
     if who is None:
         connection.close()
-        raise StreamFailed("it needs a client certificate, and there is none")
+        raise NoConnection("it needs a client certificate, and there is none")
     identity = who()
     return identity.http2_context.wrap_socket(
         connection, server_hostname=identity.server_name or host
@@ -192,9 +207,9 @@ def _refuse_complaints(headers: dict[Any, Any]) -> None:
     status = headers.get(":status", "200")
     if status != "200":
         raise StreamFailed(f"HTTP status {status}, not an answer of etcd")
-    if headers.get("grpc-status", "0") != "0":
-        said = unquote(headers.get("grpc-message", "")) or f"code {headers['grpc-status']}"
-        raise StreamFailed(f"{REFUSED}{' '.join(said.split())}")
+    if (code := headers.get("grpc-status", "0")) != "0":
+        said = unquote(headers.get("grpc-message", "")) or f"code {code}"
+        raise Rejected(int(code) if code.isdecimal() else _UNKNOWN, " ".join(said.split()))
 
 
 def whole_messages(held: bytearray, longest: int) -> Iterator[bytes]:

@@ -1,7 +1,8 @@
 """Carries out what the core asks of etcd: probes, its member list, changes, defragmentation.
 
-What python-etcd3 can do goes through it, in `client`, the rest through `gateway`.  No decision
-belongs here: a call that fails is reported as it failed, and nothing is tried twice.
+What python-etcd3 can do goes through it, in `client`, the rest through `gateway`, or through
+`grpc_gateway` for external members.  No decision belongs here: a call that fails is reported as it
+failed, and nothing is tried twice.
 """
 
 from __future__ import annotations
@@ -16,8 +17,9 @@ from attrs import evolve
 
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
-from etcdmesos.adapters.etcd.finder import Finder
+from etcdmesos.adapters.etcd.finder import Finder, version_at
 from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.adapters.etcd.http import GatewayError, Within, fsyncs_told_to_all
 from etcdmesos.adapters.etcd.user import EtcdUser
@@ -76,7 +78,11 @@ class _ToMembers(Port):
         return self._who_outside if command.outside else self._who
 
     def _gateway(self, command: ToMember, timeout: float) -> Gateway:
-        return Gateway(command.client_url, timeout, self._user, self._who_for(command))
+        return evolve(self._anonymous(command, timeout), user=self._user)
+
+    def _anonymous(self, command: ToMember, timeout: float) -> Gateway:
+        kind = GrpcGateway if command.outside else Gateway
+        return kind(command.client_url, timeout, None, self._who_for(command))
 
 
 class EtcdAdapter(_ToMembers):
@@ -142,7 +148,7 @@ class EtcdAdapter(_ToMembers):
             case ListMembers():
                 gateway = self._gateway(command, self._change_timeout)
                 members = gateway.list_members()
-                return MembersListed(members=evolve(members, cluster_version=_version_at(gateway)))
+                return MembersListed(members=evolve(members, cluster_version=version_at(gateway)))
             case FindOutsiders(client_urls=urls):
                 finder = Finder(self._change_timeout, self._user, self._who_outside)
                 return OutsidersFound(cluster=finder.find(urls))
@@ -161,11 +167,11 @@ class EtcdAdapter(_ToMembers):
         """Return once a quorum has shown that it serves.  Raises GatewayError and BadUsage."""
         timeout, prove = self._progress_timeout, _progress_probe()
         client_url, who = command.client_url, self._who_for(command)
+        nobody = self._anonymous(command, timeout)
         try:
             if self._user is None:
                 prove(client_url, timeout, "", who)
                 return
-            nobody = Gateway(client_url, timeout, None, who)
 
             def prove_as_user(token: str) -> None:
                 prove(client_url, timeout, token, who)
@@ -179,7 +185,7 @@ class EtcdAdapter(_ToMembers):
             if not error.lacks_access:
                 raise
             # Nothing can be proposed without a user; that a quorum answers is seen by everybody.
-            Gateway(client_url, timeout, None, who).confirm_quorum()
+            nobody.confirm_quorum()
 
     def _change(self, command: Command) -> None:
         """Change who is a member, or who leads.  Raises GatewayError."""
@@ -230,14 +236,6 @@ def _import_progress_probe() -> None:
         _progress_probe()
     except Exception:
         log.exception("python-etcd3 or gRPC cannot be imported: writes cannot be checked")
-
-
-def _version_at(gateway: Gateway) -> str:
-    """The cluster's version; "" when it is not told: the list is of use without it."""
-    try:
-        return gateway.cluster_version()
-    except GatewayError:
-        return ""
 
 
 class EtcdMaintenance(_ToMembers):
@@ -324,5 +322,4 @@ class EtcdHashing(_ToMembers):
     def _with_token(self, member: ToMember, seconds: float, call: Callable[[str], Any]) -> Any:
         if self._user is None:
             return call("")
-        anonymous = Gateway(member.client_url, seconds, None, self._who_for(member))
-        return self._user.speaking(call, anonymous.authenticate, seconds)
+        return self._user.speaking(call, self._anonymous(member, seconds).authenticate, seconds)

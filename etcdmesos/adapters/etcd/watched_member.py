@@ -19,7 +19,7 @@ import grpc
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd import etcdrpc
 from etcdmesos.adapters.etcd.client import client_of_one
-from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within, ask
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch_messages import OTHER_CLUSTER
@@ -74,7 +74,7 @@ class WatchedMember:
         """What `call` returns for the user's token.  Raises GatewayError."""
         if self._user is None:
             return call("")
-        anonymous = Gateway(self._client_url, seconds, None, self._who)
+        anonymous = GrpcGateway(self._client_url, seconds, None, self._who)
         return self._user.speaking(call, anonymous.authenticate, seconds)
 
     def look(self, within: Within) -> tuple[int, Users]:

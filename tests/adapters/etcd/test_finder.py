@@ -1,39 +1,163 @@
-"""A living cluster that is to be taken in is looked at, as people run theirs."""
+"""A cluster that is to be adopted is examined, configured as people run theirs."""
 
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from attrs import evolve
 
+from etcdmesos.adapters.certificates.authority import Authority, new_authority
+from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
 from etcdmesos.adapters.etcd.finder import Finder
-from etcdmesos.adapters.etcd.gateway import GatewayError
+from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
+from etcdmesos.adapters.etcd.http import GatewayError, Outcome
+from etcdmesos.adapters.etcd.port import EtcdAdapter
+from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.certificates.contents import DAY, of_application, serving
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
+from etcdmesos.etcd.members import Alarm, FoundMember
+from etcdmesos.statemachine.step import CommandDone
 from tests.free_ports import free_port
-from tests.real_etcd import VERSIONS, EtcdProcess, etcd_cluster
+from tests.real_etcd import PATIENCE, VERSIONS, EtcdProcess, enable_users, etcd_cluster, etcdctl
 from tests.waiting import until
 
 pytestmark = pytest.mark.real
 
+NO_GATEWAY = "--enable-grpc-gateway=false"
 
-@pytest.mark.parametrize(
-    ("version", "option", "remedy"),
-    [
-        (VERSIONS[0], "--enable-grpc-gateway=false", "needs --enable-grpc-gateway"),
-        (VERSIONS[-1], "--listen-client-http-urls={}", "must not have --listen-client-http-urls"),
-    ],
-    ids=["switched off", "at another port"],
-)
-def test_a_cluster_without_the_json_gateway(
-    tmp_path: Path, version: str, option: str, remedy: str
-) -> None:
-    """etcdctl works with it, so its owner has to be told what else is needed."""
-    with etcd_cluster(version, 0, tmp_path) as cluster:
-        member = EtcdProcess(version, "m", tmp_path)
+
+@contextmanager
+def old_member(
+    folder: Path, version: str, *options: str, who: Who | None = None
+) -> Iterator[EtcdProcess]:
+    """A cluster of one that serves; with TLS for clients and peers if `who` is given."""
+    with etcd_cluster(version, 0, folder / "etcd") as cluster:
+        member = EtcdProcess(version, "m", cluster.folder)
         cluster.members.append(member)
-        options = (option.format(f"http://127.0.0.1:{free_port()}"),)
+        if who is not None:
+            member.client_url = member.client_url.replace("http:", "https:")
+            member.peer_url = member.peer_url.replace("http:", "https:")
         member.start(f"m={member.peer_url}", options=options)
 
-        def told() -> bool:
-            with pytest.raises(GatewayError) as raised:
-                Finder().find([member.client_url])
-            return remedy in str(raised.value)
+        def serves() -> bool:
+            try:
+                GrpcGateway(member.client_url, PATIENCE, who=who).confirm_quorum()
+            except GatewayError:
+                return False
+            return True
 
-        until(told, "the remedy is named")
+        until(serves, "it serves")
+        yield member
+
+
+def new_ca(folder: Path, name: str) -> Authority:
+    """Writes `name`.crt and `name`.key."""
+    issued = new_authority(time.time() - DAY, time.time() + DAY)
+    (folder / f"{name}.crt").write_bytes(issued.certificate)
+    (folder / f"{name}.key").write_bytes(issued.key)
+    return Authority.read(f"{folder}/{name}.crt", f"{folder}/{name}.key")
+
+
+def old_tls(folder: Path) -> tuple[tuple[str, ...], Who]:
+    """etcd's options for TLS with the CA old.crt, and a client with the common name root."""
+    contents = serving(of_application("root", time.time(), DAY, as_user=True), ["127.0.0.1"])
+    issued = new_ca(folder, "old").issue(contents)
+    (folder / "root.crt").write_bytes(issued.certificate)
+    (folder / "root.key").write_bytes(issued.key)
+    files = {"trusted-ca": "old.crt", "cert": "root.crt", "key": "root.key"}
+    options = [f"{flag}-file={folder / name}" for flag, name in files.items()]
+    both = (f"--{peer}{one}" for peer in ("", "peer-") for one in (*options, "client-cert-auth"))
+    return tuple(both), of_files(*(str(folder / name) for name in files.values()))
+
+
+def found(member: EtcdProcess, finder: Finder | None = None) -> FoundMember:
+    [one] = (finder or Finder(PATIENCE)).find([member.client_url]).members
+    return one
+
+
+@pytest.mark.parametrize(
+    ("version", "option"),
+    [(VERSIONS[0], NO_GATEWAY), (VERSIONS[-1], "--listen-client-http-urls={}")],
+    ids=["switched off", "at another port"],
+)
+def test_an_external_member_needs_no_json_gateway(
+    tmp_path: Path, version: str, option: str
+) -> None:
+    option = option.format(f"http://127.0.0.1:{free_port()}")
+    with old_member(tmp_path, version, option) as member:
+        one = found(member)
+        assert (one.name, one.peer_urls) == ("m", (member.peer_url,))
+        assert one.health is not None
+        assert (one.health.version, one.health.leader) == (version, one.id)
+
+        events: list[object] = []
+        limits = {f"{kind}_timeout": PATIENCE for kind in ("probe", "progress", "change")}
+        port = EtcdAdapter(events.append, **limits)
+        at = {"client_url": member.client_url, "outside": True}
+
+        def outcome(command: c.Command) -> object:
+            events.clear()
+            port.submit(command)
+            return until(lambda: events, "the command has ended")[0]
+
+        try:
+            assert isinstance(outcome(c.ProbeMember(member="m", **at)), e.MemberProbed)
+            peer_url = f"http://127.0.0.1:{free_port()}"
+            add = c.AddLearner(member="new", peer_url=peer_url, **at)
+            assert isinstance(outcome(add), CommandDone)
+            listed = outcome(c.ListMembers(**at))
+            assert isinstance(listed, e.MembersListed)
+            learner = listed.members.at(peer_url)
+            assert learner is not None
+            assert learner.learner
+            refused = outcome(c.PromoteLearner(member="new", id=learner.id, **at))
+            assert "etcdserver: can only promote a learner member which is in sync" in str(refused)
+            remove = c.RemoveMember(member="new", id=learner.id, **at)
+            assert isinstance(outcome(remove), CommandDone)
+        finally:
+            port.close()
+
+
+def test_maintenance_over_grpc(tmp_path: Path) -> None:
+    with old_member(tmp_path, VERSIONS[0], NO_GATEWAY) as member:
+        gateway = GrpcGateway(member.client_url, PATIENCE)
+        etcdctl(member.version, member.client_url, "put", "key", "value")
+        assert gateway.count_keys() == 1
+        health = gateway.status()
+        gateway.compact(health.revision)
+        gateway.defragment()
+        gateway.move_leader(health.member_id)
+        alarm = Alarm(health.member_id, "NOSPACE")
+        assert stop_writes(gateway, alarm).alarms == (alarm,)
+        allow_writes(gateway, alarm)
+        assert gateway.status().alarms == ()
+        with pytest.raises(GatewayError, match=r"^etcdserver: member not found$") as raised:
+            gateway.remove_member("1" * 16)
+        assert raised.value.outcome is Outcome.REFUSED
+    with pytest.raises(GatewayError, match="connection refused") as raised:
+        gateway.status()
+    assert raised.value.outcome is Outcome.UNREACHABLE
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_certificate_with_a_common_name(tmp_path: Path, version: str) -> None:
+    """It is accepted, but new members will need the password, too."""
+    options, who = old_tls(tmp_path)
+    with old_member(tmp_path, version, *options, "--bcrypt-cost=4", who=who) as member:
+        finder, urls = Finder(PATIENCE, who=who), [member.client_url]
+        assert finder.find(urls).refusal == ""
+        with pytest.raises(GatewayError, match="give https://"):
+            finder.find([member.client_url.replace("https:", "http:")])
+        files = {"cacert": "old.crt", "cert": "root.crt", "key": "root.key"}
+        flags = (f"--{flag}={tmp_path / name}" for flag, name in files.items())
+        enable_users(version, member.client_url, "root:secret", *flags)
+        assert "user name is empty" in finder.find(urls).refusal
+        wrong = evolve(finder, user=EtcdUser(lambda: ("root", "wrong")))
+        assert "etcdserver: authentication failed" in wrong.find(urls).refusal
+        cluster = evolve(finder, user=EtcdUser(lambda: ("root", "secret"))).find(urls)
+        assert cluster.refusal == ""
+        assert cluster.leader == cluster.members[0].id

@@ -1,0 +1,150 @@
+"""The calls of `Gateway`, sent over gRPC as etcdctl sends them.
+
+An external member's JSON gateway may be off, may listen on another port, or may reject the client
+certificate.  So requests and answers are translated here instead.
+"""
+
+from __future__ import annotations
+
+import base64
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from attrs import frozen
+
+from etcdmesos.adapters.etcd.gateway import Gateway, error_of_etcd
+from etcdmesos.adapters.etcd.grpc_call import (
+    NOT_GRPC,
+    Message,
+    NoConnection,
+    Rejected,
+    StreamFailed,
+    encoded,
+    messages,
+)
+from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within
+
+Fields = Mapping[str, tuple[int, Any]]
+"""By JSON name, a field's number in rpc.proto and its type: int, bool, str, bytes, the names of an
+enum as a tuple, the Fields of a message, or a list of one type if the field is repeated."""
+
+_HEADER: Fields = {
+    "header": (1, {"cluster_id": (1, int), "member_id": (2, int), "revision": (3, int)})
+}
+_MEMBER: Fields = {
+    "ID": (1, int),
+    "name": (2, str),
+    "peerURLs": (3, [str]),
+    "clientURLs": (4, [str]),
+    "isLearner": (5, bool),
+}
+_STATUS: Fields = {
+    "version": (2, str),
+    "dbSize": (3, int),
+    "leader": (4, int),
+    "raftIndex": (5, int),
+    "raftTerm": (6, int),
+    "raftAppliedIndex": (7, int),
+    "errors": (8, [str]),
+    "dbSizeInUse": (9, int),
+    "isLearner": (10, bool),
+}
+_ALARM: Fields = {
+    "action": (1, ("GET", "ACTIVATE", "DEACTIVATE")),
+    "memberID": (2, int),
+    "alarm": (3, ("NONE", "NOSPACE", "CORRUPT")),
+}
+_RANGE: Fields = {"key": (1, bytes), "range_end": (2, bytes), "countOnly": (9, bool)}
+
+_CALLS: Mapping[str, tuple[str, Fields, Fields]] = {
+    "/v3/auth/authenticate": (
+        "Auth/Authenticate",
+        {"name": (1, str), "password": (2, str)},
+        {"token": (2, str)},
+    ),
+    "/v3/auth/role/add": ("Auth/RoleAdd", {"name": (1, str)}, {}),
+    "/v3/auth/role/delete": ("Auth/RoleDelete", {"role": (1, str)}, {}),
+    "/v3/cluster/member/add": (
+        "Cluster/MemberAdd",
+        {"peerURLs": (1, [str]), "isLearner": (2, bool)},
+        {"member": (2, _MEMBER)},
+    ),
+    "/v3/cluster/member/list": (
+        "Cluster/MemberList",
+        {"linearizable": (1, bool)},
+        {"members": (2, [_MEMBER])},
+    ),
+    "/v3/cluster/member/promote": ("Cluster/MemberPromote", {"ID": (1, int)}, {}),
+    "/v3/cluster/member/remove": ("Cluster/MemberRemove", {"ID": (1, int)}, {}),
+    "/v3/kv/compaction": ("KV/Compact", {"revision": (1, int), "physical": (2, bool)}, {}),
+    "/v3/kv/range": ("KV/Range", _RANGE, {"count": (4, int)}),
+    "/v3/maintenance/alarm": ("Maintenance/Alarm", _ALARM, {}),
+    "/v3/maintenance/defragment": ("Maintenance/Defragment", {}, {}),
+    "/v3/maintenance/status": ("Maintenance/Status", {}, _STATUS),
+    "/v3/maintenance/transfer-leadership": ("Maintenance/MoveLeader", {"targetID": (1, int)}, {}),
+}
+"""By JSON path: the gRPC method, the fields of its request, and those of its answer."""
+
+
+@frozen
+class GrpcGateway(Gateway):
+    """A Gateway that does not need etcd's JSON gateway.  `call` takes the paths in _CALLS only."""
+
+    def _ask(self, path: str, request: Any, within: Within, token: str) -> dict[str, Any]:
+        method, asked, answered = _CALLS[path]
+        seconds = round(within.until - time.monotonic(), 2)
+        if seconds <= 0:
+            raise GatewayError(Outcome.UNREACHABLE, f"no answer within {within.seconds:g} s")
+        try:
+            sent = messages(
+                self.client_url,
+                f"/etcdserverpb.{method}",
+                _request(request, asked),
+                idle_seconds=seconds,
+                seconds=seconds,
+                user_token=token,
+                who=self.who,
+            )
+            return _answer(Message(b"".join(sent)), {**_HEADER, **answered})
+        except Rejected as error:
+            raise error_of_etcd(error.code, error.said) from error
+        except NoConnection as error:
+            raise GatewayError(Outcome.UNREACHABLE, str(error)) from error
+        except StreamFailed as error:
+            outcome = Outcome.NOT_ETCD if str(error) == NOT_GRPC else Outcome.UNKNOWN
+            raise GatewayError(outcome, str(error)) from error
+
+
+def _request(request: Mapping[str, Any], fields: Fields) -> bytes:
+    parts = []
+    for name, given in request.items():
+        number, kind = fields[name]
+        kind, values = (kind[0], given) if isinstance(kind, list) else (kind, [given])
+        parts += [encoded({number: _on_the_wire(value, kind)}) for value in values]
+    return b"".join(parts)
+
+
+def _on_the_wire(value: Any, kind: Any) -> int | bytes:
+    if kind is str:
+        return str(value).encode()
+    if kind is bytes:
+        return base64.b64decode(value)
+    return kind.index(value) if isinstance(kind, tuple) else int(value)
+
+
+def _answer(message: Message, fields: Fields) -> dict[str, Any]:
+    """Raises StreamFailed."""
+    answer: dict[str, Any] = {}
+    for name, (number, kind) in fields.items():
+        if kind in (int, bool):
+            answer[name] = kind(message.number(number))
+        elif isinstance(kind, list):
+            answer[name] = [_decoded(data, kind[0]) for data in message.texts(number)]
+        else:
+            answer[name] = _decoded(message.text(number), kind)
+    return answer
+
+
+def _decoded(data: bytes, kind: Any) -> Any:
+    return data.decode(errors="replace") if kind is str else _answer(Message(data), kind)
