@@ -12,6 +12,7 @@ from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.moving.adoption import objections, remarks, steps
+from etcdmesos.cluster.moving.losses import ACCEPTABLE
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.status.ignored_flags import deferred_by_adoption
 from etcdmesos.errors import BadUsage
@@ -33,11 +34,20 @@ def _client_urls(text: str) -> str:
     return ",".join(urls)
 
 
+def _acceptable(text: str) -> str:
+    """`text`, if it names blockers that can be accepted.  Raises ValueError."""
+    if text and not set(text.split(",")) <= set(ACCEPTABLE):
+        raise ValueError(f"must be one or more of {', '.join(ACCEPTABLE)}, comma separated")
+    return text
+
+
 FLAGS = (
     f.Flag("adopt", _client_urls, "", "at the first start: take in the living cluster that serves "
            "at these client URLs, comma separated"),
     f.Flag("adopt-dry-run", f.boolean, False, "only print what -adopt would do, and what stands in "
            "the way; exit status 1 if something does"),
+    f.Flag("adopt-accept", _acceptable, "", "adopt despite these blockers, comma separated: quota "
+           "(new members get a smaller one), v2 (keys of the v2 API are lost)"),
     f.Flag("adopt-ca-file", f.text, "", "authority of its members' certificates for clients",
            unset="that of -ca-cert-file"),
     f.Flag("adopt-cert-file", f.text, "", "client certificate for them", unset="one of "
@@ -51,6 +61,8 @@ def client_urls(values: Mapping[str, Any]) -> tuple[str, ...]:
     urls = tuple(filter(None, values["adopt"].split(",")))
     if values["adopt_dry_run"] and not urls:
         raise BadUsage("-adopt-dry-run needs -adopt, the cluster's client URLs")
+    if values["adopt_accept"] and not urls:
+        raise BadUsage("-adopt-accept needs -adopt, the cluster's client URLs")
     if urls and values["restore_from"]:
         raise BadUsage("-adopt and -restore-from: a cluster can't begin in both ways")
     secure = any(url.startswith("https:") for url in urls)
@@ -58,6 +70,11 @@ def client_urls(values: Mapping[str, Any]) -> tuple[str, ...]:
         raise BadUsage("-adopt has https:// URLs, which need -adopt-ca-file or -ca-cert-file")
     files_for(values, "adopt")
     return urls
+
+
+def accepted(values: Mapping[str, Any]) -> tuple[str, ...]:
+    """The blockers that -adopt-accept names."""
+    return tuple(filter(None, values["adopt_accept"].split(",")))
 
 
 def who_outside(values: Mapping[str, Any], who: Who | None) -> Who | None:
@@ -87,7 +104,7 @@ def dry_run(settings: Settings, user: EtcdUser | None, who: Who | None) -> int:
     objected = list(objections(Controller().start(settings), found, 0.0))
     for reason in objected:
         say(f"in the way: {reason}")
-    for line in remarks(found, settings.quota_bytes):
+    for line in remarks(found, settings):
         say(f"note: {line}")
     if objected:
         return 1

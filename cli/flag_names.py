@@ -11,6 +11,7 @@ OF_ANY_PROGRAM = (
     "admin-token-file",
     "admin-urls",
     "adopt",
+    "adopt-accept",
     "adopt-ca-file",
     "adopt-cert-file",
     "adopt-dry-run",

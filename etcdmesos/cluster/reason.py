@@ -201,6 +201,23 @@ class Code(enum.Enum):
         "its members run with {option}={theirs}, and new ones would with {given}: give "
         "-etcd-option={option}={theirs}"
     )
+    OUTSIDERS_TXN_OPS = (
+        "its members run with a max-txn-ops of {least} or more, and new ones would with {given}: "
+        "give their value with -etcd-option=max-txn-ops"
+    )
+    OUTSIDERS_QUOTA = (
+        "the quota would shrink from {theirs} to {quota}: raise quota-backend-bytes, and {limit} "
+        "to four times that, or give -adopt-accept=quota"
+    )
+    OUTSIDERS_V2_KEYS = (
+        "keys of the v2 API would be lost, as new members do not serve it: move them to the v3 "
+        "API and delete them, or give -adopt-accept=v2"
+    )
+    OUTSIDER_UNMEASURED = (
+        "the quota and the v2 keys of {member} cannot be read ({said}), as happens with "
+        "--listen-client-http-urls: check that {quota} is enough and that no client uses the v2 "
+        "API, then give -adopt-accept=quota,v2"
+    )
     MOVING_IN = "members here will take the place of {members}"
     TLS_NOT_ENFORCED = (
         "-ca-cert-file does not enforce TLS yet: the adopted cluster has none, so new members "

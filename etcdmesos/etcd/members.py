@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Iterable, Mapping
 from itertools import islice
 
@@ -117,6 +118,18 @@ class MemberList:
 # A living cluster as it was found at the addresses that the operator gave.
 
 
+MOST_TXN_OPS_MEASURED = 8000
+"""A larger --max-txn-ops is measured as this: the trial request must fit into one HTTP/2 frame."""
+
+
+class V2Api(enum.Enum):
+    """Whether a member serves the API of etcd 2."""
+
+    OFF = "off"
+    EMPTY = "empty"
+    IN_USE = "in use"
+
+
 @frozen(kw_only=True)
 class FoundMember:
     """One entry of its member list, and what that member says of itself."""
@@ -136,7 +149,12 @@ class FoundMember:
     peer_failure: str = field(default="", converter=cut)
     """Why nobody answered at its peer URLs; "" if somebody did."""
     options: Mapping[str, str] = {}
-    """Those that it was started with, by name, as far as it tells them."""
+    """Those that it was started with, by name, as far as it tells them or they can be measured."""
+    quota: int = 0
+    """Its effective quota in bytes; negative if it has none, 0 if that is unknown."""
+    v2: V2Api = V2Api.OFF
+    unmeasured: str = field(default="", converter=cut)
+    """Why `quota` and `v2` could not be read; "" if they could."""
 
 
 @frozen(kw_only=True)
@@ -162,6 +180,12 @@ class FoundCluster:
     def option(self, name: str) -> str:
         """What its members were started with; "" if they do not tell it, or have the default."""
         return next((one.options[name] for one in self.members if name in one.options), "")
+
+    @property
+    def quota(self) -> int:
+        """The smallest quota, which limits all members; negative for none, 0 if it is unknown."""
+        quotas = [one.quota for one in self.members]
+        return min((quota for quota in quotas if quota > 0), default=min(quotas, default=0))
 
     @property
     def tells_options(self) -> bool:

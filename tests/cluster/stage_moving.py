@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from attrs import evolve
 
 from etcdmesos.cluster.moving.stages import dry_run_of_move_out
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.moving import command_line
-from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember
+from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember, V2Api
 from etcdmesos.statemachine.step import Event
 from tests.cluster import make, short
 from tests.cluster.stage_etcd import Etcd
@@ -72,19 +74,24 @@ class MovingDirectives:
 
     def do_outside(self, *words: str) -> None:
         """The cluster that -adopt names is looked at: `outside a b c`, of which the first leads;
-        `silent=b`, `learner=b`, `runs=3.4.23`, `token=t` with authentication,
-        `election-timeout=5000`."""
+        `silent=b`, `learner=b`, `runs=3.4.23`, `election-timeout=5000`; what was measured:
+        `quota=BYTES`, `v2=in_use`, `unmeasured=WHY`; `token=t` with authentication."""
         names = [word for word in words if "=" not in word]
         options = dict(word.split("=", 1) for word in words if "=" in word)
         silent, learner = options.pop("silent", ""), options.pop("learner", "")
         runs, token = options.pop("runs", "3.5.30"), options.pop("token", "")
+        measured: dict[str, Any] = {
+            "quota": int(options.pop("quota", 0)),
+            "v2": V2Api[options.pop("v2", "off").upper()],
+            "unmeasured": options.pop("unmeasured", ""),
+        }
         self.etcd = Etcd(
             up=tuple(name for name in names if name != silent),
             options={"leader": names[0], "runs": runs, "token": token},
             members=tuple(evolve(listed(name), learner=name == learner) for name in names),
         )
         members = tuple(
-            evolve(found(entry, names[0], runs), options=options)
+            evolve(found(entry, names[0], runs), options=options, **measured)
             if entry.name != silent
             else evolve(found(entry), client_url="", health=None, failure="connection refused")
             for entry in self.etcd.members

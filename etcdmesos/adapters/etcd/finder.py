@@ -18,7 +18,14 @@ from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_call import CUT, NOT_GRPC
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
-from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within, options_told_to_all
+from etcdmesos.adapters.etcd.http import (
+    GatewayError,
+    Outcome,
+    Within,
+    options_told_to_all,
+    v2_told_to_all,
+)
+from etcdmesos.adapters.etcd.limits import Limits
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.errors import NO_USER
 from etcdmesos.etcd.members import (
@@ -32,6 +39,8 @@ from etcdmesos.etcd.members import (
 
 if TYPE_CHECKING:
     from etcdmesos.adapters.etcd.user import EtcdUser
+
+_NO_METRICS = "/metrics lacks etcd_server_quota_backend_bytes"
 
 
 @frozen
@@ -125,13 +134,29 @@ class Finder:
         for url in [known[entry.id]] if entry.id in known else entry.client_urls:
             answer = self._status(url)
             if isinstance(answer, MemberHealth) and answer.member_id == entry.id:
-                member = evolve(member, health=answer, client_url=url, options=self._options(url))
+                member = self._measured(evolve(member, health=answer, client_url=url))
                 break
             another = "another member answers there"
             failure = f"{url}: {answer if isinstance(answer, GatewayError) else another}"
         else:
             member = evolve(member, failure=failure)
         return evolve(member, peer_failure=self._peers(entry.peer_urls))
+
+    def _measured(self, member: FoundMember) -> FoundMember:
+        """`member`, which has answered, with the values that are in effect there."""
+        assert member.health is not None
+        url = member.client_url
+        try:
+            quota = self._gateway(url).quota()
+            v2 = v2_told_to_all(url, Within.of(self.timeout), self.who)
+        except GatewayError as error:
+            member = evolve(member, unmeasured=str(error))
+        else:
+            member = evolve(member, quota=quota, v2=v2, unmeasured="" if quota else _NO_METRICS)
+        # Beyond the quota, even a rejected transaction makes etcd raise its alarm.
+        full = 0 < member.quota <= member.health.db_size
+        limits = {} if full else Limits(url, self.timeout, self.who).as_options()
+        return evolve(member, options={**limits, **self._options(url)})
 
     def _options(self, url: str) -> Mapping[str, str]:
         """It tells them to whoever may ask at all."""

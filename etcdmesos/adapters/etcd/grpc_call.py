@@ -70,11 +70,12 @@ def messages(
     seconds: float,
     user_token: str = "",
     who: Who | None = None,
+    announced: int | None = None,
 ) -> Generator[bytes, None, None]:
     """The messages that answer `request`, a protobuf message, until etcd says that it was all.
 
-    `idle_seconds` is how long etcd may send nothing, `seconds` how long all may take.  Raises
-    BadUsage for an address that is none, and StreamFailed.
+    `idle_seconds` is how long etcd may send nothing, `seconds` how long all may take.  `announced`
+    replaces the request's length.  Raises BadUsage for an address that is none, and StreamFailed.
     """
     deadline = time.monotonic() + seconds
     try:
@@ -85,7 +86,7 @@ def messages(
         raise NoConnection(reason_of(error)) from error
     with connection:
         try:
-            http2 = begin(connection, client_url, method, request, user_token)
+            http2 = begin(connection, client_url, method, request, user_token, announced)
             yield from _messages(connection, http2, deadline)
         except TimeoutError as error:
             if time.monotonic() > deadline:
@@ -124,7 +125,12 @@ def _secured(connection: socket.socket, host: str, who: Who | None) -> socket.so
 
 
 def begin(
-    connection: socket.socket, client_url: str, method: str, request: bytes, user_token: str
+    connection: socket.socket,
+    client_url: str,
+    method: str,
+    request: bytes,
+    user_token: str,
+    announced: int | None = None,
 ) -> H2Connection:
     """Send the request as the connection's only stream.  Raises OSError."""
     # Not at the top: an executor starts without it.
@@ -152,7 +158,7 @@ def begin(
         *([("token", user_token)] if user_token else []),
     ]
     http2.send_headers(STREAM, headers)
-    http2.send_data(STREAM, _PREFIX.pack(0, len(request)) + request, end_stream=True)
+    http2.send_data(STREAM, _PREFIX.pack(0, announced or len(request)) + request, end_stream=True)
     connection.sendall(http2.data_to_send())
     return http2
 

@@ -19,7 +19,15 @@ from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.http.client import BadAnswer, Limits, NotConnected, RequestFailed, request
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.errors import lacks_access
-from etcdmesos.etcd.members import UNKNOWN, Alarm, Fsyncs, ListedMember, MemberHealth, MemberList
+from etcdmesos.etcd.members import (
+    UNKNOWN,
+    Alarm,
+    Fsyncs,
+    ListedMember,
+    MemberHealth,
+    MemberList,
+    V2Api,
+)
 from etcdmesos.foreign_text import cut
 
 ANSWER_BYTES_MAX = 8 * 1024 * 1024
@@ -249,6 +257,19 @@ def quota_told_to_all(client_url: str, within: Within, who: Who | None = None) -
     """
     metrics, _ = _metrics(ask(client_url, "/metrics", within, who=who).body)
     return metrics.get("etcd_server_quota_backend_bytes", 0)
+
+
+def v2_told_to_all(client_url: str, within: Within, who: Who | None = None) -> V2Api:
+    """Whether this member serves the v2 API, and keys in it.  Raises GatewayError."""
+    answer = ask(client_url, "/v2/keys/", within, who=who)
+    if answer.status == 404:
+        return V2Api.OFF
+    if answer.status in (401, 403):
+        return V2Api.IN_USE  # it has users of its own
+    try:
+        return V2Api.IN_USE if json.loads(answer.body)["node"].get("nodes") else V2Api.EMPTY
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise GatewayError(Outcome.NOT_ETCD, f"/v2/keys: HTTP status {answer.status}") from error
 
 
 def fsyncs_told_to_all(client_url: str, within: Within, who: Who | None = None) -> Fsyncs:

@@ -10,6 +10,7 @@ from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.reseed.members import in_reach
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.launch import message
 from etcdmesos.etcd.versions import Version, dotted, numbers
 from etcdmesos.protocol.orders import CheckLog, CheckV2Store
@@ -37,7 +38,7 @@ def too_small(model: Model) -> Reason | None:
             continue
         if not any(alarm.kind == NOSPACE for alarm in latest.alarms):
             sizes = {"quota": mebibytes(quota), "size": mebibytes(latest.db_size)}
-            limit = _limit(model)
+            limit = quota_limit(model.settings)
             return Reason(Code.QUOTA_TOO_SMALL, member=member.name, limit=limit, **sizes)
     return None
 
@@ -48,12 +49,12 @@ def too_small_for(model: Model, backup: str, octets: int) -> Reason | None:
     if octets <= quota * FULL:
         return None
     sizes = {"quota": mebibytes(quota), "size": mebibytes(octets)}
-    return Reason(Code.BACKUP_TOO_LARGE, backup=backup, limit=_limit(model), **sizes)
+    return Reason(Code.BACKUP_TOO_LARGE, backup=backup, limit=quota_limit(model.settings), **sizes)
 
 
-def _limit(model: Model) -> str:
+def quota_limit(settings: Settings) -> str:
     """The flag that bounds the quota: it is at most a quarter of the disk that the data is on."""
-    return "-sandbox-disk-limit" if model.settings.volumes is None else "-volume-size"
+    return "-sandbox-disk-limit" if settings.volumes is None else "-volume-size"
 
 
 # Can a member with this scheduler's version of etcd join those that run?

@@ -13,6 +13,7 @@ from etcdmesos.cluster.membership.departure import LARGEST
 from etcdmesos.cluster.membership.mixed_versions import would_mix
 from etcdmesos.cluster.membership.newcomers import barred, running
 from etcdmesos.cluster.moving.decisions import MOVE, Adopted, named, taken_in
+from etcdmesos.cluster.moving.losses import losses, tolerated
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.origin import awaits, obstacle
 from etcdmesos.cluster.state.commands import Command, FindOutsiders
@@ -22,7 +23,13 @@ from etcdmesos.cluster.state.record import Origin
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.views import AdoptionView
 from etcdmesos.cluster.tasks.launch import etcd_options
-from etcdmesos.etcd.members import FoundCluster, FoundMember, addresses, is_local
+from etcdmesos.etcd.members import (
+    MOST_TXN_OPS_MEASURED,
+    FoundCluster,
+    FoundMember,
+    addresses,
+    is_local,
+)
 from etcdmesos.etcd.versions import numbers
 from etcdmesos.statemachine.context import SOON, event_of
 
@@ -81,6 +88,7 @@ def objections(model: Model, found: FoundCluster, now: float) -> Iterator[Reason
     if troubles:
         return
     yield from _of_options(model, found)
+    yield from losses(found, settings)
     if settings.tls is None and any(
         url.startswith("https:") for one in found.members for url in one.peer_urls
     ):
@@ -128,11 +136,14 @@ def _of_options(model: Model, found: FoundCluster) -> Iterator[Reason]:
         default = SAME_FOR_ALL.get(name, "")
         given = ours.get(name) or default
         theirs = found.option(name) or (default if found.tells_options else given)
-        if theirs != given:
+        if (name, theirs) == ("max-txn-ops", str(MOST_TXN_OPS_MEASURED)):
+            if not given.isdecimal() or int(given) < MOST_TXN_OPS_MEASURED:
+                yield Reason(Code.OUTSIDERS_TXN_OPS, least=MOST_TXN_OPS_MEASURED, given=given)
+        elif theirs != given:
             yield Reason(Code.OUTSIDERS_OPTION, option=name, theirs=theirs, given=given)
 
 
-def remarks(found: FoundCluster, quota: int) -> Iterator[str]:
+def remarks(found: FoundCluster, settings: Settings) -> Iterator[str]:
     """What does not stand in the way, but should be known."""
     for name, one in named(found.members).items():
         if one.peer_failure:
@@ -140,20 +151,14 @@ def remarks(found: FoundCluster, quota: int) -> Iterator[str]:
                 f"{name} does not answer this machine at its peer URL, where members here have to "
                 f"reach it: {one.peer_failure}"
             )
-    theirs = found.option("quota-backend-bytes")
-    if theirs.isdigit() and int(theirs) > quota:
-        yield (
-            f"members outside have a quota of {theirs} bytes, and new ones one of {quota}: "
-            "-etcd-option=quota-backend-bytes"
-        )
+    yield from tolerated(found, settings)
     if not found.tells_options:
+        unknown = ", ".join(name for name in SAME_FOR_ALL if not found.option(name))
         yield (
-            "members outside have their options from the environment or a file, where nobody sees "
-            f"them: give new ones the same {', '.join(SAME_FOR_ALL)} by -etcd-option, and "
+            "the old members have their options from the environment or a file, and some cannot be "
+            f"measured: give new members the same {unknown} with -etcd-option, and the same "
             "-auto-compaction-retention, or history is kept for ever"
         )
-    if found.option("enable-v2") == "true":
-        yield "members outside serve the API of etcd 2, which members here do not"
 
 
 def steps(found: FoundCluster) -> Iterator[str]:

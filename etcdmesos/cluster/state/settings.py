@@ -218,6 +218,8 @@ class Settings:
     """False if this is only the default, which must not resize an existing cluster."""
     adopt: tuple[str, ...] = ()
     """Client URLs of a living cluster that is to be taken in; (): the cluster begins here."""
+    adopt_accept: tuple[str, ...] = ()
+    """Blockers of the adoption that the operator accepts: some of `moving.losses.ACCEPTABLE`."""
     run_mode: RunMode = RunMode.RUN
     etcd_options: tuple[str, ...] = ()
     """Options for etcd, each as `--name=value`."""

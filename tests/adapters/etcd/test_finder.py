@@ -1,6 +1,7 @@
 """A cluster that is to be adopted is examined, configured as people run theirs."""
 
 import time
+import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -19,7 +20,7 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.certificates.contents import DAY, of_application, serving
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.etcd.members import Alarm, FoundMember
+from etcdmesos.etcd.members import MOST_TXN_OPS_MEASURED, Alarm, FoundMember, V2Api
 from etcdmesos.statemachine.step import CommandDone
 from tests.free_ports import free_port
 from tests.real_etcd import PATIENCE, VERSIONS, EtcdProcess, enable_users, etcd_cluster, etcdctl
@@ -93,6 +94,8 @@ def test_an_external_member_needs_no_json_gateway(
         assert (one.name, one.peer_urls) == ("m", (member.peer_url,))
         assert one.health is not None
         assert (one.health.version, one.health.leader) == (version, one.id)
+        assert bool(one.unmeasured) == (option != NO_GATEWAY)
+        assert one.options["max-txn-ops"] == "128"
 
         events: list[object] = []
         limits = {f"{kind}_timeout": PATIENCE for kind in ("probe", "progress", "change")}
@@ -120,6 +123,27 @@ def test_an_external_member_needs_no_json_gateway(
             assert isinstance(outcome(remove), CommandDone)
         finally:
             port.close()
+
+
+@pytest.mark.parametrize(
+    ("version", "quota", "operations"), [(VERSIONS[0], 8 << 30, 1000), (VERSIONS[-1], -1, 50_000)]
+)
+def test_options_from_the_environment_are_measured(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: str, quota: int, operations: int
+) -> None:
+    monkeypatch.setenv("ETCD_ENABLE_V2", "true")
+    monkeypatch.setenv("ETCD_QUOTA_BACKEND_BYTES", str(quota))
+    monkeypatch.setenv("ETCD_MAX_TXN_OPS", str(operations))
+    monkeypatch.setenv("ETCD_MAX_REQUEST_BYTES", "5000000")
+    with old_member(tmp_path, version) as member:
+        one = found(member)
+        assert (one.quota, one.v2, one.unmeasured) == (quota, V2Api.EMPTY, "")
+        assert one.options["max-request-bytes"] == "5000000"
+        assert one.options["max-txn-ops"] == str(min(operations, MOST_TXN_OPS_MEASURED))
+        assert member.status().revision == 1
+        put = urllib.request.Request(f"{member.client_url}/v2/keys/a?value=b", method="PUT")
+        urllib.request.urlopen(put, timeout=PATIENCE).close()
+        assert found(member).v2 is V2Api.IN_USE
 
 
 def test_maintenance_over_grpc(tmp_path: Path) -> None:
@@ -150,6 +174,9 @@ def test_a_certificate_with_a_common_name(tmp_path: Path, version: str) -> None:
     with old_member(tmp_path, version, *options, "--bcrypt-cost=4", who=who) as member:
         finder, urls = Finder(PATIENCE, who=who), [member.client_url]
         assert finder.find(urls).refusal == ""
+        one = found(member, finder)
+        assert (one.quota, one.v2, one.unmeasured) == (2 << 30, V2Api.OFF, "")
+        assert one.options["max-request-bytes"] == "1572864"
         with pytest.raises(GatewayError, match="give https://"):
             finder.find([member.client_url.replace("https:", "http:")])
         files = {"cacert": "old.crt", "cert": "root.crt", "key": "root.key"}
