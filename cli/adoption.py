@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import evolve
 
-from etcdmesos.adapters.certificates.identity import Identity, Who, of_files
+from etcdmesos.adapters.certificates.identity import Identity, TrialMember, Who, of_files
 from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.cluster.controller import Controller
@@ -47,7 +47,8 @@ FLAGS = (
     f.Flag("adopt-dry-run", f.boolean, False, "only print what -adopt would do, and what stands in "
            "the way; exit status 1 if something does"),
     f.Flag("adopt-accept", _acceptable, "", "adopt despite these blockers, comma separated: quota "
-           "(new members get a smaller one), v2 (keys of the v2 API are lost)"),
+           "(new members get a smaller one), v2 (keys of the v2 API are lost), peers (the "
+           "trial handshake with an old member fails)"),
     f.Flag("adopt-ca-file", f.text, "", "authority of its members' certificates for clients",
            unset="that of -ca-cert-file"),
     f.Flag("adopt-cert-file", f.text, "", "client certificate for them", unset="one of "
@@ -94,18 +95,29 @@ def who_outside(values: Mapping[str, Any], who: Who | None) -> Who | None:
     return outside
 
 
-def dry_run(settings: Settings, user: EtcdUser | None, who: Who | None) -> int:
+def trial(values: Mapping[str, Any]) -> TrialMember | None:
+    """Makes certificates such as new members get; None without a CA."""
+    if values["authority"] is None:
+        return None
+    from etcdmesos.adapters.certificates.authority import trial_member
+
+    return trial_member(values["authority"], values["framework_name"])
+
+
+def dry_run(
+    settings: Settings, user: EtcdUser | None, who: Who | None, trial: TrialMember | None
+) -> int:
     """Print what taking in the cluster would do; returns the exit status."""
     try:
-        found = Finder(user=user, who=who).find(settings.adopt)
+        found = Finder(user=user, who=who, trial=trial).find(settings.adopt)
     except GatewayError as error:
         say(f"nothing would be done: the cluster does not answer: {error}")
         return 1
+    for line in remarks(found, settings):
+        say(f"note: {line}")
     objected = list(objections(Controller().start(settings), found, 0.0))
     for reason in objected:
         say(f"in the way: {reason}")
-    for line in remarks(found, settings):
-        say(f"note: {line}")
     if objected:
         return 1
     for reason in deferred_by_adoption(Controller().start(settings), found):

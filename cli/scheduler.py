@@ -209,7 +209,7 @@ def _dry_run_of_adoption(values: dict[str, Any], files: dict[str, Path], address
     artifacts = Artifacts(executor_uri=here, etcd_uri=here, etcd_sha256="", etcd_version=version)
     settings = scheduler_settings.settings(values, artifacts)
     who = adoption.who_outside(values, _identity(values, values["authority"]))
-    return adoption.dry_run(settings, _etcd_user(values), who)
+    return adoption.dry_run(settings, _etcd_user(values), who, adoption.trial(values))
 
 
 def _run_controller(
@@ -374,9 +374,8 @@ def _attach_ports(
         "who_outside": adoption.who_outside(values, who),
     }
     timeout = values["probe_timeout_seconds"]
-    runtime.attach(
-        EtcdAdapter(runtime.post, probe_timeout=timeout, progress_timeout=timeout, **whose)
-    )
+    timeouts = {"probe_timeout": timeout, "progress_timeout": timeout}
+    runtime.attach(EtcdAdapter(runtime.post, trial=adoption.trial(values), **timeouts, **whose))
     runtime.attach(EtcdMaintenance(runtime.post, **whose))
     runtime.attach(EtcdHashing(runtime.post, **whose))
     return watcher(**whose)

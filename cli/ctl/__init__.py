@@ -156,7 +156,7 @@ COMMANDS = (
                 f.Flag("reason", f.text, "", "why; status shows it, and a second pause keeps it"),
                 WAIT,
             )),
-    Command("resume", _OPERATIONS, "end the pause"),
+    Command("resume", _OPERATIONS, "end the pause, or continue an adoption that has stopped"),
     Command("replace", _OPERATIONS, "add a new member, then remove this one, which may be healthy",
             ("name",),
             (f.Flag("undo", f.boolean, False, "keep the member after all"), WAIT),

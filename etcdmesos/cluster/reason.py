@@ -201,6 +201,16 @@ class Code(enum.Enum):
         "its members run with {option}={theirs}, and new ones would with {given}: give "
         "-etcd-option={option}={theirs}"
     )
+    OUTSIDER_REFUSES_PEERS = (
+        "a handshake with {member} fails with a certificate such as new members get ({said}): "
+        "-ca-cert-file and its --peer-trusted-ca-file must have both CAs, and it must run without "
+        "--peer-cert-allowed-cn and --peer-cert-allowed-hostname"
+    )
+    ADOPTION_STOPPED = (
+        "the adoption has stopped, as {failures} new members in a row failed to join[ ({because})]"
+        ": check etcd-mesos-ctl logs, the old members' logs, and that old members and agents reach "
+        "each other's peer ports; then run etcd-mesos-ctl resume"
+    )
     OUTSIDERS_TXN_OPS = (
         "its members run with a max-txn-ops of {least} or more, and new ones would with {given}: "
         "give their value with -etcd-option=max-txn-ops"

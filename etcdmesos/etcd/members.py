@@ -148,6 +148,8 @@ class FoundMember:
     """Why it did not."""
     peer_failure: str = field(default="", converter=cut)
     """Why nobody answered at its peer URLs; "" if somebody did."""
+    peer_refusal: str = field(default="", converter=cut)
+    """Why a handshake there failed, with a certificate such as new members get."""
     options: Mapping[str, str] = {}
     """Those that it was started with, by name, as far as it tells them or they can be measured."""
     quota: int = 0

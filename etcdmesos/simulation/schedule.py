@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 
 from attrs import define, field, frozen
 
+from etcdmesos.cluster.moving.failures import stopped
 from etcdmesos.cluster.moving.members import halved, outsiders
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
@@ -137,6 +138,8 @@ def settle(world: World, within: float = SETTLES_WITHIN) -> None:
     world.heal()
     until = world.clock.now + within
     while world.clock.now < until:
+        if (model := world.scheduler.model) is not None and stopped(model) is not None:
+            world.operator.resume()
         if _at_rest(world):
             world.run(AT_REST_FOR)
             if _at_rest(world):

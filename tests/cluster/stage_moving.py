@@ -75,7 +75,8 @@ class MovingDirectives:
     def do_outside(self, *words: str) -> None:
         """The cluster that -adopt names is looked at: `outside a b c`, of which the first leads;
         `silent=b`, `learner=b`, `runs=3.4.23`, `election-timeout=5000`; what was measured:
-        `quota=BYTES`, `v2=in_use`, `unmeasured=WHY`; `token=t` with authentication."""
+        `quota=BYTES`, `v2=in_use`, `unmeasured=WHY`, `peer_refusal=WHY`; `token=t` with
+        authentication."""
         names = [word for word in words if "=" not in word]
         options = dict(word.split("=", 1) for word in words if "=" in word)
         silent, learner = options.pop("silent", ""), options.pop("learner", "")
@@ -84,6 +85,7 @@ class MovingDirectives:
             "quota": int(options.pop("quota", 0)),
             "v2": V2Api[options.pop("v2", "off").upper()],
             "unmeasured": options.pop("unmeasured", ""),
+            "peer_refusal": options.pop("peer_refusal", ""),
         }
         self.etcd = Etcd(
             up=tuple(name for name in names if name != silent),

@@ -11,7 +11,8 @@ from typing import Any
 from attrs import define, field
 
 from etcdmesos.adapters.certificates.identity import Who, of_files
-from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
+from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.etcd.members import secure_options
 from tests.end_to_end.killing import killed_at_each_step
@@ -48,7 +49,7 @@ class Elsewhere:
             )
 
     def begin(self, *names: str) -> list[str]:
-        """A new cluster of these; their client URLs."""
+        """A new cluster of these, without JSON gateways; their client URLs."""
         scheme = "https" if self.files[0] else "http"
         peers = {name: f"{scheme}://127.0.0.1:{free_port()}" for name in names}
         clients = {name: f"{scheme}://127.0.0.1:{free_port()}" for name in names}
@@ -57,6 +58,7 @@ class Elsewhere:
             served = [f"--{who}-client-urls={clients[name]}" for who in ("listen", "advertise")]
             heard = f"--initial-advertise-peer-urls={peers[name]}"
             more = [f"--listen-peer-urls={peers[name]}", heard, f"--initial-cluster={whole}"]
+            served.append("--enable-grpc-gateway=false")
             command = ["etcd", f"--name={name}", *served, *more, *self._secure(name)]
             self.start(name, " ".join(command))
         for url in clients.values():
@@ -101,7 +103,7 @@ class Elsewhere:
 
     def leader(self, url: str) -> str:
         try:
-            return Gateway(url, PATIENCE, who=self.who()).status().leader
+            return GrpcGateway(url, PATIENCE, who=self.who()).status().leader
         except GatewayError:
             return ""
 
@@ -113,7 +115,7 @@ class Elsewhere:
 
     def cluster_ids(self, urls: list[str]) -> set[str]:
         """Of those that serve there."""
-        return {Gateway(url, PATIENCE, who=self.who()).status().cluster_id for url in urls}
+        return {GrpcGateway(url, PATIENCE, who=self.who()).status().cluster_id for url in urls}
 
     def running(self, *names: str) -> list[str]:
         return [name for name in names if self.processes[name].poll() is None]

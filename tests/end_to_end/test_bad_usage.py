@@ -53,6 +53,8 @@ def refused(program: str, *arguments: str) -> str:
         ("etcd-option", "name=x", "-etcd-option=name=x"),
         ("etcd-option", "quota-backend-bytes=9999999999999", "quarter"),
         ("etcd-option", "enable-grpc-gateway=false", "enable-grpc-gateway"),
+        ("adopt-accept", "everything", "quota, v2, peers"),
+        ("adopt-accept", "quota", "needs -adopt"),
         ("sandbox-disk-limit", "-1", "-sandbox-disk-limit"),
         ("admin-port", "70000", "-admin-port"),
         ("zk-framework-persist", "relative/path", "-zk-framework-persist"),

@@ -21,8 +21,21 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from etcdmesos.adapters.certificates.identity import Identity, Who, certificates_in, check, key_in
-from etcdmesos.certificates.contents import CLOCKS_APART, RENEWED_AFTER, Contents, of_application
+from etcdmesos.adapters.certificates.identity import (
+    Identity,
+    TrialMember,
+    Who,
+    certificates_in,
+    check,
+    key_in,
+)
+from etcdmesos.certificates.contents import (
+    CLOCKS_APART,
+    RENEWED_AFTER,
+    Contents,
+    of_application,
+    of_member,
+)
 from etcdmesos.cluster.state.commands import SignCertificate
 from etcdmesos.cluster.state.events import CertificateSigned
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
@@ -338,11 +351,7 @@ class CertificatePort(Port):
             since=wanted.since + late,
             until=min(wanted.until + late, self._authority.until),
         )
-        # Members can do without their host names, but not without their address.  If this clock is
-        # wrong, who asks knows better.
-        with suppress(Unavailable):
-            contents = evolve(self._authority.fitting(contents), addresses=contents.addresses)
-            self._authority.try_out(contents)
+        contents = _for_a_member(self._authority, contents)
         certificate = self._authority.sign(command.public_key.encode(), contents)
         return CertificateSigned(
             task_id=command.task_id,
@@ -350,6 +359,32 @@ class CertificatePort(Port):
             authorities=self._authority.certificates.decode(),
             until=contents.until - late,
         )
+
+
+def _for_a_member(authority: Authority, contents: Contents) -> Contents:
+    """`contents` as `authority` may sign them.  Raises NotAccepted."""
+    # Members can do without their host names, but not without their address.  If this clock is
+    # wrong, who asks knows better.
+    with suppress(Unavailable):
+        contents = evolve(authority.fitting(contents), addresses=contents.addresses)
+        authority.try_out(contents)
+    return contents
+
+
+def trial_member(authority: Authority, framework: str) -> TrialMember:
+    """For handshakes with external members.  The result raises NotAccepted."""
+
+    def at(address: str) -> Identity:
+        now = datetime.now(UTC).timestamp()
+        contents = of_member(
+            framework=framework, member="trial", places=(address,), now=now, lifetime=CLOCKS_APART
+        )
+        issued = authority.issue(_for_a_member(authority, contents))
+        return Identity(
+            authorities=authority.certificates, certificate=issued.certificate, key=issued.key
+        )
+
+    return at
 
 
 def signed_by_itself(

@@ -97,6 +97,8 @@ def _offer_what_mesos_knows(context: ssl.SSLContext) -> None:
 
 Who = Callable[[], Identity]
 """Asked anew for every connection: certificates are renewed."""
+TrialMember = Callable[[str], Identity]
+"""Makes an identity such as a new member at this address would get."""
 
 
 @contextmanager

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import TrialMember, Who
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_call import CUT, NOT_GRPC
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
@@ -22,11 +22,12 @@ from etcdmesos.adapters.etcd.http import (
     GatewayError,
     Outcome,
     Within,
+    members_at,
     options_told_to_all,
     v2_told_to_all,
 )
 from etcdmesos.adapters.etcd.limits import Limits
-from etcdmesos.errors import BadUsage
+from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.errors import NO_USER
 from etcdmesos.etcd.members import (
     FoundCluster,
@@ -50,6 +51,8 @@ class Finder:
     timeout: float = 5.0
     user: EtcdUser | None = None
     who: Who | None = None
+    trial: TrialMember | None = None
+    """For handshakes at peer URLs; None if new members get no certificates."""
 
     def find(self, client_urls: Sequence[str]) -> FoundCluster:
         """The cluster that serves at these URLs.  Raises GatewayError when there is none, or more
@@ -140,12 +143,12 @@ class Finder:
             failure = f"{url}: {answer if isinstance(answer, GatewayError) else another}"
         else:
             member = evolve(member, failure=failure)
-        return evolve(member, peer_failure=self._peers(entry.peer_urls))
+        return self._as_a_peer(member)
 
     def _measured(self, member: FoundMember) -> FoundMember:
         """`member`, which has answered, with the values that are in effect there."""
         assert member.health is not None
-        url = member.client_url
+        url, size = member.client_url, member.health.db_size
         try:
             quota = self._gateway(url).quota()
             v2 = v2_told_to_all(url, Within.of(self.timeout), self.who)
@@ -154,7 +157,7 @@ class Finder:
         else:
             member = evolve(member, quota=quota, v2=v2, unmeasured="" if quota else _NO_METRICS)
         # Beyond the quota, even a rejected transaction makes etcd raise its alarm.
-        full = 0 < member.quota <= member.health.db_size
+        full = 0 < member.quota <= size
         limits = {} if full else Limits(url, self.timeout, self.who).as_options()
         return evolve(member, options={**limits, **self._options(url)})
 
@@ -164,18 +167,34 @@ class Finder:
             return options_told_to_all(url, Within.of(self.timeout), self.who)
         return {}
 
-    def _peers(self, urls: Sequence[str]) -> str:
-        """Why a new member on this machine could not reach it; "" when it could."""
-        failure = "it has no peer URL"
-        for url in urls:
+    def _as_a_peer(self, member: FoundMember) -> FoundMember:
+        """`member`, with what a new member on this machine would meet at its peer URLs."""
+        failure, refusal = "it has no peer URL", ""
+        for url in member.peer_urls:
             try:
                 _, host, port = place_of(url)
-                socket.create_connection((host, port), self.timeout).close()
+                with socket.create_connection((host, port), self.timeout) as connection:
+                    address = connection.getsockname()[0]
             except (OSError, ValueError) as error:
                 failure = f"{url}: {getattr(error, 'strerror', None) or error}"
-            else:
-                return ""
-        return failure
+                continue
+            if not (refusal := self._handshake(url, address)):
+                return member
+        return evolve(member, peer_failure="" if refusal else failure, peer_refusal=refusal)
+
+    def _handshake(self, url: str, address: str) -> str:
+        """Why a new member at `address` could not talk to `url` over TLS; "" if it could.
+
+        A request is needed: etcd checks a peer's address only after the handshake.
+        """
+        if self.trial is None or not url.startswith("https:"):
+            return ""
+        try:
+            identity = self.trial(address)
+            members_at(url, Within.of(self.timeout), lambda: identity)
+        except (EtcdMesosError, ValueError) as error:
+            return f"{url}: {error}"
+        return ""
 
 
 def version_at(gateway: Gateway) -> str:

@@ -15,7 +15,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import TrialMember, Who
 from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
 from etcdmesos.adapters.etcd.finder import Finder, version_at
 from etcdmesos.adapters.etcd.gateway import Gateway
@@ -116,8 +116,10 @@ class EtcdAdapter(_ToMembers):
         user: EtcdUser | None = None,
         who: Who | None = None,
         who_outside: Who | None = None,
+        trial: TrialMember | None = None,
     ) -> None:
         super().__init__(post, _Pool(parallel), user, who, who_outside)
+        self._trial = trial
         self._probe_timeout = probe_timeout
         self._progress_timeout = progress_timeout
         self._change_timeout = change_timeout
@@ -150,7 +152,7 @@ class EtcdAdapter(_ToMembers):
                 members = gateway.list_members()
                 return MembersListed(members=evolve(members, cluster_version=version_at(gateway)))
             case FindOutsiders(client_urls=urls):
-                finder = Finder(self._change_timeout, self._user, self._who_outside)
+                finder = Finder(self._change_timeout, self._user, self._who_outside, self._trial)
                 return OutsidersFound(cluster=finder.find(urls))
             case _:
                 self._change(command)

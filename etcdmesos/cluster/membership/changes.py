@@ -18,6 +18,7 @@ from etcdmesos.cluster.membership.departure import may_leave
 from etcdmesos.cluster.membership.failures import reason_to_replace
 from etcdmesos.cluster.membership.newcomers import barred
 from etcdmesos.cluster.membership.replacement import learner_limit
+from etcdmesos.cluster.moving.failures import count_failure, forget_failures
 from etcdmesos.cluster.moving.record import LeftOutside
 from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.placement.selection import Failure, back_off_from
@@ -121,6 +122,8 @@ def _count_attempt(context: Context, member: Member) -> Context:
     about = {"said": heard[-1].complaint} if heard and heard[-1].complaint else {}
     never = Reason(Code.MEMBER_NEVER_SERVED, member=member.name, hostname=member.hostname, **about)
     setback = (ends[-1] if ends else never,)
+    if member.role is Role.LEARNER:
+        context = count_failure(context)
     return context.update(attempts=model.attempts.failing(settings, context.now), setback=setback)
 
 
@@ -238,7 +241,8 @@ def _finish_promotion(
         promoted = advance(member, "seen_voting")
         view = evolve(model.view(member.name), probe_at=context.now)
         return (
-            context.update_record(change=None)
+            forget_failures(context)
+            .update_record(change=None)
             .update_member(promoted)
             .update(views={**model.views, member.name: view}, setback=())
         )

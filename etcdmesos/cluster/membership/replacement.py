@@ -39,6 +39,7 @@ from etcdmesos.cluster.membership.failures import reason_to_replace, reasons_to_
 from etcdmesos.cluster.membership.newcomers import barred
 from etcdmesos.cluster.membership.own_data import members_awaited as awaited_members
 from etcdmesos.cluster.membership.own_data import wait_for
+from etcdmesos.cluster.moving.failures import stopped
 from etcdmesos.cluster.moving.record import Invitation
 from etcdmesos.cluster.placement.constraints import tally
 from etcdmesos.cluster.placement.offered import excluded, places_for, usable
@@ -255,6 +256,8 @@ def next_change(model: Model, state: Assessment, now: float) -> Due:
     missing = len(model.record.members) < most_members(model.record)
     if not missing or learner(model.record) is not None:
         return None
+    if (reason := stopped(model)) is not None:
+        return Blocked(why=reason)
     if (reason := barred(model)) is not None:  # which is a finding
         larger = reason.code is Code.QUOTA_TOO_SMALL
         code = Code.WAITING_FOR_LARGER_QUOTA if larger else Code.WAITING_FOR_OTHER_ETCD
@@ -325,4 +328,5 @@ def lacks_member(model: Model, state: Assessment) -> bool:
         and learner(record) is None
         and len(state.agreeing) >= len(record.members)
         and barred(model) is None
+        and stopped(model) is None
     )

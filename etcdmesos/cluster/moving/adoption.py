@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from attrs import evolve
+
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.membership.departure import LARGEST
 from etcdmesos.cluster.membership.mixed_versions import would_mix
 from etcdmesos.cluster.membership.newcomers import barred, running
 from etcdmesos.cluster.moving.decisions import MOVE, Adopted, named, taken_in
-from etcdmesos.cluster.moving.losses import losses, tolerated
+from etcdmesos.cluster.moving.losses import PEERS, losses, tolerated
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.origin import awaits, obstacle
 from etcdmesos.cluster.state.commands import Command, FindOutsiders
@@ -66,13 +68,14 @@ def adopt_if_new(context: Context) -> Context:
 def take_found(context: Context) -> Context:
     """Keep what was found."""
     found, now = event_of(context, OutsidersFound).cluster, context.now
-    return context.update(adoption=AdoptionView(found=found, found_at=now))
+    view = context.model.adoption
+    return context.update(adoption=evolve(view, found=found, found_at=now, failure=""))
 
 
 def not_found(context: Context, _command: Command) -> Context:
     """Note why nothing was found."""
     failure = getattr(context.event, "reason", "")
-    return context.update(adoption=AdoptionView(failure=failure))
+    return context.update(adoption=evolve(context.model.adoption, found=None, failure=failure))
 
 
 def objections(model: Model, found: FoundCluster, now: float) -> Iterator[Reason]:
@@ -93,9 +96,18 @@ def objections(model: Model, found: FoundCluster, now: float) -> Iterator[Reason
         url.startswith("https:") for one in found.members for url in one.peer_urls
     ):
         yield Reason(Code.OUTSIDERS_SECURE)
+    if PEERS not in settings.adopt_accept:
+        yield from refusals(found)
     after = taken_in(model, found, now)
     if (reason := barred(after) or would_mix(after, running(after), auth=found.auth)) is not None:
         yield reason
+
+
+def refusals(found: FoundCluster) -> Iterator[Reason]:
+    """The members with which the trial handshake failed."""
+    for name, one in named(found.members).items():
+        if one.peer_refusal:
+            yield Reason(Code.OUTSIDER_REFUSES_PEERS, member=name, said=one.peer_refusal)
 
 
 def _of_the_member(name: str, one: FoundMember, settings: Settings) -> Iterator[Reason]:
@@ -151,12 +163,14 @@ def remarks(found: FoundCluster, settings: Settings) -> Iterator[str]:
                 f"{name} does not answer this machine at its peer URL, where members here have to "
                 f"reach it: {one.peer_failure}"
             )
+    if PEERS in settings.adopt_accept:
+        yield from map(str, refusals(found))
     yield from tolerated(found, settings)
     if not found.tells_options:
         unknown = ", ".join(name for name in SAME_FOR_ALL if not found.option(name))
         yield (
-            "the old members have their options from the environment or a file, and some cannot be "
-            f"measured: give new members the same {unknown} with -etcd-option, and the same "
+            "some options of the old members cannot be read, such as those in the environment or "
+            f"a file: give new members the same {unknown} with -etcd-option, and the same "
             "-auto-compaction-retention, or history is kept for ever"
         )
 

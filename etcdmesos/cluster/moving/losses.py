@@ -10,8 +10,8 @@ from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.etcd.members import FoundCluster, V2Api
 
-QUOTA, V2 = "quota", "v2"
-ACCEPTABLE = (QUOTA, V2)
+QUOTA, V2, PEERS = "quota", "v2", "peers"
+ACCEPTABLE = (QUOTA, V2, PEERS)
 ETCD_DEFAULT_QUOTA = 2 * 1024**3
 
 

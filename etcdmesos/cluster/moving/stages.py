@@ -21,9 +21,11 @@ from etcdmesos.cluster.moving.decisions import (
     OutsiderInvited,
     OutwardOrdered,
 )
+from etcdmesos.cluster.moving.failures import forget_failures, stopped
 from etcdmesos.cluster.moving.members import OURS, outsiders
 from etcdmesos.cluster.moving.record import MoveStage
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
+from etcdmesos.cluster.state.commands import FindOutsiders
 from etcdmesos.cluster.state.events import MoveOutAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_MOVE, Member, Step
@@ -46,7 +48,7 @@ def take_move_in(context: Context) -> Context:
         return accepted(context, "nothing to do: all members run here")
     names = ", ".join(member.name for member in outside)
     said = f"replaces {names} by members here" if outside else "all members go on to run here"
-    return accepted(decide(MOVE, context, InwardOrdered()), said)
+    return accepted(decide(MOVE, forget_failures(context), InwardOrdered()), said)
 
 
 def take_move_out(context: Context) -> Context:
@@ -118,6 +120,9 @@ def objection_to_move_out(model: Model, text: str) -> str:
 
 # The plan
 
+DIAGNOSE_EVERY = 60.0
+"""Seconds between two trial handshakes while the adoption is stopped."""
+
 
 def plan_move(context: Context) -> Context:
     """Mark those that are to leave, or end the move."""
@@ -134,6 +139,9 @@ def plan_move(context: Context) -> Context:
         return _unmarked(decide(MOVE, context, AllInside()))
     for member in record.members:
         context = _mark(context, member, leaves=_leaves(move.stage, member, len(outside)))
+    if stopped(context.model) is not None:
+        urls = tuple(member.client_url for member in outside if member.client_url)
+        return context.ask(FindOutsiders(client_urls=urls), every=DIAGNOSE_EVERY)
     return context
 
 

@@ -15,6 +15,7 @@ from etcdmesos.cluster.decisions import decide, refused_in
 from etcdmesos.cluster.defrag import running as defrag
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.membership import departure, relaunch
+from etcdmesos.cluster.moving.failures import forget_failures, stopped
 from etcdmesos.cluster.moving.members import halved
 from etcdmesos.cluster.observe.tasks import take_end
 from etcdmesos.cluster.reseed.decisions import RESEED, Ordered, SeedFailed
@@ -140,10 +141,13 @@ def take_pause(context: Context) -> Context:
 
 
 def take_resume(context: Context) -> Context:
-    """End the pause."""
+    """End the pause, and continue an adoption that has stopped."""
     if objection := not_now(context):
         return refused(context, objection)
+    was_stopped, context = stopped(context.model) is not None, forget_failures(context)
     if context.model.pause(context.now) is None:
+        if was_stopped:
+            return accepted(context, "continues the adoption")
         return accepted(context, "looks after the cluster: it was not paused")
     return accepted(end_pause(context), "looks after the cluster again")
 

@@ -346,6 +346,8 @@ class AdoptionView:
     found_at: float = 0.0
     failure: str = ""
     """Why nothing was found."""
+    failed_learners: int = 0
+    """How many learners in a row failed to take the place of an external member."""
 
 
 @frozen(kw_only=True)

@@ -72,6 +72,11 @@ reasons:
   waiting_for_learner: "Nothing: if it does not catch up, another one is tried"
   not_taken_in: >-
     The lines below it say what is in the way; [`-adopt-dry-run`](migrating.md#look-first) says it at once
+  outsider_refuses_peers: >-
+    Restart the old members one by one with [the right options](migrating.md#look-first).  If only this machine is
+    refused, give `-adopt-accept=peers`
+  adoption_stopped: >-
+    The cluster keeps serving.  If a trial handshake with an old member fails, `status` shows that, too
   last_outsider: Give your clients [the new addresses](discovery.md), then run `etcd-mesos-ctl move-in`
   start_outsider: "Start it with the command in `etcd-mesos-ctl status`, or take it back: `etcd-mesos-ctl replace NAME`"
   outsiders_vote: >-

@@ -10,7 +10,8 @@ from typing import Any
 
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.cluster.health.assessment import learner
-from etcdmesos.cluster.moving.adoption import objections
+from etcdmesos.cluster.moving.adoption import objections, refusals
+from etcdmesos.cluster.moving.failures import stopped
 from etcdmesos.cluster.moving.members import outsiders
 from etcdmesos.cluster.moving.record import MoveStage
 from etcdmesos.cluster.reason import Code, Reason
@@ -47,6 +48,8 @@ def of_the_move(model: Model) -> Iterator[Reason]:
         yield Reason(Code.LAST_OUTSIDER, member=outside[0].name)
     elif outside:
         yield Reason(Code.MOVING_IN, members=tuple(member.name for member in outside))
+    if stopped(model) is not None and model.adoption.found is not None:
+        yield from refusals(model.adoption.found)
     yield from deferred_tls(model)
 
 

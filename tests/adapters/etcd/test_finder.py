@@ -1,78 +1,30 @@
 """A cluster that is to be adopted is examined, configured as people run theirs."""
 
-import time
 import urllib.request
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.certificates.authority import Authority, new_authority
-from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.certificates.authority import Authority, trial_member
 from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
 from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.adapters.etcd.port import EtcdAdapter
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.certificates.contents import DAY, of_application, serving
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.etcd.members import MOST_TXN_OPS_MEASURED, Alarm, FoundMember, V2Api
 from etcdmesos.statemachine.step import CommandDone
 from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, VERSIONS, EtcdProcess, enable_users, etcd_cluster, etcdctl
+from tests.old_etcd import new_ca, old_member, old_tls
+from tests.real_etcd import PATIENCE, VERSIONS, EtcdProcess, enable_users, etcdctl
 from tests.waiting import until
 
 pytestmark = pytest.mark.real
 
 NO_GATEWAY = "--enable-grpc-gateway=false"
-
-
-@contextmanager
-def old_member(
-    folder: Path, version: str, *options: str, who: Who | None = None
-) -> Iterator[EtcdProcess]:
-    """A cluster of one that serves; with TLS for clients and peers if `who` is given."""
-    with etcd_cluster(version, 0, folder / "etcd") as cluster:
-        member = EtcdProcess(version, "m", cluster.folder)
-        cluster.members.append(member)
-        if who is not None:
-            member.client_url = member.client_url.replace("http:", "https:")
-            member.peer_url = member.peer_url.replace("http:", "https:")
-        member.start(f"m={member.peer_url}", options=options)
-
-        def serves() -> bool:
-            try:
-                GrpcGateway(member.client_url, PATIENCE, who=who).confirm_quorum()
-            except GatewayError:
-                return False
-            return True
-
-        until(serves, "it serves")
-        yield member
-
-
-def new_ca(folder: Path, name: str) -> Authority:
-    """Writes `name`.crt and `name`.key."""
-    issued = new_authority(time.time() - DAY, time.time() + DAY)
-    (folder / f"{name}.crt").write_bytes(issued.certificate)
-    (folder / f"{name}.key").write_bytes(issued.key)
-    return Authority.read(f"{folder}/{name}.crt", f"{folder}/{name}.key")
-
-
-def old_tls(folder: Path) -> tuple[tuple[str, ...], Who]:
-    """etcd's options for TLS with the CA old.crt, and a client with the common name root."""
-    contents = serving(of_application("root", time.time(), DAY, as_user=True), ["127.0.0.1"])
-    issued = new_ca(folder, "old").issue(contents)
-    (folder / "root.crt").write_bytes(issued.certificate)
-    (folder / "root.key").write_bytes(issued.key)
-    files = {"trusted-ca": "old.crt", "cert": "root.crt", "key": "root.key"}
-    options = [f"{flag}-file={folder / name}" for flag, name in files.items()]
-    both = (f"--{peer}{one}" for peer in ("", "peer-") for one in (*options, "client-cert-auth"))
-    return tuple(both), of_files(*(str(folder / name) for name in files.values()))
 
 
 def found(member: EtcdProcess, finder: Finder | None = None) -> FoundMember:
@@ -188,3 +140,34 @@ def test_a_certificate_with_a_common_name(tmp_path: Path, version: str) -> None:
         cluster = evolve(finder, user=EtcdUser(lambda: ("root", "secret"))).find(urls)
         assert cluster.refusal == ""
         assert cluster.leader == cluster.members[0].id
+
+
+@pytest.mark.parametrize(
+    ("old_trust_new", "new_trust_old", "option", "said"),
+    [
+        (True, True, "", None),
+        (False, True, "", ""),
+        (True, False, "", "its certificate is not trusted"),
+        (True, True, "--peer-cert-allowed-cn=root", ""),
+    ],
+    ids=["accepted", "new CA unknown", "old CA unknown", "common name required"],
+)
+def test_trial_handshake(
+    tmp_path: Path, old_trust_new: bool, new_trust_old: bool, option: str, said: str | None
+) -> None:
+    """How a refusal reads depends on whether the TLS alert arrives before the reset."""
+    options, who = old_tls(tmp_path)
+    authority = new_ca(tmp_path, "new")
+    both = tmp_path / "both.crt"
+    both.write_bytes(authority.certificates + who().authorities)
+    if new_trust_old:
+        authority = Authority.read(str(both), f"{tmp_path}/new.key")
+    if old_trust_new:
+        options = (*options, f"--peer-trusted-ca-file={both}")
+    with old_member(tmp_path, VERSIONS[-1], *options, *option.split(), who=who) as member:
+        one = found(member, Finder(PATIENCE, who=who, trial=trial_member(authority, "etcd-new")))
+        assert one.peer_failure == ""
+        if said is None:
+            assert one.peer_refusal == ""
+        else:
+            assert one.peer_refusal.startswith(f"{member.peer_url}: {said}")

@@ -1,0 +1,50 @@
+"""What -adopt-dry-run prints about a real etcd.  It needs no Mesos."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.end_to_end.stand import BIN
+from tests.free_ports import free_port
+from tests.old_etcd import new_ca, old_member, old_tls
+from tests.real_etcd import VERSIONS, binary
+from tests.waiting import LIMIT
+
+
+def test_blockers_are_named_and_can_be_accepted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    options, who = old_tls(tmp_path)
+    new_ca(tmp_path, "new")
+    for key in tmp_path.glob("*.key"):
+        key.chmod(0o600)
+    monkeypatch.setenv("ETCD_QUOTA_BACKEND_BYTES", str(8 << 30))
+    with old_member(tmp_path, VERSIONS[-1], *options, who=who) as member:
+        monkeypatch.delenv("ETCD_QUOTA_BACKEND_BYTES")
+
+        def dry_run(*flags: str) -> tuple[int, str]:
+            command = [
+                *(str(BIN / "etcd-mesos-scheduler"), f"-etcd-bin={binary(member.version)}"),
+                *(f"-master=127.0.0.1:{free_port()}", "-address=127.0.0.1"),
+                *("-admin-port=0", "-artifact-port=0", f"-adopt={member.client_url}"),
+                *(
+                    "-adopt-ca-file=old.crt",
+                    "-adopt-cert-file=root.crt",
+                    "-adopt-key-file=root.key",
+                ),
+                *("-ca-cert-file=new.crt", "-ca-key-file=new.key", "-adopt-dry-run", *flags),
+            ]
+            done = subprocess.run(
+                command, cwd=tmp_path, capture_output=True, text=True, timeout=LIMIT, check=False
+            )
+            return done.returncode, done.stdout + done.stderr
+
+        status, said = dry_run()
+        assert status == 1, said
+        assert "in the way: the quota would shrink from 8192.0 MiB" in said
+        assert "in the way: a handshake with m fails" in said
+        status, said = dry_run("-adopt-accept=quota,peers")
+        assert status == 0, said
+        assert "note: the quota shrinks from 8192.0 MiB" in said
+        assert "note: a handshake with m fails" in said
