@@ -102,6 +102,8 @@ def connect(client_url: str, seconds: float, who: Who | None) -> socket.socket:
         return unix_socket(client_url, seconds)
     address = host_and_port(client_url)
     connection = socket.create_connection(address, seconds)
+    # Or a request after a TLS handshake waits 40 ms for an acknowledgement.
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return _secured(connection, address[0], who) if client_url.startswith("https:") else connection
 
 
