@@ -105,7 +105,7 @@ def trial(values: Mapping[str, Any]) -> TrialMember | None:
 
 
 def dry_run(
-    settings: Settings, user: EtcdUser | None, who: Who | None, trial: TrialMember | None
+    settings: Settings, user: EtcdUser | None, who: Who | None, trial: TrialMember | None = None
 ) -> int:
     """Print what taking in the cluster would do; returns the exit status."""
     try:

@@ -10,10 +10,11 @@ from collections.abc import Mapping
 
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.etcd.versions import Version
 
 OLD, NEW = (3, 4), (3, 5)
 
-Versions = Mapping[str, tuple[int, ...]]
+Versions = Mapping[str, Version]
 """The versions of the running members, by name."""
 
 
