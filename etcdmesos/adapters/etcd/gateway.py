@@ -11,7 +11,7 @@ import json
 import re
 import time
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from attrs import evolve, field, frozen
 
@@ -90,6 +90,7 @@ class Gateway:
     """For https://."""
     longest: int = ANSWER_BYTES_MAX
     """So many bytes of an answer are taken."""
+    _PART_WITH_TOKEN: ClassVar[float] = 1 / _PARTS
 
     def __attrs_post_init__(self) -> None:
         host_and_port(self.client_url)
@@ -109,7 +110,7 @@ class Gateway:
 
     def _status(self, token: str) -> MemberHealth:
         within = Within.of(self.timeout)
-        part = 1 / _PARTS if token else _MOST
+        part = self._PART_WITH_TOKEN if token else _MOST
         patience = Within(self.timeout, within.until - self.timeout * (1 - part))
         try:
             return _health(self._ask("/v3/maintenance/status", {}, patience, token))
