@@ -55,6 +55,7 @@ OF_ANY_PROGRAM = (
     "cluster-size",
     "compare-interval",
     "constraints",
+    "container-image",
     "data-dir",
     "delete-newer",
     "dry-run",

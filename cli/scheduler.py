@@ -31,10 +31,9 @@ from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.admin.v1 import MemberLogs
 from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.drill import DrillPort
-from etcdmesos.adapters.backups.encrypting import EncryptingBackupPort
 from etcdmesos.adapters.backups.following import Following, StartWatch
 from etcdmesos.adapters.backups.following_port import ChangeLogPort, watcher
-from etcdmesos.adapters.backups.library import BackupPort
+from etcdmesos.adapters.backups.forwarding import ForwardingBackupPort
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.certificates.identity import Identity, Who
 from etcdmesos.adapters.etcd.port import EtcdAdapter, EtcdHashing, EtcdMaintenance
@@ -193,8 +192,12 @@ def _tools(values: dict[str, Any], files: dict[str, Path]) -> Tools:
 
 
 def _for_snapshots(values: dict[str, Any]) -> Identity | None:
-    """The artifact port's identity in TLS, if snapshots of encrypted backups may pass there."""
-    if not (values["backup_public_key"] or values["backup_private_key_file"]):
+    """The artifact port's identity in TLS, for encrypted backups and for members in an image."""
+    if not (
+        values["backup_public_key"]
+        or values["backup_private_key_file"]
+        or values["container_image"]
+    ):
         return None
     from etcdmesos.adapters.certificates.authority import self_signed
 
@@ -448,9 +451,9 @@ def _attach_backups(
     cluster, access = values["cluster_name"], backup_flags.access(values)
     target = opener(access, cluster) if access is not None else None
     recipients = encryption_flags.public_keys(values)
-    if target is not None and recipients:
+    if target is not None:
         runtime.attach(
-            EncryptingBackupPort(
+            ForwardingBackupPort(
                 runtime.post,
                 target,
                 cluster,
@@ -460,8 +463,6 @@ def _attach_backups(
                 certificate=certificate,
             )
         )
-    elif target is not None:
-        runtime.attach(BackupPort(runtime.post, target, cluster))
     keys = encryption_flags.private_keys_of_scheduler(values)
     following = Following(start_watch, target, recipients=recipients) if target else None
     if target is not None and following is not None:

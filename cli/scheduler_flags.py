@@ -27,6 +27,7 @@ from etcdmesos.cluster.state.settings import (
     VolumeType,
 )
 from etcdmesos.errors import BadUsage
+from etcdmesos.mesos.containers import image_name
 from etcdmesos.mesos.roles import role_error
 
 from . import flags as f
@@ -104,6 +105,8 @@ FLAGS = (
         f.Flag("single-instance-per-slave", f.boolean, True, "run at most one member on an agent"),
         f.Flag("constraints", _constraints, (), "which agents may run members, written as "
                "in Marathon: hostname:LIKE:node-.*,@zone:GROUP_BY:3", True, True),
+        f.Flag("container-image", image_name, "", "Docker image that members run in, with the "
+               "Mesos containerizer; it needs sh and tar, but not etcd", unset="none"),
         f.Flag("sandbox-cpu-limit", f.number, 1.0, "CPUs of a member"),
         f.Flag("sandbox-mem-limit", f.mebibytes, 2048.0, "memory of a member, in MiB or as 2GB"),
         f.Flag("sandbox-disk-limit", f.mebibytes, 4096.0, "disk of a member, in MiB or as 4GB; "

@@ -80,6 +80,7 @@ def settings(values: Mapping[str, Any], artifacts: Artifacts) -> Settings:
         auto_compaction=f.auto_compaction_beside(values["auto_compaction_retention"], options),
         plain_metrics=values["plain_metrics"],
         task_user=values["mesos_user"],
+        container_image=values["container_image"],
         role=values["mesos_role"],
         single_instance_per_agent=values["single_instance_per_slave"],
         constraints=constraints_of(values),

@@ -89,6 +89,8 @@ class OwnData:
     """Its path on the agent, or below the agent's work directory."""
     member_id: str
     """etcd's id of the member, as the data has it; "" where it was never known."""
+    new_sandbox: str = ""
+    """The path of this task's sandbox on the agent.  It has another path inside an image."""
 
 
 @frozen(kw_only=True)

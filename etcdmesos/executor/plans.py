@@ -33,16 +33,16 @@ def plan_preparation(context: Context) -> Context:
             host=spec.host,
             ports=(spec.peer_port, spec.client_port),
             room_bytes=spec.quota_bytes,
-            own_data=own_data(spec),
+            own_data=own_data(spec, context.model.settings.sandbox),
         )
     )
 
 
-def own_data(spec: MemberSpec) -> OwnData | None:
+def own_data(spec: MemberSpec, sandbox: str = "") -> OwnData | None:
     """Where the data of a member lies that has run before; None for a new one."""
     if not spec.data_from:
         return None
-    return OwnData(sandbox=spec.data_from, member_id=spec.member_id)
+    return OwnData(sandbox=spec.data_from, member_id=spec.member_id, new_sandbox=sandbox)
 
 
 def plan_start(context: Context) -> Context:

@@ -10,6 +10,7 @@ from typing import Any
 from attrs import field, frozen
 
 from etcdmesos.foreign_text import cut
+from etcdmesos.mesos.containers import Container
 from etcdmesos.mesos.resources import Json, Resource
 
 
@@ -46,6 +47,8 @@ class Task:
     user: str = ""
     """The account that it runs as; "" leaves it to the framework's, which Mesos never changes after
     the first subscription."""
+    container: Container | None = None
+    """None: the agent's default, which is usually its own file system."""
     uris: tuple[Uri, ...]
     environment: tuple[tuple[str, str], ...] = ()
     resources: tuple[Resource, ...]
@@ -68,6 +71,7 @@ def task_info(task: Task, framework_id: str) -> dict[str, Any]:
     grace = {"nanoseconds": int(task.grace_seconds * 1e9)}
     # An empty name would be an account that no agent knows.
     user = {"user": task.user} if task.user else {}
+    container = {"container": task.container.to_json()} if task.container else {}
     return {
         "name": task.name,
         "task_id": {"value": task.id},
@@ -89,6 +93,7 @@ def task_info(task: Task, framework_id: str) -> dict[str, Any]:
                     "variables": [{"name": k, "value": v} for k, v in task.environment]
                 },
             },
+            **container,
             "shutdown_grace_period": grace,
         },
         "labels": {"labels": [{"key": k, "value": v} for k, v in task.labels]},
@@ -196,6 +201,13 @@ _REMEDIES = {
     ),
     r"to fetch all URIs.*: exited with": (
         "agents fetch from the scheduler's -address and -artifact-port"
+    ),
+    r"Unsupported container image type": (
+        "-container-image needs agents with --image_providers=docker and the isolators "
+        "filesystem/linux and docker/runtime"
+    ),
+    r"in HOST_PATH volume does not exist": (
+        "if the agent's --work_dir has moved, make its former path a link to the new one"
     ),
     r"Failed to chown": "-mesos-user must name an account that agents have",
     r"REASON_CONTAINER_LIMITATION_MEMORY": "-sandbox-mem-limit gives members more memory",

@@ -2,12 +2,42 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
 from collections.abc import Generator
+from pathlib import Path
 
 import pytest
 
 from tests.end_to_end import diagnosis
-from tests.end_to_end.stand import Daemon
+from tests.end_to_end.stand import PROJECT, Daemon
+
+
+@pytest.fixture(scope="module")
+def roots() -> Path:
+    """Root file systems for containers.  They are fetched once, and kept."""
+    own = subprocess.run(["unshare", "--mount", "true"], capture_output=True, text=True)
+    if own.returncode != 0:
+        pytest.skip(f"no mounts of our own: {own.stderr.strip()}")
+    script = PROJECT / "packaging" / "fetch_for_tests.py"
+    fetched = subprocess.run([sys.executable, script, "roots"], capture_output=True, text=True)
+    if fetched.returncode != 0:
+        pytest.skip((fetched.stderr.splitlines() or ["no roots"])[-1])
+    return Path(fetched.stdout.strip())
+
+
+@pytest.fixture
+def seen(tmp_path):
+    """Where processes with mounts of their own work can be seen from here."""
+    command = ("unshare", "--mount", "sh", "-c", "echo there && read -r _")
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, cwd=tmp_path, stdin=pipe, stdout=pipe) as other:
+        assert other.stdout.readline() == b"there\n"
+        where = os.readlink(f"/proc/{other.pid}/cwd")
+        other.stdin.close()
+    if where != str(tmp_path):
+        pytest.skip("in a chroot nobody sees where tasks work that have another /")
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

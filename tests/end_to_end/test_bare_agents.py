@@ -8,8 +8,6 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -20,7 +18,7 @@ from tests import real_mesos
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, file_server
 from tests.end_to_end.commands import run
 from tests.end_to_end.schedulers import VERSION, Scheduler, Stand, healthy, names, on
-from tests.end_to_end.stand import BIN, PROJECT, destroy, etcd_binary, executor_process, until
+from tests.end_to_end.stand import BIN, destroy, etcd_binary, executor_process, until
 from tests.end_to_end.test_power_cut import REMEMBERS, power_cut
 from tests.real_etcd import PATIENT
 
@@ -28,32 +26,6 @@ pytestmark = [
     real_mesos.needed,
     pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a task another /"),
 ]
-
-
-@pytest.fixture(scope="module")
-def roots() -> Path:
-    """Fetched once, and kept."""
-    own = subprocess.run(["unshare", "--mount", "true"], capture_output=True, text=True)
-    if own.returncode != 0:
-        pytest.skip(f"no mounts of our own: {own.stderr.strip()}")
-    script = PROJECT / "packaging" / "fetch_for_tests.py"
-    fetched = subprocess.run([sys.executable, script, "roots"], capture_output=True, text=True)
-    if fetched.returncode != 0:
-        pytest.skip((fetched.stderr.splitlines() or ["no roots"])[-1])
-    return Path(fetched.stdout.strip())
-
-
-@pytest.fixture
-def seen(tmp_path):
-    """Where processes with mounts of their own work can be seen from here."""
-    command = ("unshare", "--mount", "sh", "-c", "echo there && read -r _")
-    pipe = subprocess.PIPE
-    with subprocess.Popen(command, cwd=tmp_path, stdin=pipe, stdout=pipe) as other:
-        assert other.stdout.readline() == b"there\n"
-        where = os.readlink(f"/proc/{other.pid}/cwd")
-        other.stdin.close()
-    if where != str(tmp_path):
-        pytest.skip("in a chroot nobody sees where tasks work that have another /")
 
 
 def bare(kept: Path, folder: Path) -> dict[str, str]:

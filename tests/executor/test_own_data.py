@@ -299,8 +299,17 @@ def test_a_container_with_an_image_sees_no_other_sandbox(tmp_path: Path) -> None
     own = OwnData(sandbox=f"{tmp_path}/slaves/S1/frameworks/fw/executors/e/runs/c", member_id="")
     with pytest.raises(DataOutOfSight, match="gave it an image"):
         own_data.find(own, tmp_path, NAME)
-    (tmp_path / "slaves").mkdir()
+    (tmp_path / "slaves").mkdir()  # an agent may create a missing mount as an empty directory
+    with pytest.raises(DataOutOfSight, match="-container-image"):
+        own_data.find(own, tmp_path, NAME)
     with pytest.raises(NoSuchData):
+        own_data.find(own, Path(own.sandbox).with_name("ours"), NAME)
+
+
+def test_an_empty_volume_has_no_data_in_an_image_either(tmp_path: Path) -> None:
+    own = OwnData(sandbox=f"{tmp_path}/slaves/S1/frameworks/fw/executors/e/runs/c", member_id="")
+    (tmp_path / "volume").mkdir()
+    with own_data.move_in(tmp_path, tmp_path / "volume"), pytest.raises(NoSuchData):
         own_data.find(own, tmp_path, NAME)
 
 

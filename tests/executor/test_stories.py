@@ -179,7 +179,7 @@ def test_a_member_goes_on_from_its_own_data() -> None:
     world.boot()
     world.feed(launched(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))
     prepare = world.of(Prepare)[0]
-    assert prepare.own_data == OwnData(sandbox="/old", member_id=MEMBER_ID)
+    assert prepare.own_data == OwnData(sandbox="/old", member_id=MEMBER_ID, new_sandbox="/sandbox")
     world.end(prepare)
     world.settle()
     assert last(world)[0] == "TASK_RUNNING"

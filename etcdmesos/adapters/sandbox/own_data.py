@@ -263,11 +263,12 @@ def take_over(own: OwnData, sandbox: Path, target: Path) -> None:
             move(target, aside.with_name(f"failed-{generation_of(aside.name)}"))
         move(aside, target)
         return
-    source = find(own, sandbox, target.name)
+    ours = _beside_earlier(own, sandbox)
+    source, target = find(own, ours, target.name), ours / target.relative_to(sandbox)
     origin = source.parents[1]
     _wait_until_left(source, origin)
     # Whoever looks there first sees the data, if it is there, and only then the note.
-    write_whole(origin / MOVED_FILE, [f"{sandbox}\n".encode()], mode=0o644)
+    write_whole(origin / MOVED_FILE, [f"{own.new_sandbox or sandbox}\n".encode()], mode=0o644)
     if target.exists():
         target.rmdir()
     try:
@@ -276,6 +277,13 @@ def take_over(own: OwnData, sandbox: Path, target: Path) -> None:
         if error.errno != errno.EXDEV:
             raise
         _copy(source, target)
+
+
+def _beside_earlier(own: OwnData, sandbox: Path) -> Path:
+    """Our `sandbox` by its path among the agent's other sandboxes, if we can see those.  In an
+    image it is also a mount of its own, and a rename cannot cross mounts."""
+    path = _moved_with_its_agent(Path(own.new_sandbox or sandbox), _agents_above(Path(own.sandbox)))
+    return path if os.path.exists(path) and path.samefile(sandbox) else sandbox
 
 
 def _aside(own: OwnData, sandbox: Path, name: str) -> Path | None:
@@ -299,15 +307,16 @@ def find(own: OwnData, ours: Path, name: str) -> Path:
         if found is not None:
             return found
     agents = _agents_above(first)
-    if agents is not None and not agents.exists():
-        if there is not None:
-            raise DataOutOfSight(
-                f"it was in {own.sandbox}, and is not below {there.parent} either, which is the "
-                "agent's --work_dir now: move all of the former one there"
-            )
+    if agents is not None and there is not None and not agents.exists():
         raise DataOutOfSight(
-            f"it is in {own.sandbox}, which this container cannot see, as its agent gave it an "
-            "image (--default_container_info)"
+            f"it was in {own.sandbox}, and is not below {there.parent} either, which is the "
+            "agent's --work_dir now: move all of the former one there"
+        )
+    on_volume = (ours / "data").is_symlink()
+    if agents is not None and there is None and not on_volume:
+        raise DataOutOfSight(
+            f"it is in {own.sandbox}, which this container cannot see: if its agent gave it an "
+            "image (--default_container_info), name that image in -container-image"
         )
     for sandbox in (*_sandboxes(first, there), ours):  # which may have a volume
         if damage := _damage(sandbox / "data" / name):

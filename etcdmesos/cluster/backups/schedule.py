@@ -195,12 +195,15 @@ def _begin_with(context: Context, survivor: Survivor, settings: BackupSettings) 
 
 def _open(context: Context, run: BackupRun, size: int) -> Context:
     record = context.model.record
+    holders = (*record.members, *(leftover.member for leftover in record.leftovers))
+    in_image = any(member.given.get("image") for member in holders)
     order = PrepareUpload(
         origin=origin_of(record.framework_id),
         generation=run.survivor.generation if run.survivor else record.generation,
         epoch=record.epoch,
         size=size,
         seconds=run.ends_at - context.now,
+        forwarded=in_image or bool(context.model.settings.container_image),
     )
     return with_run(context, run).wake_by(run.ends_at).emit(order)
 

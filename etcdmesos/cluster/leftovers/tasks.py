@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers.known import returned, runs, view_of, with_leftover, with_view
-from etcdmesos.cluster.membership.restart_terms import to_go_on
+from etcdmesos.cluster.membership.restart_terms import image_for, to_go_on
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
 from etcdmesos.cluster.placement.places import Place
@@ -21,6 +21,7 @@ from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.launch import leftover_task, with_task
 from etcdmesos.cluster.volumes import ASK_AGAIN, ASKED_FOR
+from etcdmesos.mesos.containers import with_work_dir
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Resource, port_ranges, volume_id
 from etcdmesos.mesos.tasks import ALIVE, TaskState
@@ -53,7 +54,12 @@ def take_leftover_status(context: Context) -> Context:
     if not status.over or leftover.task.ended:
         return context
     task = evolve(leftover.task, ended=status.state.value)
-    member = evolve(member, tasks=(task,), data_gone=said.get("ended") == "for good")
+    member = evolve(
+        member,
+        tasks=(task,),
+        sandbox=with_work_dir(member.sandbox, said.get("sandbox", "")),
+        data_gone=said.get("ended") == "for good",
+    )
     failure = status.explanation if leftover.launches >= LAUNCHES else leftover.failure
     context = with_view(context, leftover, report=None, ended_at=context.now)
     return with_leftover(context, evolve(leftover, member=member, failure=failure))
@@ -147,6 +153,7 @@ def _settings(model: Model, leftover: Leftover) -> Settings:
         constraints=(),
         artifacts=to_go_on(model, member) or ours.artifacts,
         task_user=member.given.get("user", ours.task_user),
+        container_image=image_for(model, member, leftover.launches),
     )
 
 

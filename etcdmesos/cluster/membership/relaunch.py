@@ -20,7 +20,7 @@ from etcdmesos.cluster.membership.own_data import (
     next_restart,
     to_restart,
 )
-from etcdmesos.cluster.membership.restart_terms import amounts_for
+from etcdmesos.cluster.membership.restart_terms import amounts_for, image_for
 from etcdmesos.cluster.placement.places import Place, own_shortage
 from etcdmesos.cluster.reseed.members import seed_of
 from etcdmesos.cluster.restore.permission import under_way
@@ -207,18 +207,19 @@ def _settings_for(model: Model, found: Restartable) -> Settings:
     the data.  And an etcd of before keeps its options, too: versions name them differently, and
     etcd ends at once for one that it does not know."""
     amounts, had = found.amounts, launched_with(model, found.member)
+    tries = model.restarts.get(found.member.name, RestartView()).tries
     settings = evolve(
         amounts,
         artifacts=found.programs,
         memory=min(amounts.memory, model.settings.memory),  # a rollout takes no more back
         task_user=had.get("user", model.settings.task_user),
+        container_image=image_for(model, found.member, tries),
     )
     if found.programs == model.settings.artifacts:
         return settings
     if _options_unknown(model, found):
         # They were probably those of the present flags; where etcd ended with these, it gets none.
-        failed = model.restarts.get(found.member.name, RestartView()).tries % 2
-        return evolve(settings, etcd_options=()) if failed else settings
+        return evolve(settings, etcd_options=()) if tries % 2 else settings
     return evolve(settings, etcd_options=options_had(model.record, had))
 
 

@@ -52,6 +52,14 @@ def to_go_on(model: Model, member: Member) -> Artifacts | None:
     return ours if before is None or now is None or before[:2] == now[:2] else None
 
 
+def image_for(model: Model, member: Member, attempts: int) -> str:
+    """The image for a new task on the data of `member`, after that many `attempts`.  An unplanned
+    restart first uses the image that the member had, because the configured one may be untested."""
+    if member.renewal or attempts or not member.given:
+        return model.settings.container_image
+    return member.given.get("image", "")
+
+
 def version_of(member: Member) -> str:
     """The version of etcd that last ran on the data of `member`; "" if that is not known."""
     given = member.given.get("etcd", "")

@@ -31,6 +31,7 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, still_known, without
 from etcdmesos.cluster.state.record import BY_DRAIN, NOWHERE, Member, Step
 from etcdmesos.foreign_text import cut_name
+from etcdmesos.mesos.containers import with_work_dir
 from etcdmesos.mesos.tasks import ALIVE, REFUSED, TaskState, TaskStatus
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import DOWN, DRAINING, said_with
@@ -187,7 +188,7 @@ def _take_member_status(context: Context, member: Member, status: TaskStatus) ->
     if status.uuid:  # its agent's or executor's own word, not the answer to a question
         context = context.update(terms=context.model.terms.explained())
     if status.dead:
-        return take_end(_note_data_gone(context, member, status), status)
+        return take_end(_note_data(context, member, status), status)
     if status.over:
         return take_silence(_look_at_once(context, member), member)
     if status.state in ALIVE:
@@ -237,13 +238,18 @@ def _only_one_runs(context: Context, member: Member, status: TaskStatus) -> tupl
     ), member
 
 
-def _note_data_gone(context: Context, member: Member, status: TaskStatus) -> Context:
-    """The executor found nothing that another task could go on from.  On a machine of another name
-    that proves nothing: it may have got the address of the one that has the data."""
-    gone = said_with(status.data).get("ended") == "for good"
-    if not gone or _machine(member, status) != member.hostname:
-        return context
-    return context.update_member(evolve(member, data_gone=True))
+def _note_data(context: Context, member: Member, status: TaskStatus) -> Context:
+    """Save what an executor's last update says about the data: whether it is gone, and the agent's
+    work directory, which a rebuilt record lacks and a container with an image needs.
+
+    A machine with another name may only have the address of the one that has the data, so it cannot
+    prove that the data is gone.
+    """
+    said = said_with(status.data)
+    gone = said.get("ended") == "for good" and _machine(member, status) == member.hostname
+    sandbox = with_work_dir(member.sandbox, said.get("sandbox", ""))
+    noted = evolve(member, sandbox=sandbox, data_gone=member.data_gone or gone)
+    return context if noted == member else context.update_member(noted)
 
 
 def _machine(member: Member, status: TaskStatus) -> str:

@@ -85,6 +85,7 @@ def given(settings: Settings, options: Sequence[str], tls: str = "") -> dict[str
         "quota-backend-bytes": str(settings.quota_bytes),
         "options": " ".join(sorted(options)),
         "user": settings.task_user,
+        "image": settings.container_image,
         "metrics": "plain" if settings.plain_metrics else "",
         "tls": tls,
         "authority": " ".join(settings.tls.authorities) if settings.tls is not None else "",

@@ -150,6 +150,7 @@ def _former_settings(
         quota_bytes=int(had["quota-backend-bytes"]),
         etcd_options=options_had(record, had),
         task_user=had["user"],
+        container_image=had.get("image", ""),
         plain_metrics=had.get("metrics", "") != "",
     )
 

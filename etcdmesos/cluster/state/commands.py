@@ -349,6 +349,9 @@ class PrepareUpload(Command):
     epoch: int
     size: int
     seconds: float
+    forwarded: bool = False
+    """Send it through the scheduler.  An executor in an image cannot see the agent's folders and
+    CA certificates, which the target may need."""
 
 
 @frozen(kw_only=True)

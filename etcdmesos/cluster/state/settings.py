@@ -233,6 +233,8 @@ class Settings:
     """New members have a port of their own for metrics, without TLS."""
     task_user: str = ""
     """The account that members run as; "" for that of the framework."""
+    container_image: str = ""
+    """The Docker image that members run in; "" for none."""
     role: str = "*"
     """The Mesos role whose offers this scheduler gets."""
     single_instance_per_agent: bool = True

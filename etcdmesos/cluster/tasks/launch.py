@@ -25,6 +25,7 @@ from etcdmesos.cluster.state.record import (
 )
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.etcd.members import MemberList
+from etcdmesos.mesos.containers import Container, mounts_to_reach
 from etcdmesos.mesos.json_text import legible
 from etcdmesos.mesos.resources import (
     CONTAINER_PATH,
@@ -175,6 +176,9 @@ SECURE_CLIENTS = "etcd-client-ssl"
 """The name that `etcdctl --discovery-srv` looks up in DNS."""
 EXECUTOR_FILE = "etcd-mesos-executor"
 ETCD_FILE = "etcd"
+ENTER_SANDBOX = 'cd "$MESOS_SANDBOX" 2>/dev/null'
+"""An image's WorkingDir replaces the sandbox as the working directory.  If this fails for lack of
+permission, the executor explains that."""
 
 
 def new_member(
@@ -304,8 +308,9 @@ def server_task(
         agent_id=task.agent_id,
         executor_id=task.executor_id,
         # By sh, which prints the reason if the executor can't be run.
-        command=f"exec sh ./{EXECUTOR_FILE} -etcd-bin=./{ETCD_FILE}{volume}{tls}",
+        command=f"{ENTER_SANDBOX}; exec sh ./{EXECUTOR_FILE} -etcd-bin=./{ETCD_FILE}{volume}{tls}",
         user=settings.task_user,
+        container=_container(member, spec, record, settings),
         uris=_programs(settings.artifacts),
         environment=(
             SERVE_WHEN_DRAINED,
@@ -334,6 +339,17 @@ def server_task(
         data=spec.to_json(),
         grace_seconds=settings.grace,
     )
+
+
+def _container(
+    member: Member, spec: MemberSpec, record: Record, settings: Settings
+) -> Container | None:
+    """The container for `-container-image`, with access to the member's data.  Mesos mounts a
+    persistent volume by itself."""
+    if not settings.container_image:
+        return None
+    mounts = mounts_to_reach(spec.data_from, member.tasks[-1].agent_id, record.framework_id)
+    return Container(image=settings.container_image, mounts=() if member.volume else mounts)
 
 
 def leftover_task(member: Member, place: Place, record: Record, settings: Settings) -> Task:

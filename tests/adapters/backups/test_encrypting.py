@@ -16,7 +16,7 @@ from attrs import evolve, frozen
 from starlette.applications import Starlette
 
 from etcdmesos.adapters.backups import age, s3, upload
-from etcdmesos.adapters.backups.encrypting import EncryptingBackupPort
+from etcdmesos.adapters.backups.forwarding import ForwardingBackupPort
 from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.target import DirectoryTarget, Target
 from etcdmesos.adapters.certificates.authority import self_signed
@@ -96,7 +96,7 @@ def stand(target: Target, patience: Patience = ANSWERS) -> Iterator[Stand]:
     }
     recipients, keys = (KEY.public, SECOND.public), age.PrivateKeys(read=lambda: private)
     tools = Tools(etcd=Path("/nonexistent"), restorer=None)
-    backups = EncryptingBackupPort(said.put, recipients=recipients, intake=intake, **common)
+    backups = ForwardingBackupPort(said.put, recipients=recipients, intake=intake, **common)
     restores = RestorePort(said.put, relay=relay, tools=tools, keys=keys, **common)
     with contextlib.closing(server), contextlib.closing(backups), contextlib.closing(restores):
         yield Stand(Scheduler(backups, said), Scheduler(restores, said), private, server.port)

@@ -1,4 +1,4 @@
-"""Encrypts backups in the scheduler, between the executor and the target.
+"""Passes backups through the scheduler: to encrypt them, or for members that run in an image.
 
 The executor is given a URL on the scheduler instead of one at the target.  The controller cannot
 tell the difference, except that the verified manifest says how the backup is stored.
@@ -31,8 +31,9 @@ from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 
 
-class EncryptingBackupPort(BackupPort):
-    """A BackupPort whose new backups are encrypted for `recipients`, which are public keys."""
+class ForwardingBackupPort(BackupPort):
+    """A BackupPort that forwards a snapshot if the command asks for that.  With `recipients`, which
+    are public keys, it forwards and encrypts every snapshot."""
 
     def __init__(
         self,
@@ -56,9 +57,9 @@ class EncryptingBackupPort(BackupPort):
 
     def _carry_out(self, command: Command) -> Event:
         match command:
-            case PrepareUpload():
+            case PrepareUpload() if command.forwarded or self._recipients:
                 return self._prepare(command)
-            case VerifyBackup():
+            case VerifyBackup() if command.manifest.name in self._uploads or self._recipients:
                 return self._verify(command)
             case AbandonBackup(name=name) if name in self._uploads:
                 upload = self._uploads.pop(name)
@@ -90,7 +91,8 @@ class EncryptingBackupPort(BackupPort):
         received = stored.snapshot
         if not received.sound or received.sha256 != manifest.sha256:
             raise TargetFailed(f"{manifest.name} was damaged on its way to the scheduler")
-        manifest = encrypted(manifest, stored.encryption)
+        if stored.encryption is not None:
+            manifest = encrypted(manifest, stored.encryption)
         verified = super()._carry_out(
             evolve(command, manifest=manifest, way=upload.way, tags=stored.tags)
         )
@@ -102,12 +104,12 @@ class EncryptingBackupPort(BackupPort):
 class _Stored:
     snapshot: SnapshotHash
     """Of the plaintext that was received."""
-    encryption: Encryption
+    encryption: Encryption | None
     tags: tuple[str, ...]
 
 
 class _Upload:
-    """One snapshot on its way through age to the target."""
+    """One snapshot on its way to the target, through age if there are recipients."""
 
     def __init__(self, way: UploadTarget, recipients: tuple[str, ...], seconds: float) -> None:
         self.way = way
@@ -121,7 +123,7 @@ class _Upload:
         try:
             self._outcome.set_result(self._store(blocks, size))
         except EtcdMesosError as error:
-            self._outcome.set_exception(TargetFailed(f"storing the encrypted backup: {error}"))
+            self._outcome.set_exception(TargetFailed(f"storing the backup: {error}"))
         except Exception as error:
             self._outcome.set_exception(error)
 
@@ -133,12 +135,16 @@ class _Upload:
         try:
             return self._outcome.result(max(0.0, self._until - time.monotonic()))
         except TimeoutError:
-            raise TargetFailed("storing the encrypted backup took too long") from None
+            raise TargetFailed("storing the backup took too long") from None
 
     def _store(self, blocks: Iterator[bytes], size: int) -> _Stored:
         snapshot, stored = SnapshotHash(), hashlib.sha256()
-        length, sealed = age.encrypt(self._watched(blocks, snapshot.take), size, self._recipients)
+        received = self._watched(blocks, snapshot.take)
         limits = Limits(idle=IDLE_SECONDS, total=self._until - time.monotonic())
+        if not self._recipients:
+            tags = send(received, size, self.way, limits, go_on=self._go_on)
+            return _Stored(snapshot=snapshot, encryption=None, tags=tags)
+        length, sealed = age.encrypt(received, size, self._recipients)
         sent = self._watched(sealed, stored.update)
         tags = send(sent, length, self.way, limits, go_on=self._go_on)
         encryption = Encryption(recipients=self._recipients, size=length, sha256=stored.hexdigest())

@@ -1,0 +1,73 @@
+"""-container-image: the image and the mounts that Mesos is asked for."""
+
+from __future__ import annotations
+
+import base64
+import json
+
+import pytest
+
+from etcdmesos.cluster.rollout.running import outdated
+from etcdmesos.cluster.state.commands import Launch
+from etcdmesos.cluster.state.events import TaskUpdated
+from etcdmesos.mesos.containers import Container, image_name, mounts_to_reach
+from etcdmesos.mesos.tasks import TaskState
+from tests.cluster import make
+from tests.cluster.stage import Stage
+
+FRAMEWORK = "slaves/a/frameworks/fw-1"
+RUN = f"{FRAMEWORK}/executors/etcd-1-1/runs/latest"
+
+
+def cluster(sandbox: str, configured: str = "old") -> Stage:
+    """Members in the image `old`, and a scheduler with the `configured` one."""
+    stage = Stage()
+    stage.play(f"given healthy 'container_image=\"old\"'\nrunning etcd-1 sandbox={sandbox}")
+    stage.play(f"start 'container_image=\"{configured}\"'\nrecord stored\nsubscribed fw-1")
+    stage.play("running etcd-1 etcd-2 etcd-3\netcd etcd-1 etcd-2 etcd-3\ntick 5")
+    return stage
+
+
+def after_failure(stage: Stage, task: str, **said: str) -> Container:
+    """The container of the task that follows."""
+    data = base64.b64encode(json.dumps(said).encode()).decode()
+    stage.play("etcd etcd-2 etcd-3")
+    stage.feed(TaskUpdated(status=make.status(task, TaskState.FAILED, uuid="u", data=data)))
+    stage.play("tick 5\noffers a")
+    (launched,) = [one for one in stage.asked if isinstance(one, Launch)][-1].tasks
+    assert launched.id > task
+    return launched.container
+
+
+def test_a_failed_member_first_restarts_in_the_image_that_it_had():
+    stage = cluster(f"/mesos/{RUN}", "new")
+    assert outdated(stage.model)["etcd-1"] == ("image old -> new",)
+    mounts = (f"/mesos/{FRAMEWORK}",)
+    assert after_failure(stage, "etcd-1-1") == Container(image="old", mounts=mounts)
+    assert after_failure(stage, "etcd-1-2") == Container(image="new", mounts=mounts)
+
+
+def test_a_rebuilt_record_learns_the_work_directory_from_a_failed_task():
+    stage = cluster(RUN)
+    assert after_failure(stage, "etcd-1-1").mounts == ()
+    failed_in = f"/mesos/{FRAMEWORK}/executors/etcd-1-2/runs/c"
+    assert after_failure(stage, "etcd-1-2", sandbox=failed_in).mounts == (f"/mesos/{FRAMEWORK}",)
+    assert stage.model.record.member("etcd-1").sandbox == f"/mesos/{RUN}"
+
+
+@pytest.mark.parametrize("work_dir", ["/", "/mesos/", "/srv/slaves/1/"])
+def test_an_agent_with_a_new_id_mounts_all_sandboxes(work_dir):
+    assert mounts_to_reach(work_dir + RUN, "other", "fw-1") == (f"{work_dir}slaves",)
+
+
+@pytest.mark.parametrize(
+    "name", ["busybox", "a/b:1.36", "registry.example:5000/a/b:v1", f"a:1@sha256:{'0' * 64}"]
+)
+def test_image_names_are_accepted(name):
+    assert image_name(name) == name
+
+
+@pytest.mark.parametrize("name", ["a b", "docker://a", "a:", "/a", "a\n", "a" * 513])
+def test_other_names_are_refused(name):
+    with pytest.raises(ValueError, match="expected an image name"):
+        image_name(name)

@@ -1,0 +1,167 @@
+"""Members in a Docker image, with Apache Mesos' own provisioner, isolators and launcher."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.adapters.sandbox.own_data import find
+from etcdmesos.embedded import process_tree
+from etcdmesos.executor.commands import OwnData
+from tests import real_mesos
+from tests.end_to_end.acknowledged import Writer, keys, loss, put
+from tests.end_to_end.commands import run
+from tests.end_to_end.images import IMAGE, mesos_with_image
+from tests.end_to_end.schedulers import healthy, on
+from tests.end_to_end.stand import BIN, until
+from tests.end_to_end.test_power_cut import GANG, VOLUMES, move, reboot, rename
+
+pytestmark = real_mesos.needed
+
+FLAG = f"-container-image={IMAGE}"
+
+
+@pytest.fixture
+def mesos(roots, seen, tmp_path):
+    with mesos_with_image(tmp_path / "mesos", roots / "busybox") as made:
+        yield made
+
+
+@pytest.fixture
+def here(mesos, tmp_path):
+    with on(tmp_path, mesos.master.address) as made:
+        yield made
+
+
+def cut_power(mesos, here) -> None:
+    here.started[-1].kill()
+    for one in (mesos.master, *mesos.agents):
+        one.kill()
+    process_tree.kill(set(), marks=(f"{here.folder}/mesos/",))
+
+
+def restore_power(mesos, here, *flags: str):
+    mesos.master.start()
+    scheduler = here.scheduler(*flags)
+    for agent in mesos.agents:
+        agent.start()
+    return scheduler
+
+
+def databases(here) -> dict[str, int]:
+    """The inode of each running member's database.  Fails unless the member is in the image."""
+    found = {}
+    for pid in process_tree.members(set(), marks=(f"{here.folder}/mesos/",)):
+        for name in GANG:
+            process = Path(f"/proc/{pid}")
+            if (database := process / f"cwd/data/{name}/member/snap/db").exists():
+                assert (process / "root/bin/sh").readlink().name == "busybox"
+                found[name] = database.stat().st_ino
+    assert set(found) == set(GANG)
+    return found
+
+
+def move_and_link(mesos) -> None:
+    move(mesos)
+    for agent in mesos.agents:
+        (agent.folder / "agents").symlink_to(f"{agent.flags['work_dir']}/agents")
+
+
+@pytest.mark.parametrize(
+    ("cuts", "flags"),
+    [
+        pytest.param((reboot, rename), (FLAG,), id="sandboxes"),
+        pytest.param((move_and_link,), (FLAG,), id="moved", marks=pytest.mark.long),
+        pytest.param((reboot,), (FLAG, *VOLUMES), id="volumes", marks=pytest.mark.long),
+    ],
+)
+def test_a_power_cut_loses_nothing(mesos, here, cuts, flags):
+    before = healthy(here.scheduler(*flags))
+    files = databases(here)
+    urls = [member["clientURL"] for member in before["members"]]
+    for meanwhile in cuts:
+        with Writer(urls) as writer:
+            cut_power(mesos, here)
+        meanwhile(mesos)
+        after = healthy(restore_power(mesos, here, *flags))
+        assert after["cluster_id"] == before["cluster_id"]
+        assert databases(here) == files, "the data was moved, not copied"
+        found = loss([writer], urls[0])
+        assert (found.written > 0, found.missing) == (True, ())
+    if VOLUMES[0] in flags:
+        return
+    # A scheduler that knows only the first sandbox still leads the next task to the data.
+    for first, last in zip(before["members"], after["members"], strict=True):
+        own, ours = OwnData(sandbox=first["sandbox"], member_id=""), Path(last["sandbox"])
+        assert find(own, ours, last["name"]).samefile(ours / "data" / last["name"])
+
+
+@pytest.mark.long
+def test_a_survivor_is_reseeded_when_the_other_sandboxes_are_deleted(mesos, here):
+    before = healthy(here.scheduler(FLAG))
+    survivor, *lost = before["members"]
+    put(survivor["clientURL"], "key", "kept")
+    put(survivor["clientURL"], "next", "etcd saves its commit index with the next entry")
+    cut_power(mesos, here)
+    reboot(mesos)
+    for member in lost:
+        shutil.rmtree(Path(member["sandbox"]).parents[3])  # all of the framework's sandboxes
+    after = healthy(restore_power(mesos, here, FLAG, "-reseed-timeout=20"))
+    assert after["cluster_reseeds"] == 1
+    assert keys(after["members"][0]["clientURL"], "key") == {"key": "kept"}
+
+
+def operator_flags(here) -> tuple[str, ...]:
+    (here.folder / "token").write_text("a-token-for-the-admin-port-of-this-test")
+    return f"-admin-token-file={here.folder}/token", f"-backup-url=file://{here.folder}/backups"
+
+
+def ctl(here, *words: str) -> str:
+    access = (f"-admin={here.started[-1].admin}", f"-token-file={here.folder}/token")
+    return run(BIN / "etcd-mesos-ctl", *access, *words, seconds=180)
+
+
+def test_a_backup_in_a_folder_that_the_image_lacks_is_restored(mesos, here):
+    flags = (FLAG, "-cluster-size=1", "-change-log-interval=0", *operator_flags(here))
+    scheduler = here.scheduler(*flags)
+    (member,) = healthy(scheduler)["members"]
+    until(lambda: scheduler.stats()["backups"]["newest"], "the first backup is stored")
+    put(member["clientURL"], "key", "kept")
+    ctl(here, "backup", "now", "-wait")
+    cut_power(mesos, here)
+    reboot(mesos)
+    shutil.rmtree(member["sandbox"])
+    scheduler = restore_power(mesos, here, *flags)
+    until(lambda: scheduler.stats()["phase"] == "lost", "the data is known to be gone")
+    ctl(here, "restore", "-wait")
+    assert keys(healthy(scheduler)["members"][0]["clientURL"], "key") == {"key": "kept"}
+
+
+@pytest.mark.long
+def test_a_rollout_moves_members_into_the_image(here):
+    flags = operator_flags(here)
+    before = healthy(here.scheduler(*flags))
+    here.started[-1].kill()
+    scheduler = here.scheduler(FLAG, *flags)
+    healthy(scheduler)
+    urls = [member["clientURL"] for member in before["members"]]
+    with Writer(urls) as writer:
+        ctl(here, "rollout", "start", "-wait")
+    assert sorted(databases(here)) == list(GANG)
+    assert loss([writer], urls[0]).missing == ()
+
+
+def test_status_names_an_image_that_does_not_exist(here):
+    scheduler = here.scheduler("-container-image=misspelt", "-cluster-size=1")
+    until(lambda: "misspelt" in scheduler.stats()["why"], "the image is named")
+
+
+def test_status_names_the_flags_that_agents_lack(tmp_path):
+    with (
+        real_mesos.mesos(tmp_path, agents=1) as plain,
+        on(tmp_path, plain.master.address) as here,
+    ):
+        scheduler = here.scheduler(FLAG, "-cluster-size=1")
+        until(lambda: "--image_providers=docker" in scheduler.stats()["why"], "the flag is named")
