@@ -155,7 +155,7 @@ name than before.  Members have that name once the data was found there."""
 
 
 RAISED_MEMORY = "raised-mem"
-"""Also on record for a member that was killed for its memory: the MiB that it has now."""
+"""Also stored for a member that was killed for its memory: the MiB that it has now."""
 
 
 def role_missed(member: Member, settings: Settings) -> str:
