@@ -115,12 +115,13 @@ def dry_run(
         return 1
     for line in remarks(found, settings):
         say(f"note: {line}")
-    objected = list(objections(Controller().start(settings), found, 0.0))
+    model = Controller().start(settings)
+    objected = list(objections(model, found, 0.0))
     for reason in objected:
         say(f"in the way: {reason}")
     if objected:
         return 1
-    for reason in deferred_by_adoption(Controller().start(settings), found):
+    for reason in deferred_by_adoption(model, found):
         say(f"note: {reason}")
     for line in steps(found):
         say(line)

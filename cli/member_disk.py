@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from etcdmesos import units
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.members import ETCD_DEFAULT_QUOTA
 
 MEBIBYTE = 1024 * 1024
 PROGRAMS = 72
@@ -14,8 +15,6 @@ SPARE = 24
 """MiB that each disk needs beyond these, for a small database or for log messages."""
 COPIES = 3
 """During a reseed the disk holds the old database, a snapshot and the new database."""
-LARGEST_QUOTA = 2 * 1024 * MEBIBYTE
-"""etcd's own default quota (etcd.io, System limits)."""
 
 
 def quota(sandbox: float, volume: float, given: str | None) -> int:
@@ -30,7 +29,7 @@ def quota(sandbox: float, volume: float, given: str | None) -> int:
     most = int(disk * MEBIBYTE / 4)
     if given is not None:
         return _chosen(given, most, flag)
-    return min(LARGEST_QUOTA, most, int((disk - empty) * MEBIBYTE / COPIES))
+    return min(ETCD_DEFAULT_QUOTA, most, int((disk - empty) * MEBIBYTE / COPIES))
 
 
 def _check(flag: str, disk: float, empty: int) -> None:

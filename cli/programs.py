@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from etcdmesos.adapters.processes.child_process import through_loader
 from etcdmesos.cluster.state.settings import Artifacts, Restorer
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
-from etcdmesos.etcd.versions import OLDEST
+from etcdmesos.etcd.versions import OLDEST, dotted
 
 if TYPE_CHECKING:  # etcd-mesos-ctl does without a server
     from etcdmesos.adapters.http.artifacts import ArtifactServer
@@ -145,7 +145,7 @@ def described(files: Mapping[str, Path], artifacts: ArtifactServer, address: str
             if restorer
             else None
         ),
-        etcd_version=".".join(map(str, etcd_version(files[etcd]))),
+        etcd_version=dotted(etcd_version(files[etcd])),
     )
 
 

@@ -67,6 +67,7 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Artifacts, RunMode
 from etcdmesos.errors import BadChart, BadUsage, EtcdMesosError, Unavailable
 from etcdmesos.etcd.members import bracketed
+from etcdmesos.etcd.versions import dotted
 from etcdmesos.statemachine.ports import Post, RecordStore
 from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Event as StepEvent
@@ -206,7 +207,7 @@ def _for_snapshots(values: dict[str, Any]) -> Identity | None:
 
 def _dry_run_of_adoption(values: dict[str, Any], files: dict[str, Path], address: str) -> int:
     """The exit status, once it is printed what taking in the cluster would do."""
-    version = ".".join(map(str, programs.etcd_version(files["etcd"])))
+    version = dotted(programs.etcd_version(files["etcd"]))
     # Agents are where this address can be reached from.
     here = f"http://{address}:{values['artifact_port']}/"
     artifacts = Artifacts(executor_uri=here, etcd_uri=here, etcd_sha256="", etcd_version=version)

@@ -118,6 +118,8 @@ class MemberList:
 # A living cluster as it was found at the addresses that the operator gave.
 
 
+ETCD_DEFAULT_QUOTA = 2 * 1024**3
+"""In bytes (etcd.io, System limits)."""
 MOST_TXN_OPS_MEASURED = 8000
 """A larger --max-txn-ops is measured as this: the trial request must fit into one HTTP/2 frame."""
 

@@ -38,7 +38,7 @@ def plan_preparation(context: Context) -> Context:
     )
 
 
-def own_data(spec: MemberSpec, sandbox: str = "") -> OwnData | None:
+def own_data(spec: MemberSpec, sandbox: str) -> OwnData | None:
     """Where the data of a member lies that has run before; None for a new one."""
     if not spec.data_from:
         return None

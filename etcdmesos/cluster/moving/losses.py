@@ -8,11 +8,10 @@ from etcdmesos.cluster.membership.newcomers import quota_limit
 from etcdmesos.cluster.moving.decisions import named
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.etcd.members import FoundCluster, V2Api
+from etcdmesos.etcd.members import ETCD_DEFAULT_QUOTA, FoundCluster, V2Api
 
 QUOTA, V2, PEERS = "quota", "v2", "peers"
 ACCEPTABLE = (QUOTA, V2, PEERS)
-ETCD_DEFAULT_QUOTA = 2 * 1024**3
 
 
 def losses(found: FoundCluster, settings: Settings) -> Iterator[Reason]:
