@@ -14,48 +14,47 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: reads and writes fail"
-          action: "`etcd-mesos-ctl status` says what it is waiting for"
+          action: "`etcd-mesos-ctl status` shows what happens next, and when"
       - alert: EtcdQuorumLost
         expr: max by (job) (etcd_mesos_quorum_lost_seconds) > 0
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: a majority of members is lost"
-          action: "docs/troubleshooting.md, a majority is lost; `etcd-mesos-ctl reseed -dry-run`"
+          action: "run `etcd-mesos-ctl status` and `etcd-mesos-ctl reseed -dry-run` (docs/reseeding.md)"
       - alert: EtcdDataMayBeMissing
-        expr: max by (job) (changes(etcd_mesos_last_reseed_generation[1h])) > 0
-          or max by (job) (time() - etcd_mesos_last_reseed_timestamp_seconds) < 3600
+        expr: max by (job) (etcd_mesos_findings{name="data_loss"}) > 0
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.job }}: reseeded; acknowledged writes may be missing"
-          action: "tell the cluster's users; `etcd-mesos-ctl status` shows the revision after which writes may be missing"
+          summary: "{{ $labels.job }}: a reseed or an automatic restore may have lost writes"
+          action: "read `etcd-mesos-ctl incidents`, tell the cluster's users, then run `etcd-mesos-ctl acknowledge`"
       - alert: EtcdRestored
         expr: max by (job) (time() - etcd_mesos_last_restore_timestamp_seconds) < 3600
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: restored from a backup; later writes are missing"
-          action: "tell the cluster's users; `etcd-mesos-ctl status` shows the revision after which writes may be missing"
+          action: "tell the cluster's users; `etcd-mesos-ctl status -v` shows the revision after which writes may be missing"
       - alert: EtcdNobodyActs
         expr: sum by (job) (etcd_mesos_role{role="leader"}) != 1
           or sum by (job) (up{job=~"etcd-.*",job!~".*-members"}) == 0
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: no scheduler leads, or several do; nothing is repaired in the meantime"
+          summary: "{{ $labels.job }}: no scheduler is active, or several are, so failures are not repaired"
           action: "check that the schedulers and ZooKeeper are running"
       - alert: EtcdNotComplete
         expr: max by (job) (etcd_mesos_complete) == 0
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: a member is missing, or its leader is not stable"
-          action: "`etcd-mesos-ctl status` says which"
+          summary: "{{ $labels.job }}: a member is missing, or the leader is not stable"
+          action: "`etcd-mesos-ctl status` names the member"
       - alert: EtcdPaused
         expr: max by (job) (etcd_mesos_phase{phase="paused"}) == 1
         for: 2h
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: paused for hours; nothing is repaired in the meantime"
-          action: "`etcd-mesos-ctl status` says why; `etcd-mesos-ctl resume`"
+          summary: "{{ $labels.job }}: the scheduler has been paused for hours, so failures are not repaired"
+          action: "check the reason with `etcd-mesos-ctl status`, then run `etcd-mesos-ctl resume`"
       - alert: EtcdSlowDisk
         expr: max by (job) (etcd_mesos_findings{name="slow_disk"}) > 0
         for: 5m
@@ -68,14 +67,14 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: a database has 80 % of its quota or more"
+          summary: "{{ $labels.job }}: a database has reached 80 % of its quota"
           action: "`etcd-mesos-ctl status` shows the time left; free space or raise the quota (docs/etcd.md, the quota)"
       - alert: EtcdWritesRefused
         expr: max by (job) (etcd_mesos_findings{name="nospace"}) > 0
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: the database has reached etcd's quota, so writes are refused"
-          action: "`etcd-mesos-ctl defrag`"
+          action: "run `etcd-mesos-ctl defrag`"
       - alert: EtcdCorrupt
         expr: max by (job) (etcd_mesos_findings{name="corrupt"}) > 0
         labels: {severity: page}
@@ -87,7 +86,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.job }}: the newest backup is older than two hours"
-          action: "docs/backups.md; `etcd-mesos-ctl backup list`"
+          action: "check `etcd-mesos-ctl backup list` (docs/backups.md)"
       - alert: EtcdBackupsFail
         expr: max by (job) (etcd_mesos_findings{name="backup"}) > 0
         for: 1h
@@ -115,18 +114,18 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.job }}: etcd refuses the scheduler, so no member is replaced"
-          action: "give it a user (docs/etcd.md, users and roles), or the right authority (docs/tls.md)"
+          action: "configure the scheduler's etcd user (docs/etcd.md, users and roles), or the correct CA (docs/tls.md)"
       - alert: EtcdCertificatesEnd
         expr: max by (job) (etcd_mesos_findings{name="certificate"}) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: the authority expires soon, or cannot give a member a certificate"
-          action: "change to another authority (docs/tls.md)"
+          summary: "{{ $labels.job }}: the CA expires soon, or cannot issue a member's certificate"
+          action: "replace the CA (docs/tls.md)"
       - alert: EtcdOfAnotherVersion
         expr: max by (job) (etcd_mesos_findings{name="etcd_version"}) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: the scheduler's etcd can't join the cluster, so no member can be replaced"
-          action: "set another `-etcd-bin` (docs/etcd.md, another version)"
+          summary: "{{ $labels.job }}: the scheduler's etcd version cannot join the cluster, so no member can be replaced"
+          action: "set `-etcd-bin` to a compatible version (docs/etcd.md, another version)"

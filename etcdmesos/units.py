@@ -64,6 +64,16 @@ def shown_seconds(value: float) -> str:
     return f"{value / unit:.15g}{name}"
 
 
+def duration(value: float) -> str:
+    """Seconds in their two largest units, as kubectl shows them: 47s, 5m25s, 3h2m, 12d."""
+    left, parts = max(0, int(value)), list[str]()
+    for length, unit in ((86400, "d"), (3600, "h"), (60, "m"), (1, "s")):
+        count, left = divmod(left, length)
+        if count or parts:
+            parts.append(f"{count}{unit}" if count else "")
+    return "".join(parts[:2]) or "0s"
+
+
 def _many(units: Mapping[str, float], unit: str) -> str:
     return max((name for name, value in units.items() if value == units[unit]), key=len)
 

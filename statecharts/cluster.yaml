@@ -92,6 +92,7 @@ events:
   defrag_asked: The operator wants space freed in etcd.
   declare_dead_asked: The operator declares members dead of which Mesos has lost sight.
   release_asked: The operator wants the data of former members deleted.
+  acknowledge_asked: The operator acknowledges that a reseed or restore may have lost writes.
   forget_asked: The operator wants the record put aside, as Mesos has removed the framework.
 
 transitions:
@@ -146,6 +147,7 @@ transitions:
   - {trigger: uninstall_asked, source: '*', before: take_uninstall, why: a cluster can be ended at any time}
   - {trigger: forget_asked, source: '*', before: take_forget, why: "the framework may be over in any phase"}
   - {trigger: declare_dead_asked, source: '*', before: take_declare_dead, why: "any phase may wait for members that Mesos has lost sight of"}
+  - {trigger: acknowledge_asked, source: '*', before: take_acknowledge, why: "it only clears a warning"}
   - {trigger: release_asked, source: '*', before: take_release, why: "that data may take the room for a restore, or for a new member"}
   - {trigger: pause_asked, source: [recovering, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost], before: take_pause, why: "what is in flight is finished first"}
   - {trigger: resume_asked, source: '*', before: take_resume, why: "a pause may be on record in any phase"}

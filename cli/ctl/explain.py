@@ -10,6 +10,7 @@ import difflib
 import pkgutil
 import re
 from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
 from functools import cache
 from itertools import groupby
 from typing import Any
@@ -24,6 +25,7 @@ from etcdmesos.statemachine.strict_yaml import load
 
 from .client import AdminClient
 from .output import Line, Output
+from .overview import summary
 
 LINK = re.compile(r"\[([^]]*)\]\(([^)]*)\)")
 CODE = "    "
@@ -121,11 +123,13 @@ def explain(client: AdminClient, values: Mapping[str, Any], output: Output) -> N
             raise BadUsage(f"{values['word']!r:.80} is not in the manual")
         output.show({"text": lines}, map(Line, lines))
         return
+    first: list[Line] = []
     if values["word"]:
         entries = _about(values["word"], known)
     else:
-        entries = _present(client.get("status"), known)
-    output.show([asdict(entry) for entry in entries], _lines(entries))
+        status = client.get("status")
+        first, entries = [*summary(status, datetime.now(UTC)), Line()], _present(status, known)
+    output.show([asdict(entry) for entry in entries], [*first, *_lines(entries)])
 
 
 def names() -> list[str]:
@@ -143,12 +147,12 @@ def _lines(entries: list[Entry]) -> Iterator[Line]:
 
 
 def _about(word: str, known: tuple[Entry, ...]) -> list[Entry]:
-    wanted = word.strip().lower().replace("-", "_")
+    wanted = word.strip().lower().replace("-", "_").replace(" ", "_")
     if found := [entry for entry in known if entry.name == wanted]:
         return found
     near = difflib.get_close_matches(wanted, {entry.name for entry in known}, n=3)
-    meant = f": is {' or '.join(near)} meant?" if near else ""
-    raise BadUsage(f"{word!r:.80} is no word of status or events{meant}")
+    meant = f": did you mean {' or '.join(near)}?" if near else ""
+    raise BadUsage(f"{word!r:.80} is not a term of status or events{meant}")
 
 
 def _present(status: Mapping[str, Any], known: tuple[Entry, ...]) -> list[Entry]:
@@ -174,6 +178,7 @@ def _read() -> Iterator[Entry]:
     chart = definition.read("cluster")
     yield from (Entry("phase", name, means) for name, means in chart.states.items())
     advice = load((pkgutil.get_data("etcdmesos.cluster.status", "advice.yaml") or b"").decode(), "")
+    yield from (Entry("verdict", name, means) for name, means in advice["verdicts"].items())
     for name, told in _each(advice["findings"]):
         yield Entry("finding", name, plain(told["means"], PAGE), *_advice(told["do"]))
     actions = dict(_each(advice["reasons"]))

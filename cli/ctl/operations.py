@@ -13,12 +13,12 @@ from attrs import frozen
 
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import complain, say, without_seconds
+from etcdmesos.cluster.status.entry import step_in_words
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import shown_seconds
 
 from .client import AdminClient, NoAnswer, Refused
 from .output import Line, Output, for_pasting
-from .status import under_way
 
 Values = Mapping[str, Any]
 Status = Mapping[str, Any]
@@ -126,6 +126,11 @@ def _paused(seconds: float) -> Outcome:
     return outcome
 
 
+def acknowledge(client: AdminClient, values: Values, output: Output) -> None:
+    """Clear the warning about writes that may be lost."""
+    _ask(client, values, output, Asked("acknowledge", {}))
+
+
 def resume(client: AdminClient, values: Values, output: Output) -> None:
     """End the pause."""
     _ask(client, values, output, Asked("resume", {}))
@@ -225,7 +230,7 @@ def resize(client: AdminClient, values: Values, output: Output) -> None:
 
 def doing(status: Status) -> list[str]:
     """The present step, whatever the phase."""
-    return [] if status["under_way"] is None else [under_way(status["under_way"])]
+    return [] if status["under_way"] is None else [step_in_words(status["under_way"])]
 
 
 def move_in(client: AdminClient, values: Values, output: Output) -> None:

@@ -105,10 +105,11 @@ class Output:
         width = self.width
         if width is None:
             return list(lines)
-        return [Line(part, line.colour) for line in lines for part in _parts(line, width)]
+        return [Line(part, line.colour) for line in lines for part in wrapped(line, width)]
 
 
-def _parts(line: Line, width: int) -> list[str]:
+def wrapped(line: Line, width: int) -> list[str]:
+    """The rows that `line` takes on a terminal."""
     text = printable(line.text)
     if line.whole:
         return [text]

@@ -1,10 +1,9 @@
-"""etcd-mesos-ctl status, members, endpoints, volumes, events and logs: what is to be seen."""
+"""etcd-mesos-ctl status, members, endpoints, volumes, events and logs."""
 
 from __future__ import annotations
 
 import io
 import json
-import math
 import platform
 import re
 import tarfile
@@ -16,26 +15,17 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from etcdmesos.cli.logs import BOLD, GREEN, RED, YELLOW, complain, without_seconds
+from etcdmesos.cli.logs import BOLD, YELLOW, complain, without_seconds
 from etcdmesos.cluster.status.entry import text_with_count
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.version import VERSION
 
 from .client import LEADER, AdminClient, NoAnswer, Refused
-from .output import Line, Output, for_pasting, table
+from .output import Line, Output, table
+from .overview import Status, changes, member_table, overview, size
 
 Values = Mapping[str, Any]
 
-MEMBERS = {
-    "NAME": "name",
-    "HOST": "hostname",
-    "ROLE": "role",
-    "STATE": "state",
-    "VERSION": "version",
-    "DB": "db",
-    "AGE": "age",
-}
-"""The columns of the members that a status shows."""
 ADDRESSES = {
     "NAME": "name",
     "ROLE": "role",
@@ -55,163 +45,52 @@ class NotServing(EtcdMesosError):
 
 
 def status(client: AdminClient, values: Values, output: Output) -> None:
-    """Phase, why, and the members; with -w again after each change, or, where the old one can't be
-    replaced, what has changed."""
+    """The overview.  With -w, a terminal gets it again and again, and a pipe gets what changes."""
+
+    def lines(body: Status) -> list[Line]:
+        return overview(body, datetime.now(UTC), output.width, verbose=values["verbose"])
+
     if not values["watch"]:
-        told = client.get("status")
-        output.show(told, _lines(told, output.width))
-        return
+        body = client.get("status")
+        output.show(body, lines(body))
+    elif output.redraws:
+        _redraw(client, lines, output)
+    else:
+        _follow(client, lines, output)
+
+
+def _redraw(client: AdminClient, lines: Callable[[Status], list[Line]], output: Output) -> None:
+    """Countdowns run while the status stays the same, and a stale verdict must not stay on the
+    screen."""
+    output.redraw(lines(client.get("status")))
+    while True:
+        time.sleep(AGAIN)
+        try:
+            output.redraw(lines(client.get("status")))
+        except (NoAnswer, Refused) as error:
+            output.redraw([Line(f"{error}: trying again", YELLOW)])
+
+
+def _follow(client: AdminClient, lines: Callable[[Status], list[Line]], output: Output) -> None:
     known: set[str] = set()
     for message in client.follow("status"):
-        told = message.told
         if message.kind == "cut":
-            complain(f"{told}: trying again")
-        elif output.redraws:
-            output.redraw(_lines(told, output.width))
-        else:
-            now = {without_seconds(line.text): line for line in _short(told)}
-            new = [line for text, line in now.items() if text not in known]
-            lines = _changed(new) if known else [*_lines(told, output.width), Line()]
-            output.follow(told, lines)
-            known = set(now)
-
-
-def _short(status: Mapping[str, Any]) -> Iterator[Line]:
-    """The status without figures that always change."""
-    yield _headline(status)
-    if (doing := status["under_way"]) is not None:
-        yield Line(under_way(doing), YELLOW)
-    for row in (_row(status, member) for member in status["members"]):
-        about = ", ".join(filter(None, (row["role"], row["state"])))
-        yield Line(f"{row['name']} on {row['hostname']}: {about}")
-
-
-def _changed(lines: list[Line]) -> Iterator[Line]:
-    """With the time, as `events` shows it."""
-    now = datetime.now(UTC).isoformat(timespec="seconds")
-    return (Line(f"{now} {line.text}", line.colour) for line in lines)
-
-
-def _headline(status: Mapping[str, Any]) -> Line:
-    return Line(f"{status['cluster_name']}: {status['phase']}, {status['why']}", _colour(status))
-
-
-def _lines(status: Mapping[str, Any], width: int | None) -> Iterator[Line]:
-    yield _headline(status)
-    if status["role"] != LEADER:
-        yield Line(f"as known to a {status['role']}, from the record", YELLOW)
-    yield Line(
-        f"{status['cluster_size']} members wanted, generation {status['generation']}, "
-        f"epoch {status['epoch']}, revision {status['highest_revision']}"
-    )
-    yield Line(f"etcd's cluster {status['cluster_id'] or 'not known yet'}")
-    yield Line(
-        f"framework {status['framework_id'] or 'not known yet'} at "
-        f"{status['master'] or 'no Mesos master'}"
-    )
-    yield from _restorable((status["backups"] or {}).get("change_log"))
-    for told in (*status["reseeds"][-1:], *status["restores"][-1:]):
-        yield Line(told["text"])
-    for leftover in status.get("leftovers", ()):
-        if leftover["state"] in ("awaited", "measuring", "corrupt"):  # the others are findings
-            yield Line(leftover["text"])
-    if (doing := status["under_way"]) is not None:
-        yield Line(under_way(doing), YELLOW)
-    yield from _outside(status.get("outside"), width)
-    for finding in status["findings"]:
-        colour = RED if finding["name"] == "no_quorum" else YELLOW
-        yield Line(f"{finding['name']}: {finding['text']}", colour)
-    if status["members"]:
-        yield Line()
-        yield from _table(status, MEMBERS, width)
-
-
-def _restorable(log: Mapping[str, Any] | None) -> Iterator[Line]:
-    """The newest window of the change log."""
-    if log is None or not log["windows"]:
-        return
-    *earlier, newest = log["windows"]
-    more = f" (and {len(earlier)} more: backup list)" if earlier else ""
-    yield Line(f"restorable from {newest['since']} to {newest['until']}{more}")
-    if seconds := math.ceil(log["unstored_seconds"]):
-        yield Line(f"the last {seconds} s of writes are not stored yet")
-
-
-def _outside(told: Mapping[str, Any] | None, width: int | None) -> Iterator[Line]:
-    """Members outside: which is to be started, and which may be stopped."""
-    if told is None:
-        return
-    if told["start"] and width is None:
-        yield Line(f"start it with: {told['start']}", YELLOW)
-    elif told["start"]:
-        yield Line("start it with:", YELLOW)
-        yield from (Line(part, whole=True) for part in for_pasting(told["start"]))
-    for one in told["may_be_stopped"]:
-        at = f" at {one['client_url']}" if one["client_url"] else ""
-        yield Line(f"{one['name']}{at} has left the cluster, and may be stopped")
-
-
-def _colour(status: Mapping[str, Any]) -> str:
-    """All is well, something is amiss, or clients are failing."""
-    if status["phase"] == "healthy" and not status["findings"]:
-        return GREEN
-    failing = not status["serving"] and status["phase"] not in ("recovering", "bootstrapping")
-    return RED if failing and status["role"] == LEADER else YELLOW
-
-
-def under_way(doing: Mapping[str, Any]) -> str:
-    """How far it is: `replacing a member, step 3 of 6: add etcd-4 as a learner`."""
-    steps = doing["steps"]
-    at = next((n for n, step in enumerate(steps, 1) if step["state"] == "now"), len(steps))
-    return f"{doing['what']}, step {at} of {len(steps)}: {steps[at - 1]['text']}"
-
-
-def _table(status: Mapping[str, Any], columns: Mapping[str, str], width: int | None) -> list[Line]:
-    rows = [_row(status, member) for member in status["members"]]
-    head, *others = table(rows, columns, width).split("\n")
-    colours = ["" if row["state"] in ("serving", "") else YELLOW for row in rows]
-    return [Line(head, BOLD), *map(Line, others, colours)]
-
-
-def _row(status: Mapping[str, Any], member: Mapping[str, Any]) -> dict[str, Any]:
-    found = [f["name"] for f in status["findings"] if f["member"] == member["name"]]
-    if status["phase"] == "uninstalling":
-        outside = (status.get("outside") or {"members": ()})["members"]
-        found = ["outside" if member["name"] in outside else "ending"]
-    state = "serving" if member["serving"] else (*found, member["step"])[0]
-    return {
-        **member,
-        "role": "leader" if member["leader"] else member["role"],
-        # A standby knows the record alone.
-        "state": state if status["role"] == LEADER else "",
-        "db": None if member["db_size"] is None else _size(member["db_size"]),
-        "age": _age(member["launched_at"]),
-    }
-
-
-def _size(count: float) -> str:
-    for unit in ("B", "KiB", "MiB"):
-        if count < 1024:
-            return f"{count:.0f} {unit}"
-        count /= 1024
-    return f"{count:.1f} GiB"
-
-
-def _age(since: str) -> str:
-    """As kubectl shows it: 47s, 12m, 5h, 3d."""
-    if not since:
-        return ""
-    seconds = max(0.0, (datetime.now(UTC) - datetime.fromisoformat(since)).total_seconds())
-    for unit, length, most in (("s", 1, 120), ("m", 60, 120), ("h", 3600, 48)):
-        if seconds < most * length:
-            return f"{seconds // length:.0f}{unit}"
-    return f"{seconds // 86400:.0f}d"
+            complain(f"{message.told}: trying again")
+            continue
+        now = datetime.now(UTC)
+        current = {without_seconds(line.text): line for line in changes(message.told, now)}
+        new = (line for text, line in current.items() if text not in known)
+        stamped = (Line(f"{now.isoformat(timespec='seconds')} {x.text}", x.colour) for x in new)
+        output.follow(message.told, stamped if known else [*lines(message.told), Line()])
+        known = set(current)
 
 
 def members(client: AdminClient, _values: Values, output: Output) -> None:
     """The members, one line each."""
     told = client.get("status")
-    output.show({"members": told["members"]}, _table(told, ADDRESSES, output.width))
+    output.show(
+        {"members": told["members"]}, member_table(told, ADDRESSES, datetime.now(UTC), output.width)
+    )
 
 
 def volumes(client: AdminClient, _values: Values, output: Output) -> None:
@@ -219,7 +98,7 @@ def volumes(client: AdminClient, _values: Values, output: Output) -> None:
     told = client.get("status").get("volumes", [])
     lines = [Line("no persistent volumes: members keep their data in their sandboxes")]
     if told:
-        rows = [{**one, "size": _size(one["size"] << 20), "state": _state(one)} for one in told]
+        rows = [{**one, "size": size(one["size"] << 20), "state": _state(one)} for one in told]
         head, *others = table(rows, VOLUMES, output.width).split("\n")
         lines = [Line(head, BOLD), *map(Line, others)]
     output.show({"volumes": told}, lines)
@@ -244,7 +123,9 @@ def serving_urls(client: AdminClient) -> list[str]:
     else:
         found = [one["client_url"] for one in told["members"] if one["step"] == "voter"]
     if not found:
-        raise NotServing(f"no member of {told['cluster_name']} serves: {told['why']}")
+        stale = told["phase"] == "healthy"  # its probes have expired since its last step
+        why = "the scheduler is still checking them; try again" if stale else told["why"]
+        raise NotServing(f"no member of {told['cluster_name']} serves: {why}")
     return found
 
 
@@ -253,13 +134,13 @@ def events(client: AdminClient, values: Mapping[str, Any], output: Output) -> No
     wanted = _wanted(values)
     if not values["follow"]:
         found = [event for event in client.get("events")["events"] if wanted(event)]
-        output.show({"events": found}, map(_event, found))
+        output.show({"events": found}, map(event_line, found))
         return
     for message in client.follow("event"):
         if message.kind == "cut":
             complain(f"{message.told}: trying again")
         elif wanted(message.told):
-            output.follow(message.told, [_event(message.told)])
+            output.follow(message.told, [event_line(message.told)])
 
 
 def _wanted(values: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], bool]:
@@ -280,15 +161,16 @@ def _wanted(values: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], bool]:
     return wanted
 
 
-def _event(event: Mapping[str, Any]) -> Line:
+def event_line(event: Mapping[str, Any]) -> Line:
+    """Time, kind and text, with a mark if it is a warning."""
     mark = "!" if event["warning"] else " "
-    text = f"{event['time']} {mark} {event['kind']:<10} {text_with_count(event)}"
+    text = f"{event['time']} {mark} {event['kind']:<12} {text_with_count(event)}"
     return Line(text, YELLOW if event["warning"] else "")
 
 
 WRITERS = ("executor", "etcd")
 AGAIN = 1.0
-"""Seconds until it is looked whether there is more."""
+"""Seconds between two requests of a command that keeps running."""
 
 
 def logs(client: AdminClient, values: Mapping[str, Any], output: Output) -> None:
@@ -394,7 +276,7 @@ def _contents(
     yield "versions.json", partial(_document, {**programs, "platform": platform.platform()})
     yield "status.json", partial(_document, status)
     yield "metrics.txt", client.metrics
-    for path in ("events", "backups", "record", "measurements"):
+    for path in ("events", "incidents", "backups", "record", "measurements"):
         yield f"{path}.json", partial(answer, path)
     for member in status["members"]:
         for of in WRITERS:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
-from etcdmesos.cluster import certificates, connections, operator_tasks, volumes
+from etcdmesos.cluster import certificates, connections, data_loss, operator_tasks, volumes
 from etcdmesos.cluster.backups import change_log, drills, schedule
 from etcdmesos.cluster.backups import observe as backups
 from etcdmesos.cluster.backups import retention as backup_retention
@@ -20,6 +20,7 @@ from etcdmesos.cluster.corruption import alarm, comparing
 from etcdmesos.cluster.defrag import running as defrag
 from etcdmesos.cluster.health import assessment
 from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.health.availability import note_availability
 from etcdmesos.cluster.invariants.step import FENCED, check
 from etcdmesos.cluster.leftovers import orders as leftover_orders
 from etcdmesos.cluster.leftovers import plan as leftovers
@@ -189,7 +190,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(maintenance, mesos, newcomers, offers, operator, operator_tasks, outcomes),
     *(newer, reconcile, relaunch, reseeding, restoring, rollout, safety, schedule, setting_back),
     *(leftover_orders, leftover_tasks, leftovers, release),
-    *(alarm, comparing, slow_leader, store, tasks, volumes),
+    *(alarm, comparing, data_loss, slow_leader, store, tasks, volumes),
 )
 """What `statecharts/cluster.yaml` has done; each is defined with its subject."""
 CONDITIONS: Mapping[str, Callable[[Context], bool]] = globals()
@@ -227,7 +228,7 @@ class Controller(controller.Controller[Context, Model, Record]):
 
     def _finish(self, before: Model, context: Context) -> Step[Model, Record]:
         """The finished step, with a number for its save."""
-        save, context = None, follow(context)
+        save, context = None, note_availability(follow(context))
         exits = tuple(c for c in context.commands if isinstance(c, Exit))
         if exits:
             # Exit only; everything else is left to the next scheduler.

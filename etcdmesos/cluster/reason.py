@@ -109,6 +109,10 @@ class Code(enum.Enum):
     VOLUME_MAY_BE_NEEDED = "the volume of {member} is kept until a quorum serves"
 
     # The data of former members
+    DATA_LOSS = (
+        "the {operation} at {at} may have lost writes after revision {revision}: read "
+        "etcd-mesos-ctl incidents, then run etcd-mesos-ctl acknowledge"
+    )
     WRITES_LOST = (
         "{member} had {count:# write|# writes} that this cluster lacks: run etcd-mesos-ctl "
         "lost-writes before {until}[ (the upload of its snapshot failed: {said})]"
@@ -525,8 +529,8 @@ class Code(enum.Enum):
     # Quorum is lost, and a new cluster may be started from a survivor
     QUORUM_LOST = "no quorum: writes have stopped since {since}"
     MESOS_TO_REPORT = (
-        "Mesos still reports {members} as running; it gives up a lost machine after a minute or so "
-        "(75 s by default), and then a new cluster can be started from the best survivor"
+        "Mesos still reports {members} as running; by default it needs up to 90 s to notice a lost "
+        "machine, and only then does -reseed-timeout start"
     )
     QUORUM_NOT_LOST = "quorum is not lost"
     QUORUM_NOT_KNOWN_LOST = (

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from attrs import frozen
 
 from etcdmesos.backups.manifest import Manifest
+from etcdmesos.cluster.state.availability import Availability
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.simulation.judging import Fact
@@ -536,6 +537,19 @@ class LogAtRest(Fact):
 
 
 # The end
+
+
+@frozen(kw_only=True)
+class HeadlineRead(Fact):
+    """An operator reads the first line of `status`."""
+
+    said: Availability
+    writable: bool
+    """Whether clients really can write."""
+    lasted: float
+    """For how many seconds that has been so while this scheduler ran."""
+    can_probe: bool
+    """The scheduler is active, knows the members, and has access to etcd."""
 
 
 @frozen(kw_only=True)

@@ -23,6 +23,7 @@ from etcdmesos.protocol.member_spec import DOWN, Down
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.backups.segments import Filed
 from etcdmesos.simulation.backups.storage import Taken
+from etcdmesos.simulation.client_watch import ClientWatch
 from etcdmesos.simulation.copy_watch import CopyWatch
 from etcdmesos.simulation.damage_watch import DamageWatch
 from etcdmesos.simulation.etcd import EtcdProcess
@@ -85,6 +86,7 @@ class Observer:
         self.copies = CopyWatch(world, self._members)
         self.damage = DamageWatch(world, self._members)
         self.log = LogWatch(world)
+        self.clients = ClientWatch(world)
         self._newest = 0
         """The highest generation of which an etcd was started."""
         self._generations: dict[str, int] = {}

@@ -25,7 +25,7 @@ from etcdmesos.cluster.reason import Code, Reason, sentence
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
-from etcdmesos.cluster.status.history import history_of, turned
+from etcdmesos.cluster.status.history import history_of
 from etcdmesos.cluster.status.orders import Order, end_of, orders
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.errors import StoreUnavailable
@@ -143,8 +143,6 @@ class EventLog:
         self._entries: dict[str, Entry] = {}
         """By shown id, oldest first."""
         self._orders: dict[str, Order] = {}
-        self.serving: bool | None = None
-        """Whether clients are served, as was noted last; None while that was not known."""
         self._counts: Counter[HistoryKind] = Counter()
         self._series: dict[tuple[HistoryKind, str, bool], _Series] = {}
         """The least recently seen comes first."""
@@ -227,9 +225,6 @@ class EventLog:
 
     def _follow(self, entry: Entry) -> None:
         about = entry.happening.about
-        if "phase" in about or "quorum" in about:
-            said = about.get("serving", about.get("quorum"))
-            self.serving = None if said is None else bool(said)
         if "ended" in about:
             self._orders.pop(str(about["ended"]), None)
         elif "order" in about and (order := Order.of(about, entry.time.timestamp())) is not None:
@@ -471,10 +466,10 @@ class EventKeeper:
                 trouble = ""
             except StoreUnavailable as error:
                 if not trouble:
-                    log.warning("events cannot be kept", extra={"reason": str(error)})
+                    log.warning("events cannot be stored", extra={"reason": str(error)})
                 trouble = str(error)
             except Exception:
-                log.exception("events are no longer kept because of an internal error")
+                log.exception("events are no longer stored because of an internal error")
                 return
             self._closed.wait(AGAIN if trouble else PAUSE)
 
@@ -527,11 +522,7 @@ def happenings(
     in `events` have ended."""
     open_before = events.orders()
     yield from orders(event, step)
-    changed = list(history_of(event, before, step, now))
-    yield from changed
-    if not any("phase" in one.about for one in changed):
-        serves = turned(step.model, now, events.serving)
-        yield from [] if serves is None else [serves]
+    yield from history_of(event, before, step, now)
     for order in open_before:
         if (end := end_of(order, before, step.model, now)) is not None:
             yield end

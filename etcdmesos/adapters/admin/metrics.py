@@ -21,7 +21,9 @@ from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.health.availability import availability
 from etcdmesos.cluster.health.space import spaces
+from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status import backups, disks, report
 from etcdmesos.cluster.status.change_log import unstored_seconds
@@ -31,7 +33,7 @@ from etcdmesos.version import VERSION
 PREFIX = "etcd_mesos_"
 ROLES = ("leader", "standby", "suspended")
 _HERE = "since this scheduler started"
-_EVER = "on record, by any scheduler"
+_EVER = "in the lifetime of the cluster"
 
 
 class Metrics(Collector):
@@ -61,7 +63,7 @@ class Metrics(Collector):
     def collect(self) -> Iterator[Metric]:
         """All of them, of one moment."""
         model, now = self._snapshot()
-        build = InfoMetricFamily(f"{PREFIX}build", "What this scheduler is", labels=["version"])
+        build = InfoMetricFamily(f"{PREFIX}build", "The scheduler's version", labels=["version"])
         build.add_metric([VERSION], {})
         yield build
         yield from _of_the_cluster(model, now)
@@ -76,7 +78,9 @@ class Metrics(Collector):
         latencies = disks.latencies(model, now)
         yield _per_member(model, "fsync_seconds", "Mean WAL fsync of the last minute", latencies)
         yield from _of_findings(model, now)
-        yield _one_of("role", "Whether this scheduler acts", ROLES, report.role(model))
+        yield _one_of("role", "Whether this scheduler is active", ROLES, report.role(model))
+        states, state = [one.value for one in State], availability(model, now).state
+        yield _one_of("verdict", "The verdict of the status", states, state.value)
         yield _one_of("phase", "The cluster's phase", self._phases, model.phase)
         events = CounterMetricFamily(
             f"{PREFIX}events", "Events since this scheduler started", labels=["kind"]
@@ -90,18 +94,19 @@ def _of_the_cluster(model: Model, now: float) -> Iterator[Metric]:
     stats = report.stats(model, now)
     state = assess(model, now)
     for name, text, value in (
-        ("healthy", "1 while the cluster serves, as /healthz has it", stats["healthy"]),
+        ("healthy", "1 while the cluster serves, as in /healthz", stats["healthy"]),
+        ("writable", "1 while clients can write", availability(model, now).writable is True),
         ("complete", "1 while all members serve and agree on a stable leader", state.healthy),
         ("running_servers", "Members whose task is RUNNING", stats["running_servers"]),
         ("serving_voters", "Voters that agree on the leader", len(state.agreeing)),
-        ("voters", "Voters of the configuration in force", state.voters),
-        ("cluster_size", "Members wanted", stats["cluster_size"]),
+        ("voters", "Voters in the current configuration", state.voters),
+        ("cluster_size", "The desired number of members", stats["cluster_size"]),
         ("phase_seconds", "Seconds since the phase began", stats["phase_seconds"]),
         ("generation", "The cluster's generation", stats["generation"]),
         ("epoch", "The scheduler's epoch", stats["epoch"]),
         (
             "quorum_lost_seconds",
-            "Seconds without quorum, as seen by this scheduler",
+            "Seconds since writes stopped, once the loss of quorum is confirmed",
             stats["quorum_lost_seconds"],
         ),
         ("highest_revision", "The highest revision seen", stats["highest_revision"]),
@@ -179,7 +184,7 @@ def _of_backups(model: Model, now: float) -> Iterator[Metric]:
         ("count", "Complete backups, when the target was last read", None),
         (
             "newest_timestamp_seconds",
-            "When the newest backup was begun",
+            "When the newest backup started",
             newest and newest["taken_at"],
         ),
         ("newest_bytes", "Size of the newest backup", newest and newest["size"]),

@@ -20,7 +20,7 @@ paths:
       operationId: members
       responses:
         "200":
-          description: All on record, serving or not
+          description: All members, including those that do not serve
           content:
             application/json:
               schema:
@@ -102,7 +102,7 @@ paths:
                 required: [findings]
   /v1/events:
     get:
-      summary: What happened, and who ordered what
+      summary: Events and operators' commands
       operationId: events
       parameters:
         - {$ref: "#/components/parameters/After"}
@@ -117,22 +117,36 @@ paths:
                   events: {type: array, items: {$ref: "#/components/schemas/Event"}}
                 required: [events]
         "400": {$ref: "#/components/responses/Problem"}
+  /v1/incidents:
+    get:
+      summary: The periods in which the cluster was at risk or down
+      operationId: incidents
+      responses:
+        "200":
+          description: Oldest first, as far back as the events go
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  incidents: {type: array, items: {$ref: "#/components/schemas/Incident"}}
+                required: [incidents]
   /v1/backups:
     get:
       summary: The complete backups
       operationId: backups
       responses:
         "200":
-          description: Newest first, as of the last look at the target
+          description: Newest first, as last read from the target
           content:
             application/json:
               schema:
                 type: object
                 properties:
                   target: {type: [string, "null"], description: null when no backups are taken}
-                  s3_endpoint: {type: string, description: Empty for that of AWS}
-                  s3_region: {type: string, description: Empty for that of the AWS tools}
-                  trouble: {type: string, description: What keeps backups from being taken or read}
+                  s3_endpoint: {type: string, description: Empty for AWS}
+                  s3_region: {type: string, description: Empty for the default of the AWS tools}
+                  trouble: {type: string, description: Why backups cannot be taken or read}
                   backups: {type: array, items: {$ref: "#/components/schemas/Backup"}}
                 required: [target, trouble, backups]
   /v1/watch:
@@ -174,14 +188,14 @@ paths:
               schema:
                 type: object
                 properties:
-                  version: {type: string, description: The scheduler's}
+                  version: {type: string, description: The scheduler's version}
                   record: {type: object}
                 required: [version, record]
         "401": {$ref: "#/components/responses/Problem"}
         "403": {$ref: "#/components/responses/Problem"}
   /v1/targets:
     get:
-      summary: Where members have their metrics, for Prometheus' http_sd_configs
+      summary: The members' metrics endpoints, for Prometheus' http_sd_configs
       operationId: targets
       responses:
         "200":
@@ -198,12 +212,12 @@ paths:
                   required: [targets, labels]
   /v1/measurements:
     get:
-      summary: How much the cluster has had to do
+      summary: The cluster's load over time
       operationId: measurements
-      description: Out of the members' /metrics.  A scheduler that begins to lead goes on with what the last one kept
+      description: Read from the members' /metrics.  The series continue after a scheduler failover
       responses:
         "200":
-          description: "Three times: the last two hours, two days, and a month"
+          description: "Three series: the last two hours, two days, and a month"
           content:
             application/json:
               schema:
@@ -267,7 +281,7 @@ components:
       schema: {type: string, pattern: "^[0-9a-f]{8}-[0-9]{1,18}$"}
   responses:
     Status:
-      description: A standby returns what is on record; `holder` names the leading scheduler
+      description: A standby returns the stored state; `holder` names the active scheduler
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Status"}
@@ -287,12 +301,47 @@ components:
     Status:
       type: object
       properties:
+        verdict:
+          description: Whether clients can write
+          type: object
+          properties:
+            state: {$ref: "#/components/schemas/State"}
+            label: {type: string, description: The state as people read it}
+            writable: {type: [boolean, "null"], description: null if this scheduler cannot tell}
+            since: {$ref: "#/components/schemas/MomentOrNone"}
+            text: {type: string}
+          required: [state, label, writable, since, text]
+        next:
+          description: What happens next; null if the scheduler has nothing to do
+          anyOf:
+            - type: "null"
+            - type: object
+              properties:
+                text: {type: string}
+                at: {$ref: "#/components/schemas/MomentOrNone", description: Empty if the text describes the present}
+                details: {type: array, items: {type: string}, description: What else the scheduler is waiting for}
+              required: [text, at, details]
+        data_loss:
+          description: Set after a reseed or an automatic restore, until an operator acknowledges it
+          anyOf:
+            - type: "null"
+            - type: object
+              properties:
+                at: {$ref: "#/components/schemas/Moment"}
+                text: {type: string}
+              required: [at, text]
+        security:
+          type: object
+          properties:
+            tls: {enum: ["on", "off", partial], description: partial if some members still accept plain connections}
+            authentication: {type: [boolean, "null"], description: Whether etcd requires a user}
+          required: [tls, authentication]
         phase:
           description: The cluster's phase
           enum: []
         phase_since: {$ref: "#/components/schemas/Moment"}
         pause:
-          description: The pause asked for, also while it waits for what is under way
+          description: The requested pause, even if it is still waiting for an operation to finish
           anyOf:
             - type: "null"
             - type: object
@@ -310,21 +359,21 @@ components:
                 stage: {enum: [stopping, storing, closed, unmarking, resuming]}
                 began: {$ref: "#/components/schemas/Moment"}
                 revision: {type: [integer, "null"], description: "The last one, once writes have stopped"}
-                failure: {type: string, description: Why this stage does not get on; the scheduler keeps trying}
+                failure: {type: string, description: Why this stage is failing; the scheduler retries it}
                 text: {type: string}
               required: [stage, began, revision, failure, text]
         serving: {type: boolean, description: Whether a quorum commits writes}
         role:
           description: The role of this scheduler
           enum: [leader, standby, suspended]
-        holder: {type: string, description: "The leading scheduler, if this one does not lead"}
+        holder: {type: string, description: "The active scheduler, if this one is a standby"}
         why: {type: string, description: "What the scheduler is waiting for, in one sentence"}
         reasons:
           type: array
-          description: The same for machines
+          description: The same as codes
           items: {$ref: "#/components/schemas/Reason"}
         under_way:
-          description: The operation under way
+          description: The operation in progress
           anyOf:
             - type: "null"
             - type: object
@@ -342,8 +391,8 @@ components:
         findings: {type: array, items: {$ref: "#/components/schemas/Finding"}}
         failure_tolerance: {type: integer, description: How many more members may fail}
         cluster_name: {type: string}
-        cluster_size: {type: integer, description: Members wanted}
-        cluster_id: {type: string, description: "etcd's, in hexadecimal"}
+        cluster_size: {type: integer, description: The desired number of members}
+        cluster_id: {type: string, description: "etcd's ID, in hexadecimal"}
         leader: {type: string, description: The member that leads etcd}
         members: {type: array, items: {$ref: "#/components/schemas/Member"}}
         generation: {type: integer, description: Goes up with every reseed and restore}
@@ -355,13 +404,13 @@ components:
           type: object
           properties:
             launched: {type: integer, description: Members launched by this scheduler}
-            failed: {type: integer, description: Members that ended in a failure}
+            failed: {type: integer, description: Members that failed}
             quorum_losses: {type: integer}
             reseeds: {type: integer}
           required: [launched, failed, quorum_losses, reseeds]
         quorum_lost_at: {$ref: "#/components/schemas/MomentOrNone"}
         reseed:
-          description: The one under way
+          description: The reseed in progress
           anyOf:
             - type: "null"
             - type: object
@@ -395,13 +444,14 @@ components:
               proven: {type: boolean}
               by_operator: {type: boolean}
               past: {type: array, items: {type: string}, description: Where the data of the other members is}
-              backup: {type: string, description: "The backup that was used, as it was newer than every survivor"}
+              backup: {type: string, description: "The backup that was used because it was newer than every survivor"}
               survivor_revision: {type: integer, description: "The best survivor's own revision, if the change log added to it"}
               recovered: {type: integer, description: How many revisions above that were recovered}
+              unacknowledged: {type: boolean, description: No operator has acknowledged the possible loss}
               log_fault: {type: string, description: "Why the change log, or a part of it, could not be used"}
             required: [text, at]
         restore:
-          description: The one under way, or given up
+          description: The restore that is in progress or has failed
           anyOf:
             - type: "null"
             - type: object
@@ -444,7 +494,8 @@ components:
               by_operator: {type: boolean}
               member: {type: string}
               past: {type: array, items: {type: string}}
-              before: {type: string, description: "The backup that leads back, where the cluster was alive"}
+              unacknowledged: {type: boolean, description: No operator has acknowledged the loss}
+              before: {type: string, description: "The undo backup, if the cluster was running"}
             required: [text, at]
         kept:
           type: object
@@ -481,7 +532,7 @@ components:
                 failed: {type: integer}
               required: [target, newest, count, next_at, under_way, failure]
         outside:
-          description: Members that run outside; null when there are none, and none left lately
+          description: External members; null if there are none and none has left recently
           anyOf:
             - type: "null"
             - type: object
@@ -546,7 +597,7 @@ components:
             type: object
             properties:
               member: {type: string}
-              hostname: {type: string, description: The agent's}
+              hostname: {type: string, description: The agent's host name}
               state: {enum: [awaited, measuring, measured, unreadable, corrupt]}
               base_revision:
                 type: integer
@@ -565,7 +616,7 @@ components:
             type: object
             properties:
               member: {type: string}
-              hostname: {type: string, description: The agent's}
+              hostname: {type: string, description: The agent's host name}
               size: {type: integer, description: In MiB}
               state: {enum: [in use, member is dead, kept, to be destroyed]}
               until: {type: string, description: "Until when it is kept: a time, or a condition"}
@@ -579,7 +630,7 @@ components:
       type: object
       properties:
         name: {type: string}
-        id: {type: string, description: "etcd's, in hexadecimal"}
+        id: {type: string, description: "etcd's ID, in hexadecimal"}
         role: {enum: [voter, learner]}
         step:
           description: The member's stage of life
@@ -589,12 +640,12 @@ components:
         serving: {type: boolean, description: Whether clients should use it}
         corrupt: {type: boolean, description: Its data differs from that of a majority}
         leader: {type: boolean}
-        hostname: {type: string, description: The agent's}
+        hostname: {type: string, description: The agent's host name}
         host: {type: string, description: Where it listens}
         client_url: {type: string}
         peer_url: {type: string}
-        metrics_url: {type: string, description: "With -plain-metrics: where everybody may read its metrics"}
-        version: {type: string, description: "etcd's"}
+        metrics_url: {type: string, description: "With -plain-metrics: the URL of its metrics, which needs no certificate"}
+        version: {type: string, description: The etcd version}
         agent_id: {type: string}
         task: {type: string}
         task_state: {type: string, description: "Mesos' state of the task, such as TASK_RUNNING"}
@@ -609,7 +660,7 @@ components:
                  agent_id, task, task_state, launched_at, sandbox, revision, apply_lag, db_size, db_quota, alarms]
     Measurements:
       type: object
-      description: Each number is of so many seconds, oldest first; null where nothing was measured
+      description: One value for each `every_seconds`, oldest first; null where nothing was measured
       properties:
         every_seconds: {type: integer}
         since: {$ref: "#/components/schemas/Moment"}
@@ -617,9 +668,35 @@ components:
         commit_seconds:
           type: array
           items: {type: [number, "null"]}
-          description: So fast were 99 % of the commits to the slowest member's disk; null also if there were none
-        db_bytes: {type: array, items: {type: [integer, "null"]}, description: The largest member's}
+          description: The 99th percentile of commit latency on the slowest member; null without commits
+        db_bytes: {type: array, items: {type: [integer, "null"]}, description: The size of the largest database}
       required: [every_seconds, since, writes_per_second, commit_seconds, db_bytes]
+    State: {enum: [healthy, at_risk, down, unknown, starting, closed, uninstalled]}
+    Incident:
+      type: object
+      properties:
+        id: {type: string}
+        severity: {enum: [down, at_risk]}
+        cause: {type: string}
+        started_at: {$ref: "#/components/schemas/Moment"}
+        ended_at: {$ref: "#/components/schemas/MomentOrNone"}
+        seconds_without_writes: {type: number}
+        exact: {type: boolean, description: "false if no scheduler saw the outage end, so that it may have been shorter"}
+        actions:
+          type: array
+          description: What the scheduler and operators did
+          items:
+            type: object
+            properties:
+              time: {$ref: "#/components/schemas/Moment"}
+              text: {type: string}
+            required: [time, text]
+        data: {type: string, description: Which data was lost or recovered}
+        data_lost: {type: boolean, description: Whether writes may be missing}
+        events: {type: array, items: {type: string}, description: The IDs of its events}
+        report: {type: string, description: All of the above in Markdown}
+      required: [id, severity, cause, started_at, ended_at, seconds_without_writes, exact, actions, data, data_lost,
+                 events, report]
     Finding:
       type: object
       properties:
@@ -643,22 +720,27 @@ components:
         kind: {type: string}
         text: {type: string}
         reason: {type: string}
-        warning: {type: boolean, description: Whether somebody should look}
+        warning: {type: boolean, description: Whether it needs attention}
         count: {type: integer, description: How often it occurred; absent if only once}
         last_time: {type: string, format: date-time, description: When it last occurred; absent if only once}
         about:
           type: object
-          description: For a timeline
+          description: Facts for a timeline and for incidents
           properties:
-            phase: {type: string, description: The one that began}
+            phase: {type: string, description: The new phase}
             serving: {type: boolean, description: Whether the cluster served then; missing where that was not known}
-            member: {type: string, description: The one that leads etcd from then on}
-            quorum: {type: boolean, description: Whether there was one from then on}
-            order: {type: string, description: The id of an order that was given}
-            ended: {type: string, description: The id of an order that has ended}
-            operation: {type: string, description: What was ordered; its parameters are beside it}
-            accepted: {type: boolean, description: Whether it was not refused}
-            by: {type: string, description: The name of the token that was shown}
+            member: {type: string, description: The new leader; empty if there is none}
+            state: {$ref: "#/components/schemas/State"}
+            since: {$ref: "#/components/schemas/Moment", description: When that state began for clients}
+            cause: {type: string, description: Why the cluster is at risk or down}
+            repair: {type: string, description: What the scheduler did}
+            data: {type: string, description: Which data a reseed or restore lost or recovered}
+            quorum: {type: boolean, description: Whether there is a quorum from then on}
+            order: {type: string, description: The ID of an operator's command}
+            ended: {type: string, description: The ID of a command that has finished}
+            operation: {type: string, description: The requested operation; its parameters are further fields}
+            accepted: {type: boolean, description: Whether the command was accepted}
+            by: {type: string, description: The name of the token that was used}
       required: [id, time, kind, text, reason, warning, about]
     Backup:
       type: object

@@ -23,6 +23,7 @@ from etcdmesos.cluster.membership import departure
 from etcdmesos.cluster.moving.stages import dry_run_of_move_out
 from etcdmesos.cluster.state.commands import AnswerOperator, Command
 from etcdmesos.cluster.state.events import (
+    AcknowledgeAsked,
     BackupAsked,
     CloseAsked,
     CommandDone,
@@ -126,10 +127,10 @@ OPERATIONS = (
     Operation(
         name="pause",
         asks=PauseAsked,
-        summary="Leave the cluster alone for a while, once everything under way is finished",
+        summary="Stop changing the cluster once the operation in progress has finished",
         about={
-            "seconds": "how long, in seconds; 0: until it is resumed",
-            "reason": "why; status shows it",
+            "seconds": "the length of the pause, or 0 to pause until resumed",
+            "reason": "a note that status shows",
         },
     ),
     Operation(name="resume", asks=ResumeAsked, summary="End the pause"),
@@ -137,13 +138,13 @@ OPERATIONS = (
         name="replace",
         asks=ReplaceAsked,
         summary="Add a new member, then remove this one",
-        about={"member": "its name", "undo": "keep the member after all"},
+        about={"member": "the member to replace", "undo": "cancel the replacement"},
     ),
     Operation(
         name="restart",
         asks=RestartAsked,
-        summary="Restart a member on its data, with the present flags",
-        about={"member": "its name"},
+        summary="Restart a member with its data and the current flags",
+        about={"member": "the member to restart"},
     ),
     Operation(
         name="rollout",
@@ -151,7 +152,7 @@ OPERATIONS = (
         summary="Update members that differ from the scheduler's flags, one by one",
         about={
             "action": "start, pause, resume, stop, or undo",
-            "without_backup": "go on although backups fail",
+            "without_backup": "continue even if backups fail",
         },
         dry_run=lambda model, now, _told: rollout_dry_run(model, now),
     ),
@@ -159,41 +160,41 @@ OPERATIONS = (
         name="resize",
         asks=ResizeAsked,
         summary="Add or remove members, one by one",
-        about={"size": "number of members wanted, 1 to 7"},
+        about={"size": "the desired number of members, 1 to 7"},
     ),
     Operation(
         name="move-leader",
         asks=MoveLeaderAsked,
         summary="Make another member the leader of etcd",
-        about={"member": "which one; by default the one with the newest data"},
+        about={"member": "the new leader; by default the member with the newest data"},
     ),
     Operation(
         name="move-in",
         asks=MoveInAsked,
-        summary="Replace all members that run outside, the last one too",
+        summary="Finish an adoption, or cancel a move-out",
     ),
     Operation(
         name="move-out",
         asks=MoveOutAsked,
-        summary="Let the cluster go: members here leave for others outside",
-        about={"member": "the next one that you will start, as NAME=PEER_URL"},
+        summary="Move the cluster off Mesos, to external members",
+        about={"member": "the next external member that you will start, as NAME=PEER_URL"},
         dry_run=lambda model, _now, told: dry_run_of_move_out(model, told["member"]),
     ),
     Operation(
         name="reseed",
         asks=ReseedAsked,
-        summary="Start a new cluster from a survivor, after quorum was lost for good",
+        summary="Start a new cluster from a survivor, after a permanent loss of quorum",
         about={"member": "the survivor; by default the one with the newest data"},
         dry_run=lambda model, now, told: reseed_dry_run(model, now, told["member"]),
     ),
     Operation(
         name="restore",
         asks=RestoreAsked,
-        summary="Restore a backup, after all members have died, or over a living cluster",
+        summary="Restore a backup, after all members have died, or over a running cluster",
         about={
             "source": "latest, a backup's name or address, or file:///path on the scheduler's host",
-            "older": "if the newest is damaged, use the one before it",
-            "over_living": "set a living cluster back, after a backup of it",
+            "older": "use the previous backup if the newest is damaged",
+            "over_living": "restore over a running cluster, after taking an undo backup",
             "at": f"the moment to restore: {moments.FORMS}; a time without a zone is in UTC",
         },
         dry_run=lambda model, now, told: restore_dry_run(
@@ -203,6 +204,11 @@ OPERATIONS = (
             now=now,
             at=moment_in(told["at"]),
         ),
+    ),
+    Operation(
+        name="acknowledge",
+        asks=AcknowledgeAsked,
+        summary="Clear the warning that a reseed or restore may have lost writes",
     ),
     Operation(
         name="restore-keys",
@@ -233,19 +239,19 @@ OPERATIONS = (
     Operation(
         name="uninstall",
         asks=UninstallAsked,
-        summary="End the cluster: its tasks and its framework",
+        summary="Stop all members and remove the framework",
         about={"cluster": "its name, as a safeguard"},
     ),
     Operation(
         name="forget",
         asks=ForgetAsked,
-        summary="Put aside the record of a cluster whose framework Mesos has removed",
+        summary="Archive the record of a cluster whose framework Mesos has removed",
         about={"cluster": "its name, as a safeguard"},
     ),
     Operation(
         name="declare-dead",
         asks=DeclareDeadAsked,
-        summary="Declare members dead, if Mesos can't tell that they are",
+        summary="Declare members dead when Mesos cannot confirm it",
         about={"members": "their names"},
         dry_run=lambda model, now, told: departure.dry_run_of_declaring_dead(
             model, now, told["members"]
@@ -254,7 +260,7 @@ OPERATIONS = (
     Operation(
         name="release",
         asks=ReleaseAsked,
-        summary="Delete the data that is kept of former members",
+        summary="Delete the retained data of former members",
         about={"members": "their names"},
         dry_run=lambda model, now, told: dry_run_of_release(model, now, told["members"]),
     ),
@@ -272,7 +278,7 @@ OPERATIONS = (
 PROBLEMS = {
     "400": "The request is not valid",
     "401": "The token is missing or wrong",
-    "403": "This scheduler has no token, so nobody may do this",
+    "403": "This scheduler has no token, so it rejects all commands",
     "409": "Refused: `detail` says why",
     "413": "The request is too long",
     "504": "No answer yet: /v1/status shows the result",
@@ -304,7 +310,7 @@ def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
                 },
                 "responses": {
                     "202": {
-                        "description": "It has begun: /v1/status shows the progress",
+                        "description": "The operation has started: /v1/status shows the progress",
                         "content": {"application/json": {"schema": _ACCEPTED}},
                     },
                     **{status: _problem(said) for status, said in PROBLEMS.items()},
@@ -328,7 +334,7 @@ def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
         f"{path}/dry-run",
         {
             "get": {
-                "summary": f"What this would do: {operation.summary}",
+                "summary": f"Dry run: {operation.summary}",
                 "operationId": f"{operation.name}-dry-run",
                 "parameters": asked,
                 "responses": {

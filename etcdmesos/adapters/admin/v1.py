@@ -24,6 +24,7 @@ from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
 from etcdmesos.adapters.admin.event_log import Entry, EventLog
+from etcdmesos.adapters.admin.incidents import incidents
 from etcdmesos.adapters.admin.leftovers import snapshot_response
 from etcdmesos.adapters.admin.operations import OPERATIONS, NoMoment, Operation, Operator, document
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, answered, who_asks
@@ -105,14 +106,16 @@ class MemberLogs:
         task = written_by(model, member, before=before)
         if task is None:
             if member in [one.name for one in outsiders(model.record)]:
-                raise Refused(404, f"{member} runs outside: its logs are where it was started")
+                raise Refused(404, f"{member} is an external member: read its logs on its machine")
             if before:
                 raise Refused(404, f"this scheduler knows of no earlier task of {member[:80]!r}")
             unknown = model.record.unknown(member[:80])
             raise Refused(404, unknown or f"{member} has not been launched yet")
         path = f"{sandbox_of(model.record.framework_id, task.executor_id)}/{FILES[of]}"
         if not self._places.acquire(blocking=False):
-            raise Refused(503, f"{AT_ONCE} logs are being read", {"Retry-After": "1"})
+            raise Refused(
+                503, f"{AT_ONCE} logs are already being read: try again", {"Retry-After": "1"}
+            )
         try:
             noise = PROBES if of == "etcd" else None
             piece = self.sandboxes.read(task.agent_id, path, offset, noise)
@@ -160,15 +163,21 @@ def v1_app(
         entries, _ = _since(request, events)
         return Json({"events": [entry.shown() for entry in entries]})
 
+    def summarised(_: Request) -> Response:
+        model, now = snapshot()
+        shown = [entry.shown() for entry in events.since(None)[0]]
+        found = incidents(shown, model.record.cluster_name, model.settings.wall_clock + now)
+        return Json({"incidents": found})
+
     def written(request: Request) -> Response:
         if logs is None:
-            raise Refused(404, "no logs are shown here")
+            raise Refused(404, "this scheduler does not serve logs")
         return Json(logs.answer(request, snapshot, tokens))
 
     def left_behind(request: Request) -> Response:
         who_asks(request, tokens, "the data of former members is not shown")
         if logs is None:
-            raise Refused(404, "no sandboxes are shown here")
+            raise Refused(404, "this scheduler does not serve sandboxes")
         return snapshot_response(
             logs.sandboxes, snapshot()[0], request.query_params.get("member", "")
         )
@@ -189,7 +198,9 @@ def v1_app(
         if request.method == "HEAD":
             return Response(media_type="text/event-stream")
         if watch.full:
-            raise HTTPException(503, f"{MOST_FOLLOWERS} follow already", {"Retry-After": "10"})
+            raise HTTPException(
+                503, f"{MOST_FOLLOWERS} clients are already watching", {"Retry-After": "10"}
+            )
         return watch.stream(missed, status=only != "event", events=only != "status")
 
     def asking_for(operation: Operation) -> Callable[[Request], Awaitable[Response]]:
@@ -223,6 +234,7 @@ def v1_app(
             Route("/logs", written),
             Route("/leftovers/snapshot", left_behind),
             Route("/events", happened),
+            Route("/incidents", summarised),
             Route("/watch", followed),
             Route("/whoami", known),
             Route("/record", recorded),
@@ -254,7 +266,7 @@ def _told(request: Request, operation: Operation) -> dict[str, Any]:
     """What the query says of the operation's parameters, each as its schema has it."""
     told, wanted = request.query_params, operation.parameters()
     if missing := [name for name in wanted["required"] if name not in told]:
-        raise HTTPException(400, f"{missing[0]!r} is missing: say it as ?{missing[0]}=…")
+        raise HTTPException(400, f"{missing[0]!r} is missing: add it as ?{missing[0]}=…")
     values: dict[str, Any] = {}
     for name, schema in wanted["properties"].items():
         if schema["type"] == "array":
@@ -282,10 +294,10 @@ def _problem(request: Request, error: Exception) -> Response:
     assert isinstance(error, HTTPException)
     detail = error.detail
     if error.status_code == 404:
-        detail = f"there is no {request.url.path}: /v1/openapi.json describes what there is"
+        detail = f"there is no {request.url.path}: /v1/openapi.json lists the routes"
     elif error.status_code == 405:
         allowed = (error.headers or {}).get("Allow", "")
-        detail = f"{request.url.path} takes {allowed} alone"
+        detail = f"{request.url.path} accepts only {allowed}"
     return Problem(error.status_code, detail, error.headers)
 
 

@@ -13,6 +13,7 @@ from typing import TypeVar, TypeVarTuple
 from attrs import frozen
 
 from etcdmesos.cluster.reseed.record import ReseedStage
+from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.commands import Defragment, ProbeMember, ProbeProgress
 from etcdmesos.cluster.state.model import Context, MemberView, Model, without
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
@@ -322,6 +323,22 @@ def progressing(model: Model, now: float) -> bool:
         return False
     failing = progress.failing_since
     return failing is None or now - failing <= settings.probe_patience
+
+
+def noticed_within(model: Model) -> float:
+    """Seconds from a failure until the probes of a scheduler that keeps running have shown it."""
+    return FRESH_INTERVALS * model.settings.probe_interval + 2 * model.settings.probe_patience
+
+
+def writes_stopped_at(model: Model, now: float) -> float:
+    """When the present outage began for clients: at the last successful probe, if a scheduler was
+    watching then."""
+    made_at, last = model.progress.made_at, model.availability
+    if model.record.quorum_lost_at:
+        return min(now, model.record.quorum_lost_at - model.settings.wall_clock)
+    if last.state is State.DOWN:
+        return max(last.since, made_at or last.since)
+    return made_at if made_at is not None and now - made_at <= noticed_within(model) else now
 
 
 # etcd's alarms, as reported by the members that serve.

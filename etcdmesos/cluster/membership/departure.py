@@ -86,7 +86,12 @@ def next_to_leave(model: Model, state: Assessment) -> Member | None:
     config = voters(model.record)
     if len(config) <= model.record.target_size:
         return None
-    zones = Counter((m.region, m.zone) for m in config)
+    return next((m for m in in_leaving_order(config, state) if may_leave(model.record, m)), None)
+
+
+def in_leaving_order(members: Sequence[Member], state: Assessment) -> list[Member]:
+    """`members`, starting with the one that would be removed first."""
+    zones = Counter((m.region, m.zone) for m in members)
 
     def order(member: Member) -> tuple[int, bool, int, int]:
         crowded = zones[member.region, member.zone]
@@ -94,7 +99,7 @@ def next_to_leave(model: Model, state: Assessment) -> Member | None:
         urgency = 0 if member.leaves_alone else 1 if member.leaving else 2
         return urgency, member.id == state.leader, -crowded, -member.number
 
-    return min((m for m in config if may_leave(model.record, m)), key=order, default=None)
+    return sorted(members, key=order)
 
 
 def may_leave(record: Record, member: Member) -> bool:

@@ -44,6 +44,17 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
     return None
 
 
+def replaced_at(model: Model, member: Member, now: float) -> float | None:
+    """When a voter that does not serve is replaced, unless it returns.  None if that is already
+    due, or needs more than time."""
+    since = model.apart_since.get(member.name)
+    if since is None or member.step is Step.REMOVING or reason_to_replace(model, member, now):
+        return None
+    dead = model.ended(member)
+    at = since + (model.settings.member_timeout if dead else _patience_with(model, member))
+    return at if reason_to_replace(model, member, at + 1) else None
+
+
 def _late_to_start(model: Model, member: Member, now: float) -> bool:
     """Whether `member`, which was never seen serving, had the time for it."""
     heard = statuses(model, member)

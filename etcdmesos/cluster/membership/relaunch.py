@@ -190,7 +190,8 @@ def _launch(context: Context, found: Restartable) -> Context:
     else:
         task = server_task(member, place, record, settings, own_data=True)
     counters = model.counters
-    view = RestartView(tries=tries, at=context.now, again_at=again_at)
+    planned = bool(found.member.renewal)
+    view = RestartView(tries=tries, at=context.now, again_at=again_at, planned=planned)
     # It has the whole time again, so one that is about to return is not removed.
     context = missed_anew(context, member.name)
     return context.update(

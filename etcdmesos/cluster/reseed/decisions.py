@@ -216,6 +216,7 @@ def _told(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
         backup=reseed.point.name if reseed.point is not None else "",
         survivor_revision=reseed.survivor_revision,
         log_fault=reseed.log_fault,
+        unacknowledged=True,
     )
 
 

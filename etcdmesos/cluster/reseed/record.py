@@ -118,6 +118,8 @@ class Reseeded:
     """The revision of the best survivor's own data if the change log has added to it; else 0."""
     log_fault: str = ""
     """Why the change log, or a part of it, could not be used."""
+    unacknowledged: bool = False
+    """It may have lost writes, and no operator has acknowledged that yet."""
 
     @property
     def recovered(self) -> int:

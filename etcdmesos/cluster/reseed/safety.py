@@ -32,6 +32,7 @@ from etcdmesos.cluster.health.assessment import (
     refuses,
     statuses,
     voters,
+    writes_stopped_at,
 )
 from etcdmesos.cluster.reseed.members import dead, in_reach
 from etcdmesos.cluster.state.model import Context, MemberView, Model, QuorumWatch
@@ -174,8 +175,9 @@ def watch(context: Context) -> Context:
         known = QuorumWatch(since=now, seen_at=now)
     record = model.record
     if not record.quorum_lost_at:
+        lost_at = model.unix_time(writes_stopped_at(model, now)) or model.unix_time(now)
         context = context.update_record(
-            quorum_lost_at=model.unix_time(now), quorum_losses=record.quorum_losses + 1
+            quorum_lost_at=lost_at, quorum_losses=record.quorum_losses + 1
         )
     since = now if known.reached_since is None else known.reached_since
     reached_since = since if in_reach(model) else None
@@ -203,8 +205,3 @@ def quorum_is_back(context: Context) -> Context:
 def stop_watching(context: Context) -> Context:
     """Forget since when quorum has been lost."""
     return context if context.model.quorum_watch is None else context.update(quorum_watch=None)
-
-
-def watched(model: Model, now: float) -> float:
-    """For how many seconds quorum has been seen to be lost."""
-    return now - model.quorum_watch.since if model.quorum_watch is not None else 0.0

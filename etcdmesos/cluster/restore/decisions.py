@@ -144,6 +144,7 @@ def _told(context: Context, restore: Restore, seed: Member) -> Restored:
         member=seed.name,
         past=left_behind(record.lost_members),
         former=_former(context.model, point),
+        unacknowledged=record.served and not restore.by_operator,
     )
 
 

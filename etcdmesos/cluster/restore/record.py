@@ -105,6 +105,8 @@ class Restored:
     """The backup of the former cluster that leads back, if that was alive; else ""."""
     former: str = ""
     """CLOSED or NOT_CLOSED; "" if the cluster was this scheduler's own, or there is no log."""
+    unacknowledged: bool = False
+    """It may have lost writes, and no operator has acknowledged that yet."""
 
 
 CLOSED, NOT_CLOSED = "closed", "not closed"

@@ -236,7 +236,7 @@ def plan_rollout(context: Context) -> Context:
     if member is None:
         over = evolve(rollout, stopped=UNDONE) if rollout.undone else None
         return context.update_record(rollout=over)
-    settled = model.phase_since + model.settings.rollout_settle
+    settled = next_step_at(model, context.now)
     if context.now < settled:
         return context.wake_by(settled)
     if missing_backup(model, context.now) is not None:
@@ -245,6 +245,12 @@ def plan_rollout(context: Context) -> Context:
         return _mark(context, member)
     context, waits = wait_for_backup(context, member, assess(model, context.now))
     return context if waits else _mark(context, member)
+
+
+def next_step_at(model: Model, now: float) -> float:
+    """The earliest time for the next step: the cluster must have been healthy for a while."""
+    healthy_since = model.phase_since if model.phase == "healthy" else now
+    return healthy_since + model.settings.rollout_settle
 
 
 def _changing(model: Model) -> bool:

@@ -17,6 +17,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.members import pending
 from etcdmesos.cluster.restore.permission import under_way
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Member
 
 
 class Operation(enum.Enum):
@@ -66,14 +67,14 @@ def changing(model: Model) -> bool:
     return model.record.change is not None or learner(model.record) is not None
 
 
+def restarting(model: Model, member: Member, now: float) -> bool:
+    """Whether the member was stopped for a planned restart, and is still expected back."""
+    stopped = bool(member.renewal) and (model.ended(member) or model.ending(member))
+    return stopped and reason_to_replace(model, member, now) is None
+
+
 def _restarting(model: Model, now: float) -> bool:
-    """Whether a member is between two tasks, and is still expected back."""
-    return any(
-        member.renewal
-        and (model.ended(member) or model.ending(member))
-        and reason_to_replace(model, member, now) is None
-        for member in model.record.members
-    )
+    return any(restarting(model, member, now) for member in model.record.members)
 
 
 _IN_PROGRESS: Mapping[Operation, Callable[[Model, float], bool]] = {

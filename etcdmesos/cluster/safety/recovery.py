@@ -15,6 +15,7 @@ from etcdmesos.cluster.health.assessment import (
     loading,
     statuses,
     voters,
+    writes_stopped_at,
 )
 from etcdmesos.cluster.membership.own_data import (
     TRIES,
@@ -153,7 +154,8 @@ def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
     patience += settings.load_limit if _complete_a_quorum(model, loaders, possible) else 0.0
     if now < (at := since + patience):
         return Wait(Reason(Code.RESEED_TIMEOUT, members=others, left=at - now), at)
-    return Granted(Reason(Code.RESEED_TIMEOUT_OVER, seconds=patience), unproven)
+    outage = float(round(now - writes_stopped_at(model, now)))
+    return Granted(Reason(Code.RESEED_TIMEOUT_OVER, seconds=outage), unproven)
 
 
 def _complete_a_quorum(

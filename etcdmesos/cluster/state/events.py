@@ -421,6 +421,11 @@ class PauseAsked(OperatorAsked):
 
 
 @frozen(kw_only=True)
+class AcknowledgeAsked(OperatorAsked):
+    """The operator knows that a reseed or a restore may have lost writes."""
+
+
+@frozen(kw_only=True)
 class ResumeAsked(OperatorAsked):
     """End the pause."""
 

@@ -15,6 +15,7 @@ from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.placement.selection import AgentFailures, Attempts
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.reseed.record import ReseedStage
+from etcdmesos.cluster.state.availability import Availability
 from etcdmesos.cluster.state.disk import Disk
 from etcdmesos.cluster.state.growth import Growth
 from etcdmesos.cluster.state.record import Member, Pause, Record
@@ -211,6 +212,8 @@ class RestartView:
     """When it was restarted last."""
     again_at: float = 0.0
     """The earliest time for the next restart."""
+    planned: bool = False
+    """The scheduler had stopped it for that restart."""
 
 
 @frozen(kw_only=True)
@@ -357,6 +360,7 @@ class Model(Stateful):
     """The last status of every known task."""
     views: Mapping[str, MemberView] = {}
     progress: ProgressView = ProgressView()
+    availability: Availability = field(factory=Availability)
     terms: Terms = field(factory=Terms)
     membership: MembershipView = MembershipView()
     handover: HandoverView = HandoverView()

@@ -10,7 +10,7 @@ import enum
 import json
 import re
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import Any, TypeVar
 
 import cattrs
 from attrs import evolve, frozen
@@ -407,7 +407,7 @@ class Record:
     foreign_voters: tuple[str, ...] = ()
     """etcd's IDs of voters that somebody else added, from the last reading of its list."""
     quorum_lost_at: float = 0.0
-    """When quorum was lost (Unix time); 0 if it is not."""
+    """When writes stopped (Unix time), once the loss of quorum is confirmed; else 0."""
     quorum_losses: int = 0
     """How often quorum was ever lost; the original called this livelocks."""
     reseed: Reseed | None = None
@@ -454,7 +454,7 @@ class Record:
     def unknown(self, name: str) -> str:
         """An error with the members' names if `name` is none of them; else ""."""
         known = ", ".join(m.name for m in self.members) or "none"
-        return "" if self.member(name) else f"there is no member {name}; there are: {known}"
+        return "" if self.member(name) else f"there is no member {name}; the members are: {known}"
 
     def with_member(self, member: Member) -> Record:
         """This record with the member of that name replaced."""
@@ -589,8 +589,28 @@ _converter.register_unstructure_hook(
 )
 
 
+_UNACKNOWLEDGED = "no operator has acknowledged the possible loss of writes"
+"""`unacknowledged` is stored as this entry of `past`, so that earlier schedulers can read it."""
+Recovery = TypeVar("Recovery", Reseeded, Restored)
+
+
+def _with_mark(one: Recovery) -> Recovery:
+    past = (_UNACKNOWLEDGED, *one.past) if one.unacknowledged else one.past
+    return evolve(one, past=past, unacknowledged=False)
+
+
+def _without_mark(one: Recovery) -> Recovery:
+    marked = one.past[:1] == (_UNACKNOWLEDGED,)
+    return evolve(one, past=one.past[1:], unacknowledged=True) if marked else one
+
+
 _reseeded_as_text = make_dict_unstructure_fn(
-    Reseeded, _converter, backup=_later, survivor_revision=_later, log_fault=_later
+    Reseeded,
+    _converter,
+    backup=_later,
+    survivor_revision=_later,
+    log_fault=_later,
+    unacknowledged=_later,
 )
 _reseeded_of_text = make_dict_structure_fn(Reseeded, _converter)
 _RECOVERED = re.compile("the change log has the writes after revision ([0-9]+)")
@@ -599,6 +619,7 @@ _LOG_FAULT = "not recovered: "
 
 def _write_reseeded(one: Reseeded) -> Stored:
     """What is said about the change log is put into `past`, as in `_write_restored`."""
+    one = _with_mark(one)
     past = list(one.past)
     if one.survivor_revision:
         past.append(f"the change log has the writes after revision {one.survivor_revision}")
@@ -608,7 +629,7 @@ def _write_reseeded(one: Reseeded) -> Stored:
 
 
 def _read_reseeded(stored: Stored, kind: type[Reseeded]) -> Reseeded:
-    one = _reseeded_of_text(stored, kind)
+    one = _without_mark(_reseeded_of_text(stored, kind))
     if one.past and one.past[-1].startswith(_LOG_FAULT):
         one = evolve(one, past=one.past[:-1], log_fault=one.past[-1].removeprefix(_LOG_FAULT))
     if one.past and (recovered := _RECOVERED.fullmatch(one.past[-1])):
@@ -620,7 +641,9 @@ _converter.register_unstructure_hook(Reseeded, _write_reseeded)
 _converter.register_structure_hook(Reseeded, _read_reseeded)
 
 
-_restored_as_text = make_dict_unstructure_fn(Restored, _converter, before=_later, former=_later)
+_restored_as_text = make_dict_unstructure_fn(
+    Restored, _converter, before=_later, former=_later, unacknowledged=_later
+)
 _restored_of_text = make_dict_structure_fn(Restored, _converter)
 _BACKUP = "backup "
 """Before the name of a backup among the places where a former cluster is."""
@@ -631,13 +654,14 @@ _FORMER = "the former cluster was "
 def _write_restored(one: Restored) -> Stored:
     """`before` and `former` are put into `past`: the record keeps a restore for years, and earlier
     schedulers show what is in `past`, but refuse a field that they do not know."""
+    one = _with_mark(one)
     past = (*one.past, f"{_BACKUP}{one.before}") if one.before else one.past
     past = (*past, f"{_FORMER}{one.former}") if one.former else past
     return _restored_as_text(evolve(one, past=past, before="", former=""))
 
 
 def _read_restored(stored: Stored, kind: type[Restored]) -> Restored:
-    one = _restored_of_text(stored, kind)
+    one = _without_mark(_restored_of_text(stored, kind))
     if one.past and one.past[-1].startswith(_FORMER):
         one = evolve(one, past=one.past[:-1], former=one.past[-1].removeprefix(_FORMER))
     if one.past and one.past[-1].startswith(_BACKUP):

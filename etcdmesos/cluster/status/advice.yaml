@@ -89,6 +89,11 @@ reasons:
   restore_given_up: "The backup could not be restored: name [another one](restoring.md)"
 
 findings:
+  data_loss:
+    means: A reseed or an automatic restore may have lost acknowledged writes
+    do: >-
+      Read `etcd-mesos-ctl incidents`, and tell the cluster's users.  If former members return, you can [recover the
+      writes](reseeding.md#recover-lost-writes).  Run `etcd-mesos-ctl acknowledge` to clear the warning
   no_quorum:
     means: A majority of the members is lost.  etcd takes no writes, and no member can be replaced
     do: See [a majority is lost](#a-majority-is-lost)
@@ -195,6 +200,7 @@ figures:
 
 # What the events in /v1/events are about, by their kind.
 events:
+  availability: The verdict in the first line of the status has changed.
   phase: The cluster went on to another phase, and why.
   leader: Another member leads etcd.
   leadership: This scheduler began or ceased to lead, or could not tell for a while.
@@ -213,3 +219,12 @@ events:
   launch: A member's task is launched.
   end: This scheduler kills a task.
   failure: A command failed, or may have failed.
+
+verdicts:
+  healthy: Clients can write, and no member has failed.  Planned work may be in progress.
+  at_risk: Clients can write, but a member has failed or has different data.
+  down: Clients cannot write, as seen from the scheduler's machine.
+  unknown: This scheduler cannot test writes, for example because it is a standby or has just started.
+  starting: The cluster is being bootstrapped.
+  closed: An operator has made the cluster read-only.
+  uninstalled: The cluster has been uninstalled, or has moved out.

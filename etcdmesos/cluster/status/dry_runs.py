@@ -16,7 +16,8 @@ from etcdmesos.backups.source import LATEST, SNAPSHOT_ALONE, NoSuchBackup, Sourc
 from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.cutover import highest_revision, published, raises_revisions, revision_of
 from etcdmesos.cluster.decisions import refused_in
-from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.health.assessment import assess, silent_for
+from etcdmesos.cluster.health.availability import unreported
 from etcdmesos.cluster.reseed.members import (
     dead,
     held,
@@ -52,7 +53,7 @@ def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, A
     """
     record = model.record
     possible, ended, stopped = configurations(record), dead(model), held(model)
-    reach = frozenset(m.name for m in in_reach(model))
+    reach = frozenset(m.name for m in _reachable(model, now))
     safe = proven(possible, ended, stopped | reach)
     others = [] if safe else list(may_still_serve(possible, ended, stopped | reach))
     refused = objection_to_reseed(model, now, member)
@@ -67,56 +68,77 @@ def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, A
     }
     return {
         **calculation,
-        "lines": [*_calculated(model, now, others), *_steps_of_a_reseed(model, member, refused)],
+        "lines": [
+            *_calculated(model, now, others),
+            *_steps_of_a_reseed(model, now, member, refused),
+        ],
     }
+
+
+def _reachable(model: Model, now: float) -> list[Member]:
+    """The members whose executors would answer.  Mesos reports a lost machine only after a
+    while."""
+    return [member for member in in_reach(model) if not unreported(model, member, now)]
 
 
 def _calculated(model: Model, now: float, others: list[str]) -> list[str]:
     lines = []
     for member in model.record.members:
         latest = model.view(member.name).latest
-        seen = f", revision {latest.revision}, index {latest.commit_index}" if latest else ""
-        how = "cannot be found"
-        if model.ended(member):
-            how = "is known dead"
-        elif member in in_reach(model):
-            last = (
-                "; as a learner it would be tried last as the seed" if learns(model, member) else ""
-            )
-            how = f"can be reached, and its etcd would be stopped{last}"
-        elif out_of_reach(model, member):
-            how = "cannot be reached, according to Mesos, and may still serve"
+        seen = (
+            f"; last seen at revision {latest.revision}, index {latest.commit_index}"
+            if latest
+            else ""
+        )
+        how = _condition(model, member, now)
         lines.append(f"{member.name} on {member.hostname} ({member.role.value}) {how}{seen}")
-    sizes = ", ".join(str(len(one)) for one in configurations(model.record))
-    lines.append(f"voters in each configuration that may be in force: {sizes}")
+    sizes = sorted({len(one) for one in configurations(model.record)})
+    lines.append(f"voters: {' or '.join(map(str, sizes))}")
     if others:
         lines.append(f"a second cluster could serve: {', '.join(others)} cannot be stopped")
     else:
-        lines.append("no second cluster can serve once those that can be reached are stopped")
-    gone = "is not lost" if assess(model, now).serving else "may not be lost"
+        lines.append("no second cluster can serve once the reachable members are stopped")
+    gone = "is not lost" if assess(model, now).serving else "loss is not confirmed yet"
     gone = "is lost" if quorum_gone(model, now) else gone
-    lines.append(f"quorum {gone}; the highest revision ever seen is {highest_revision(model)}")
+    lines.append(f"quorum {gone}; the highest revision seen is {highest_revision(model)}")
     return lines
 
 
-def _steps_of_a_reseed(model: Model, member: str, refused: str) -> list[str]:
+def _condition(model: Model, member: Member, now: float) -> str:
+    silence = f"has been silent for {silent_for(model, member, now):.0f} s"
+    if model.ended(member):
+        return "is dead"
+    if unreported(model, member, now):
+        return f"{silence}, but Mesos still reports it as running"
+    if member not in in_reach(model):
+        lost = out_of_reach(model, member)
+        return "is unreachable, and may still serve" if lost else "has not been reported by Mesos"
+    last = (
+        "; it is a learner, so it is the last choice as the seed" if learns(model, member) else ""
+    )
+    if silent_for(model, member, now):
+        return f"{silence}, but its executor is reachable{last}"
+    return f"is reachable, and its etcd would be stopped{last}"
+
+
+def _steps_of_a_reseed(model: Model, now: float, member: str, refused: str) -> list[str]:
     if refused:
         return [f"nothing would be done: {refused}"]
-    seed = member or "the one with the highest commit index"
+    seed = member or "the member with the highest commit index"
     backup = None if member else newest_backup(model)
     shown = max((of_member(model, one).revision for one in in_reach(model)), default=0)
     source = f"backup {backup.name}" if backup and backup.revision > shown else "its snapshot"
     warned = [f"warning: {_warning(model, learners)}"] if (learners := only_learners(model)) else []
     as_they_are = "with the snapshot's revisions, so clients may see them go back"
     raised = "with raised revisions" if raises_revisions(model) else as_they_are
-    names = ", ".join(one.name for one in in_reach(model))
+    names = ", ".join(one.name for one in _reachable(model, now))
     return [
         *warned,
         "1. every member that answers saves a snapshot",
         f"2. etcd is stopped on {names}, and the data is kept",
-        "3. if the best of them gave no snapshot, one is made from a copy of its data",
-        f"4. {seed} puts its data aside and restores {source} as a new cluster, {raised}",
-        "5. once that commits writes, with the seed as its only member, all others are killed",
+        "3. if the best survivor saved no snapshot, one is made from a copy of its data",
+        f"4. {seed} sets its data aside and restores {source} as a new cluster, {raised}",
+        "5. once the new cluster commits writes, the other members are stopped",
         "6. new members join it as learners",
         *_of_the_change_log(model, member),
     ]
@@ -128,7 +150,7 @@ def _of_the_change_log(model: Model, name: str) -> list[str]:
         return []
     seeds = [one for one in in_reach(model) if one.name == name or not (name or one.corrupt)]
     if name and any(one.corrupt for one in seeds):
-        return [f"the change log is not used, as {name} is corrupt"]
+        return [f"the change log is not used, because {name} is corrupt"]
     has, end = max((of_member(model, one).revision for one in seeds), default=0), log_end(model)
     if not has or end <= has:
         return ["before step 4, any newer revisions in the change log are added to the snapshot"]
@@ -143,7 +165,7 @@ def _warning(model: Model, learners: tuple[Member, ...]) -> str:
     has = f" (it is at revision {max(shown)})" if shown else ""
     return (
         f"{only_left(learners)}{has}; the voters' data is still in their sandboxes, and can be "
-        "restored once this member has ended, too, as can a backup"
+        "restored, like a backup, once this member has stopped"
     )
 
 
@@ -206,7 +228,7 @@ def _of_the_backup(model: Model, backup: Manifest, revision: int, *of_the_log: s
     """`revision` is the one that would be restored."""
     said = (
         f"backup {backup.name} of {iso(backup.taken_at)}, revision {backup.revision}, "
-        f"{backup.size} bytes, of {backup.member} with etcd {backup.etcd_version}"
+        f"{backup.size} bytes, from {backup.member} with etcd {backup.etcd_version}"
         + (", taken without quorum" if backup.survivor else "")
         + (", encrypted: the scheduler needs its private key" if backup.encryption else "")
     )
@@ -214,7 +236,7 @@ def _of_the_backup(model: Model, backup: Manifest, revision: int, *of_the_log: s
     if not highest:
         return [said, *of_the_log]
     missing = _missing(model, backup, revision)
-    return [said, *of_the_log, f"the highest revision ever seen is {highest}: {missing}"]
+    return [said, *of_the_log, f"the highest revision seen is {highest}: {missing}"]
 
 
 def _missing(model: Model, backup: Manifest, revision: int) -> str:
@@ -227,18 +249,18 @@ def _missing(model: Model, backup: Manifest, revision: int) -> str:
     shown = (revision_of(model, member) for member in model.record.members)
     missing = max([published(model), *shown]) - revision
     if missing <= 0:
-        return "as far as is known, nothing would be missing"
+        return "no known write would be missing"
     return f"at least {missing} revisions would be missing"
 
 
 def _steps_of_setting_back() -> list[str]:
     return [
         "1. the backup is checked",
-        "2. another one is taken of the cluster as it is: to restore that one leads back",
-        "3. all members are stopped, and keep their data; nothing is served until step 5",
-        "4. one of them restores the backup as a new cluster, with revisions that watches notice",
-        "5. once that serves, the others are killed, and new members join it as learners",
-        "if the backup can't be restored, all go on from their own data",
+        "2. an undo backup is taken: restore that backup to undo this",
+        "3. all members are stopped, and keep their data; clients cannot connect until step 5",
+        "4. one of them restores the backup as a new cluster, with raised revisions",
+        "5. once it serves, the other members are replaced with new ones",
+        "if the backup cannot be restored, all members restart with their data",
     ]
 
 
@@ -248,8 +270,8 @@ def _steps_of_a_restore(model: Model) -> list[str]:
     return [
         "1. the backup is checked: its size, its SHA-256, and the hash that etcd wrote at its end",
         "2. one member is launched without data; it fetches the backup and checks all three again",
-        f"3. it restores it as a new cluster, with a new cluster ID and {raised}",
-        "4. it must commit writes, as the only member of that cluster",
+        f"3. it restores the backup as a new cluster, with a new cluster ID and {raised}",
+        "4. the scheduler verifies that the new cluster commits writes",
         "5. the other members join it as learners",
         *map(str, to_copy(model.record.members)),
     ]

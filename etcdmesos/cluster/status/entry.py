@@ -15,11 +15,13 @@ from etcdmesos.foreign_text import cut
 
 
 class HistoryKind(enum.Enum):
-    """What a happening is about; the names never change."""
+    """What an event is about; the names never change."""
 
     PHASE = "phase"
+    AVAILABILITY = "availability"
+    """The verdict has changed."""
     ORDER = "order"
-    """An operator ordered something, or that has ended."""
+    """An operator's command, or its result."""
     LEADER = "leader"
     """Another member leads etcd."""
     LEADERSHIP = "leadership"
@@ -47,18 +49,29 @@ class HistoryEntry:
     text: str = field(converter=cut)
     """One line."""
     warning: bool = False
-    """Whether somebody should look."""
+    """Whether it needs an operator's attention."""
     reason: str = ""
     """The code of what it is about, as in /stats; "" where the kind says it all."""
     about: Mapping[str, str | bool] = {}
-    """What a timeline needs to know: the `phase` and whether the cluster is `serving` in it, the
-    `member` that leads, or whether there is a `quorum`."""
+    """Facts for the timeline and for incidents; openapi.yaml describes them."""
 
     def supersedes(self, earlier: HistoryEntry) -> bool:
         """Whether `earlier` is news again if it recurs after this event, as a disconnection is
         after a reconnection.  Failures and requests to stop a task do not undo each other."""
         independent = self.kind is HistoryKind.END or (self.warning and earlier.warning)
         return self.kind is earlier.kind and not independent
+
+
+def label_of(state: str) -> str:
+    """The state of a verdict as people read it."""
+    return "DOWN" if state == "down" else state.replace("_", " ")
+
+
+def step_in_words(operation: Mapping[str, Any]) -> str:
+    """`under_way` of /v1/status in one line: `rollout, step 2 of 3: update etcd-2`."""
+    steps = operation["steps"]
+    at = next((n for n, step in enumerate(steps, 1) if step["state"] == "now"), len(steps))
+    return f"{operation['what']}, step {at} of {len(steps)}: {steps[at - 1]['text']}"
 
 
 def text_with_count(event: Mapping[str, Any]) -> str:

@@ -15,6 +15,7 @@ from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.closing.alarm import is_closing
 from etcdmesos.cluster.corruption.alarm import next_step
 from etcdmesos.cluster.corruption.comparing import not_compared
+from etcdmesos.cluster.data_loss import unacknowledged
 from etcdmesos.cluster.health import assessment
 from etcdmesos.cluster.health.assessment import (
     FRESH_INTERVALS,
@@ -25,8 +26,8 @@ from etcdmesos.cluster.health.assessment import (
     undecided,
     voters,
 )
+from etcdmesos.cluster.health.availability import is_up, moving_leader, planned_absence
 from etcdmesos.cluster.membership import newcomers
-from etcdmesos.cluster.membership.departure import departing
 from etcdmesos.cluster.membership.mixed_versions import mixed
 from etcdmesos.cluster.membership.own_data import without_etcd, without_role
 from etcdmesos.cluster.reason import Code, Reason, of_a_task, of_an_end
@@ -85,6 +86,7 @@ class FindingKind(enum.Enum):
     ROLE = "role"
     LOST_WRITES = "lost_writes"
     MEMORY = "memory"
+    DATA_LOSS = "data_loss"
 
 
 @frozen(kw_only=True)
@@ -131,14 +133,18 @@ def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
         *_of_mixed_versions(model),
         *_of_secrets(model, now),
         *(_finding(FindingKind.LOST_WRITES, reason, name) for name, reason in lost_writes(model)),
+        *(_finding(FindingKind.DATA_LOSS, reason) for reason in unacknowledged(model.record)),
     ]
 
 
 def _of_those_that_do_not_serve(model: Model, state: Assessment, now: float) -> Iterator[Finding]:
-    going = departing(model.record) if state.serving else ""
+    """Planned work is not a finding, as long as the cluster commits writes."""
     for member in voters(model.record):
-        if member.name not in state.agreeing and member.name != going:
-            yield _trouble(model, member, now)
+        if member.name in state.agreeing:
+            continue
+        catching_up = moving_leader(model, now) and is_up(model, member, now)
+        if not (progressing(model, now) and (catching_up or planned_absence(model, member, now))):
+            yield trouble_of(model, member, now)
 
 
 def _of_those_out_of_sight(model: Model, state: Assessment) -> Iterator[Finding]:
@@ -159,7 +165,7 @@ def _of_the_learner(model: Model, now: float) -> Iterator[Finding]:
     for member in model.record.members:
         if member.role is not Role.LEARNER or not member.tasks:
             continue
-        found, view = _trouble(model, member, now), model.view(member.name)
+        found, view = trouble_of(model, member, now), model.view(member.name)
         answers = view.latest is not None and view.failing_since is None
         gone = any(s.dead or s.out_of_reach for s in statuses(model, member))
         held_up = found.kind is FindingKind.STARTING and is_held_up(found.reason)
@@ -167,7 +173,7 @@ def _of_the_learner(model: Model, now: float) -> Iterator[Finding]:
             yield found
 
 
-def _trouble(model: Model, member: Member, now: float) -> Finding:
+def trouble_of(model: Model, member: Member, now: float) -> Finding:
     """Why `member` is not among those that serve."""
     name, view = member.name, model.view(member.name)
     heard = statuses(model, member)

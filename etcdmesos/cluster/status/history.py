@@ -9,11 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from attrs import evolve
+
 from etcdmesos.cluster.certificates import objection_to_certificate
-from etcdmesos.cluster.health.assessment import assess, undecided
+from etcdmesos.cluster.health.availability import returning
 from etcdmesos.cluster.membership.departure import departing
 from etcdmesos.cluster.membership.newcomers import barred
 from etcdmesos.cluster.reason import Code, sentence
+from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.commands import Kill, Launch, ProbeMember, ProbeProgress, Shutdown
 from etcdmesos.cluster.state.events import (
     CommandFailed,
@@ -32,7 +35,7 @@ from etcdmesos.cluster.state.events import (
     TaskUpdated,
 )
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Change, Member, Record, Step
+from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Record, Role, Step, number_of
 from etcdmesos.cluster.status.backups import backup_news
 from etcdmesos.cluster.status.closing import closure_news
 from etcdmesos.cluster.status.corruption import corruption_news
@@ -40,18 +43,23 @@ from etcdmesos.cluster.status.disks import slow_leader_news
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.cluster.status.ignored_flags import flag_news
 from etcdmesos.cluster.status.leftovers import leftover_news
-from etcdmesos.cluster.status.progress import defrag_news
+from etcdmesos.cluster.status.progress import defrag_news, planned_work
 from etcdmesos.cluster.status.recovery import reseed_news, restore_news
-from etcdmesos.cluster.status.why import reasons, why
+from etcdmesos.cluster.status.verdict import verdict_news
+from etcdmesos.cluster.status.why import reasons
 from etcdmesos.cluster.volumes import gone_with_agents
 from etcdmesos.mesos.tasks import ALIVE, HEARSAY
-from etcdmesos.statemachine.step import Event
+from etcdmesos.statemachine.step import Event, RecordLoaded
 from etcdmesos.statemachine.step import Step as Taken
 
 _LEADERSHIP = (LeadershipGained, LeadershipSuspended, LeadershipLost, LeaderSeen)
 _MASTER = (Subscribed, Disconnected, FrameworkRefused)
 _RECORD = (RecordUnavailable, RecordPutAside, SaveFailed)
-_WITH_OR_WITHOUT_QUORUM = ("degraded", "reconfiguring", "paused", "closed")
+_CHANGES = {
+    ChangeKind.ADD: ("adding {} as a learner", "added {} as a learner"),
+    ChangeKind.PROMOTE: ("promoting {} to voter", "promoted {} to voter"),
+    ChangeKind.REMOVE: ("removing {} from the cluster", "removed {} from the cluster"),
+}
 _STEPS = {
     Step.ADDING: "being added",
     Step.LAUNCHING: "being launched",
@@ -65,23 +73,28 @@ def history_of(
     event: Event, before: Model, step: Taken[Model, Record], now: float
 ) -> list[HistoryEntry]:
     """What `event` changed, `before` being the model that it met at `now`."""
+    # What a loaded record contains is not news: the scheduler that saved it has reported it.
+    loaded = event.record if isinstance(event, RecordLoaded) else None
+    taken = step.model.record is not before.record
+    known = evolve(before, record=loaded) if loaded is not None and taken else before
     return [
-        *_heard(event, before),
+        *_heard(event, before, now),
         *_refused(event, before),
-        *_recorded(before.record, step.model.record),
-        *corruption_news(before, step.model),
-        *leftover_news(before.record, step.model),
-        *_of_volumes(before, step.model),
+        *_recorded(known.record, step.model.record),
+        *corruption_news(known, step.model),
+        *leftover_news(known.record, step.model),
+        *_of_volumes(known, step.model),
         *_asked(step),
         *_backed_up(before, step.model),
         *flag_news(event, before, step.model),
-        *_restored(before, step.model),
+        *restore_news(known, step.model),
         *closure_news(before, step.model, now),
         *_of_newcomers(before, step.model),
         *_defragmented(before, step.model),
         *slow_leader_news(before, step.model),
         *_led(before, step.model),
         *_phase(before, step.model, now),
+        *verdict_news(before, step.model, now),
     ]
 
 
@@ -108,11 +121,6 @@ def _defragmented(before: Model, after: Model) -> Iterator[HistoryEntry]:
         yield HistoryEntry(kind=HistoryKind.DEFRAG, text=text, warning=warning, reason=code)
 
 
-def _restored(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    for text, warning in restore_news(before, after):
-        yield HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=warning)
-
-
 def _of_newcomers(before: Model, after: Model) -> Iterator[HistoryEntry]:
     """That no member can be launched: said once, and by standbys, too."""
     reason = barred(after)
@@ -124,58 +132,49 @@ def _of_newcomers(before: Model, after: Model) -> Iterator[HistoryEntry]:
 
 
 def _phase(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
-    if after.phase != before.phase:
-        told = reasons(after, now)
-        text = f"{before.phase} -> {after.phase}: {sentence(told)}"
-        code, state = str(told[0].code), assess(after, now)
-        about: dict[str, str | bool] = {"phase": after.phase}
-        if not undecided(after, state, now):
-            about["serving"] = state.serving
-        yield HistoryEntry(kind=HistoryKind.PHASE, text=text, reason=code, about=about)
-
-
-def turned(model: Model, now: float, said: bool | None) -> HistoryEntry | None:
-    """That clients are served no more, or again, within one phase, if that is not what was `said`
-    last."""
-    if not model.in_charge or model.phase not in _WITH_OR_WITHOUT_QUORUM:
-        return None
-    state = assess(model, now)
-    if state.serving is said or undecided(model, state, now):
-        return None
-    about: dict[str, str | bool] = {"phase": model.phase, "serving": state.serving}
-    return HistoryEntry(
-        kind=HistoryKind.PHASE,
-        text=f"{model.phase}, {'serving' if state.serving else 'not serving'}: {why(model, now)}",
-        warning=not state.serving,
-        about=about,
-    )
+    if after.phase == before.phase:
+        return
+    why, found = reasons(after, now), after.availability
+    text = f"{before.phase} -> {after.phase}: {planned_work(after, now) or sentence(why)}"
+    about: dict[str, str | bool] = {"phase": after.phase}
+    if found.commits or found.state is not State.UNKNOWN:
+        about["serving"] = found.commits
+    yield HistoryEntry(kind=HistoryKind.PHASE, text=text, reason=str(why[0].code), about=about)
 
 
 def _led(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """That another member leads etcd."""
-    if before.views is after.views and before.record is after.record:
-        return
+    """That etcd has a new leader, or none."""
     (former, was), (term, leader) = _leader(before), _leader(after)
-    if term > former:
-        text = f"{leader} leads since term {term}" + (f" (was {was})" if was else "")
-        yield HistoryEntry(kind=HistoryKind.LEADER, text=text, about={"member": leader})
+    # Terms start again after a reseed or a restore.
+    if before.record.cluster_id != after.record.cluster_id:
+        former = 0
+    if was and not leader:
+        text = f"{was} is no longer the leader"
+    elif leader and (term > former or not was):
+        text = f"{leader} is the leader in term {term}" + (f" (was {was})" if was else "")
+    else:
+        return
+    yield HistoryEntry(kind=HistoryKind.LEADER, text=text, about={"member": leader})
 
 
 def _leader(model: Model) -> tuple[int, str]:
-    """The highest term in which a member named a leader, and that leader's name; a member that is
-    behind may still name the previous one."""
-    names = {member.id: member.name for member in model.record.members if member.id}
-    said = [view.latest for view in model.views.values() if view.latest is not None]
-    ours = [one for one in said if one.cluster_id == model.record.cluster_id]
-    return max(((x.term, names[x.leader]) for x in ours if x.leader in names), default=(0, ""))
+    """The highest term in which a member named a leader, and that leader's name; "" if it is dead
+    or has no quorum.  A member that is behind may still name the previous leader."""
+    answers = [view.latest for view in model.views.values() if view.latest is not None]
+    ours = [one for one in answers if one.cluster_id == model.record.cluster_id and one.leader]
+    term, leader = max(((one.term, one.leader) for one in ours), default=(0, ""))
+    if model.availability.state is State.DOWN and not model.availability.commits:
+        return term, ""
+    names = {m.id: m.name for m in model.record.members if m.id and not model.ended(m)}
+    return term, names.get(leader, "")
 
 
-def _heard(event: Event, before: Model) -> Iterator[HistoryEntry]:
+def _heard(event: Event, before: Model, now: float) -> Iterator[HistoryEntry]:
     if isinstance(event, TaskUpdated):
-        yield from _task(event, before)
+        yield from _task(event, before, now)
     elif isinstance(event, LastWordsRead):
         said = f"its stderr ends with: {event.text}" if event.text else "its stderr is empty"
-        text = f"{event.status.task_id} did not say why it ended; {said}"
+        text = f"{event.status.task_id} exited without a reason; {said}"
         yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=True)
     elif isinstance(event, _LEADERSHIP):
         gained = isinstance(event, LeadershipGained)
@@ -188,12 +187,12 @@ def _heard(event: Event, before: Model) -> Iterator[HistoryEntry]:
     elif isinstance(event, CommandFailed | CommandUnknown):
         command = event.command
         if not isinstance(command, ProbeMember | ProbeProgress):
-            how = "failed" if isinstance(event, CommandFailed) else "may have been carried out"
+            how = "failed" if isinstance(event, CommandFailed) else "has an unknown result"
             text = f"{type(command).__name__} {how}: {_line(event.reason)}"
             yield HistoryEntry(kind=HistoryKind.FAILURE, text=text, warning=True)
 
 
-def _task(event: TaskUpdated, before: Model) -> Iterator[HistoryEntry]:
+def _task(event: TaskUpdated, before: Model, now: float) -> Iterator[HistoryEntry]:
     status = event.status
     known = before.tasks.get(status.task_id)
     # Reconciliation repeats known states every few minutes.
@@ -207,16 +206,18 @@ def _task(event: TaskUpdated, before: Model) -> Iterator[HistoryEntry]:
     said = f": {_line(status.message)}" if status.message else ""
     text = f"{status.task_id} is {status.state.value}{health}{said}"
     ails = status.over or status.out_of_reach or status.healthy is False
-    warning = ails and _missed(status.task_id, before.record)
+    owner = before.record.owner(status.task_id)
+    starting = owner is not None and status.state in ALIVE and returning(before, owner, now)
+    warning = ails and not starting and _unplanned(status.task_id, before.record)
     yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=warning)
 
 
-def _missed(task_id: str, record: Record) -> bool:
-    """Whether somebody should look if that task ends: not if that was ordered, or decided."""
-    owner = next((m for m in record.members if any(t.id == task_id for t in m.tasks)), None)
+def _unplanned(task_id: str, record: Record) -> bool:
+    """Whether it is a failure if that task stops or is unhealthy."""
+    owner = record.owner(task_id)
     if owner is None or record.uninstalling:
         return False
-    return owner.name != departing(record) and not owner.renewal
+    return not owner.renewal and owner.name != departing(record)
 
 
 def _said(event: Event) -> str:
@@ -251,14 +252,8 @@ def _recorded(before: Record, after: Record) -> Iterator[HistoryEntry]:
             yield HistoryEntry(kind=HistoryKind.MEMBER, text=text)
         if was is not None:
             yield from _ends(was, member)
-    if before.change != after.change:
-        yield from _change(before.change, after.change)
-    had, has = not before.quorum_lost_at, not after.quorum_lost_at
-    about = {} if had is has else {"quorum": has}
-    sets_back = after.reseed is not None and after.reseed.point is not None
-    kind = HistoryKind.RESTORE if sets_back else HistoryKind.RESEED
-    for text, warning in reseed_news(before, after):
-        yield HistoryEntry(kind=kind, text=text, warning=warning, about=about)
+    yield from _change(before, after)
+    yield from reseed_news(before, after)
 
 
 def _ends(before: Member, after: Member) -> Iterator[HistoryEntry]:
@@ -268,34 +263,58 @@ def _ends(before: Member, after: Member) -> Iterator[HistoryEntry]:
         if task.ended == known.get(task.id, ""):
             continue
         if not task.ended:
-            text = f"{after.name} was taken for dead, but is running after all"
+            text = f"{after.name} was considered dead, but is still running"
         elif task.ended in [state.value for state in HEARSAY]:
-            text = f"{after.name} counts as dead ({task.ended}), as it does not answer"
+            text = f"{after.name} is considered dead ({task.ended}) because it does not answer"
         else:
             continue
         yield HistoryEntry(kind=HistoryKind.MEMBER, text=text, warning=True)
 
 
-def _change(before: Change | None, after: Change | None) -> Iterator[HistoryEntry]:
-    if before is not None and (after is None or _about(after) != _about(before)):
-        yield HistoryEntry(kind=HistoryKind.CHANGE, text=f"{_about(before)}: over")
-    if after is not None and (before is None or _about(after) != _about(before)):
-        yield HistoryEntry(kind=HistoryKind.CHANGE, text=f"{_about(after)}: begun")
+def _change(before: Record, after: Record) -> Iterator[HistoryEntry]:
+    old, new = before.change, after.change
+    if old and new and (old.kind, _subject(old)) == (new.kind, _subject(new)):
+        return
+    if old is not None:
+        doing, done = (text.format(_subject(old)) for text in _CHANGES[old.kind])
+        if before.generation == after.generation and _succeeded(old, after):
+            yield HistoryEntry(kind=HistoryKind.CHANGE, text=done, about={"repair": done})
+        else:
+            yield HistoryEntry(kind=HistoryKind.CHANGE, text=f"stopped {doing}")
+    if new is not None:
+        yield HistoryEntry(
+            kind=HistoryKind.CHANGE, text=_CHANGES[new.kind][0].format(_subject(new))
+        )
 
 
-def _about(change: Change) -> str:
-    return f"{change.kind.value} {change.member or change.id}"
+def _subject(change: Change) -> str:
+    return change.member or f"member {change.id}"
+
+
+def _succeeded(change: Change, after: Record) -> bool:
+    member = after.member(change.member)
+    if member is None or member.step is Step.REMOVING:
+        return change.kind is ChangeKind.REMOVE
+    if change.kind is ChangeKind.PROMOTE:
+        return member.role is Role.VOTER
+    return change.kind is ChangeKind.ADD and bool(member.id)
 
 
 def _asked(step: Taken[Model, Record]) -> Iterator[HistoryEntry]:
     for command in step.commands:
         if isinstance(command, Launch):
             for task in command.tasks:
-                text = f"{task.id} on agent {task.agent_id}"
-                yield HistoryEntry(kind=HistoryKind.LAUNCH, text=text)
+                text = f"launching {task.id} on agent {task.agent_id}"
+                member = step.model.record.owner(task.id)
+                again = number_of(task.id) > 1
+                about = (
+                    {"repair": f"restarted {member.name} with its data"} if member and again else {}
+                )
+                yield HistoryEntry(kind=HistoryKind.LAUNCH, text=text, about=about)
         elif isinstance(command, Kill):
-            text, warning = f"kills {command.task_id}", _missed(command.task_id, step.model.record)
+            text = f"stopping task {command.task_id}"
+            warning = _unplanned(command.task_id, step.model.record)
             yield HistoryEntry(kind=HistoryKind.END, text=text, warning=warning)
         elif isinstance(command, Shutdown):
-            text = f"shuts executor {command.executor_id} down"
+            text = f"shutting down executor {command.executor_id}"
             yield HistoryEntry(kind=HistoryKind.END, text=text, warning=True)

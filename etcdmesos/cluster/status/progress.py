@@ -13,8 +13,15 @@ from attrs import frozen
 from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.defrag.running import doing, member_asked, objection_to_defrag
 from etcdmesos.cluster.health.assessment import NOSPACE, assess, learner, voters
-from etcdmesos.cluster.membership.departure import departing
+from etcdmesos.cluster.health.availability import (
+    availability,
+    moving_leader,
+    planned_absence,
+    returning,
+)
+from etcdmesos.cluster.membership.departure import departing, in_leaving_order
 from etcdmesos.cluster.membership.relaunch import in_turn
+from etcdmesos.cluster.moving.members import outsiders
 from etcdmesos.cluster.operator_tasks import tasks_left
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.reseed.record import ReseedStage
@@ -27,12 +34,16 @@ from etcdmesos.cluster.rollout.running import (
     outdated,
 )
 from etcdmesos.cluster.safety.operations import Operation, in_progress
+from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.events import RolloutAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Rollout, Step
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.state.views import Defragmented
+from etcdmesos.cluster.status.entry import step_in_words
 from etcdmesos.units import iso
+
+ROLLOUT = "rollout"
 
 
 @frozen
@@ -43,6 +54,9 @@ class Progress:
     steps: tuple[str, ...]
     at: int
     """The number of steps that are done."""
+
+    def __str__(self) -> str:
+        return step_in_words(self.to_json())
 
     def to_json(self) -> dict[str, Any]:
         states = ("done", "now", "next")
@@ -59,12 +73,25 @@ def progress_of(model: Model, now: float) -> Progress | None:
     return None if steps_of is None else steps_of(model, now)
 
 
+def planned_work(model: Model, now: float) -> str:
+    """Why the phase is "degraded" although nothing has failed; "" if that is not the case."""
+    if model.phase != "degraded" or availability(model, now).state is not State.HEALTHY:
+        return ""
+    if (progress := progress_of(model, now)) is not None:
+        return f"planned work: {progress}"
+    return "planned work: moving the leadership" if moving_leader(model, now) else ""
+
+
 def _bootstrap(model: Model, _now: float) -> Progress:
     members, size = model.record.members, model.record.target_size
     if any(member.step is Step.REMOVING for member in members):
-        return Progress("giving up an attempt to start the cluster", ("end its tasks",), 0)
+        return Progress("abandoning an attempt to start the cluster", ("stop its tasks",), 0)
     launched = not any(member.step is Step.LAUNCHING for member in members)
-    steps = (f"find agents for {size}", "launch them all", "wait until they agree on a leader")
+    steps = (
+        f"find agents for {size} members",
+        "launch the members",
+        "wait until they agree on a leader",
+    )
     return Progress("starting a new cluster", steps, 1 + launched if members else 0)
 
 
@@ -72,7 +99,7 @@ def _membership(model: Model, now: float) -> Progress | None:
     record = model.record
     change, joining = record.change, learner(record)
     if change is not None and change.kind is ChangeKind.REMOVE and not change.member:
-        return Progress("removing a member that is not ours", (f"remove {change.id}",), 0)
+        return Progress("removing an unknown member", (f"remove {change.id}",), 0)
     if (planned := _planned(model, now)) is not None:
         return planned
     leaving = next((m.name for m in record.members if m.step is Step.REMOVING), "")
@@ -82,6 +109,10 @@ def _membership(model: Model, now: float) -> Progress | None:
         if leaving:
             return Progress("replacing a member", (f"remove {leaving}", *_adding(name)), 0)
         done = 0 if joining is None else _done_for(model, joining)
+        has_lost_one = record.next_member > len(record.members) + 1
+        if has_lost_one and availability(model, now).state is not State.HEALTHY:
+            steps = ("remove the failed member", *_adding(name))
+            return Progress("replacing a member", steps, 1 + done)
         return Progress("adding a member", _adding(name), done)
     return _defrag(model) or _set_back(model) or _updating(model, now)
 
@@ -96,7 +127,8 @@ def _planned(model: Model, now: float) -> Progress | None:
     ):
         return None  # the operator starts the next one
     going = next((m.name for m in record.members if m.step is Step.REMOVING), "")
-    away = next((m.name for m in record.members if m.leaving and going in ("", m.name)), "")
+    order = in_leaving_order(record.members, assess(model, now))
+    away = next((m.name for m in order if m.leaving and going in ("", m.name)), "")
     stays = [member for member in record.members if member.name != departing(record)]
     well = not any(model.ended(member) for member in stays)
     if not well or not record.served:
@@ -104,8 +136,9 @@ def _planned(model: Model, now: float) -> Progress | None:
     spare = len(voters(record)) > record.target_size
     if (record.change is not None and record.change.planned) or (spare and joining is None):
         if not away:
-            return Progress("making the cluster smaller", (f"remove {going or 'a member'}",), 0)
-        came = max(record.members, key=lambda member: member.number)
+            return Progress("shrinking the cluster", (f"remove {going or 'a member'}",), 0)
+        external = outsiders(record) if record.moves_out else ()
+        came = external[-1] if external else max(record.members, key=lambda member: member.number)
         adding = _adding(came.name)
         return Progress(f"replacing {away}", (*adding, f"remove {away}"), len(adding))
     if not away:
@@ -121,8 +154,8 @@ def _adding(name: str) -> tuple[str, ...]:
         "find an agent",
         f"add {name} as a learner",
         "start it",
-        "let it catch up",
-        "make it a voter",
+        "wait for it to catch up",
+        "promote it to voter",
     )
 
 
@@ -141,26 +174,38 @@ def _defrag(model: Model) -> Progress | None:
     # The one being defragmented now comes first, and the leader last.
     left = sorted(run.left, key=lambda name: name != member_asked(model))
     names = (*(one.member for one in run.done), *left)
-    last = () if run.early else ("let clients write again",)
+    last = () if run.early else ("disarm the alarm",)
     steps = (*(f"defragment {name}" for name in names), *last)
     return Progress("freeing space in etcd", steps, len(run.done))
 
 
+def updating_now(model: Model, now: float) -> list[Member]:
+    """The members that are marked for a planned restart or are not back from it, in their order."""
+    members = [m for m in voters(model.record) if m.renewal or returning(model, m, now)]
+    ordered = in_turn(members, assess(model, now))
+    return sorted(ordered, key=lambda member: not planned_absence(model, member, now))
+
+
 def _updating(model: Model, now: float) -> Progress | None:
-    """Members restart on their data, also while the next one has yet to wait for its turn."""
-    rollout = model.record.rollout
-    rolling = rollout is not None and not (rollout.stopped or rollout.paused)
-    coming = outdated(model) if rolling else {}
-    members = [m for m in voters(model.record) if m.renewal or m.name in coming]
-    turns = sorted(in_turn(members, assess(model, now)), key=lambda member: not member.renewal)
-    done = [m for m in _launched_by(rollout, model.record) if m not in members]
-    steps = tuple(f"update {member.name}" for member in (*done, *turns))
-    return Progress("updating members", steps, len(done)) if turns else None
-
-
-def _launched_by(rollout: Rollout | None, record: Record) -> list[Member]:
+    """A rollout, including the pauses between its steps, or the restart of one member."""
+    rollout, active = model.record.rollout, updating_now(model, now)
     if rollout is None or rollout.stopped:
-        return []
+        return _restart(active[0]) if active else None
+    left = outdated(model)
+    waiting = [m for m in voters(model.record) if m.name in left and m not in active]
+    if not active and (rollout.paused or not waiting):
+        return None
+    turns = [*active, *in_turn(waiting, assess(model, now))]
+    done = [m for m in _launched_by(rollout, model.record) if m not in turns]
+    return Progress(ROLLOUT, tuple(f"update {m.name}" for m in (*done, *turns)), len(done))
+
+
+def _restart(member: Member) -> Progress:
+    steps = ("stop it", "start it with its data")
+    return Progress(f"restarting {member.name}", steps, int(not member.renewal))
+
+
+def _launched_by(rollout: Rollout, record: Record) -> list[Member]:
     return [m for m in voters(record) if m.tasks and m.tasks[-1].launched_at >= rollout.began]
 
 
@@ -169,18 +214,17 @@ def _reseed(model: Model, _now: float) -> Progress | None:
     if reseed is None:
         return None
     if reseed.stage is ReseedStage.RELEASING:
-        return Progress("giving up a reseed", ("start the members on their own data again",), 0)
-    stages = {
-        ReseedStage.MEASURING: "find out what each survivor has",
-        ReseedStage.HOLDING: "stop them, and keep their data",
-        ReseedStage.COPYING: f"take a snapshot of a copy of {reseed.seed}'s data",
-        ReseedStage.EXTENDING: f"add the change log to the snapshot of {reseed.seed}",
-        ReseedStage.SEEDING: f"start a new cluster from {reseed.seed or 'the best of them'}",
-    }
-    for optional in {ReseedStage.COPYING, ReseedStage.EXTENDING} - {reseed.stage}:
-        del stages[optional]
-    steps = (*stages.values(), "add the other members")
-    return Progress("reseeding", steps, list(stages).index(reseed.stage))
+        return Progress("abandoning a reseed", ("restart the members with their data",), 0)
+    seed = reseed.seed or "the best survivor"
+    steps = (
+        "compare the survivors' data",
+        "stop the survivors",
+        f"prepare a snapshot on {seed}",
+        f"start a new cluster from {seed}",
+        "add the other members",
+    )
+    done = {ReseedStage.MEASURING: 0, ReseedStage.HOLDING: 1, ReseedStage.SEEDING: 3}
+    return Progress("reseeding", steps, done.get(reseed.stage, 2))
 
 
 def _restore(model: Model, _now: float) -> Progress | None:
@@ -188,7 +232,7 @@ def _restore(model: Model, _now: float) -> Progress | None:
     if restore is None:
         return _set_back(model)
     if restore.stage is RestoreStage.ENDING:
-        return Progress("giving up an attempt to restore", ("end its task",), 0)
+        return Progress("abandoning a restore attempt", ("stop its task",), 0)
     stages = {
         RestoreStage.CHOOSING: "check the backup",
         RestoreStage.LAUNCHING: "find an agent",
@@ -206,22 +250,22 @@ def _set_back(model: Model) -> Progress | None:
         return None
     steps = (
         "check the backup",
-        "back up the cluster as it is",
+        "take an undo backup",
         "stop the members, and keep their data",
-        "have one of them fetch the backup",
+        "fetch the backup on one of them",
         "start a new cluster from it",
         "add the other members",
     )
     if reseed is None or not reseed.sets_back:
         return Progress(
-            "setting the cluster back", steps, int(order is not None and order.point is not None)
+            "restoring a backup", steps, int(order is not None and order.point is not None)
         )
     stages = (ReseedStage.HOLDING, ReseedStage.COPYING, ReseedStage.SEEDING)
-    return Progress("setting the cluster back", steps, 2 + stages.index(reseed.stage))
+    return Progress("restoring a backup", steps, 2 + stages.index(reseed.stage))
 
 
 def _uninstall(model: Model, _now: float) -> Progress:
-    steps = ["end the tasks", "remove the framework from Mesos"]
+    steps = ["stop the tasks", "remove the framework from Mesos"]
     if model.settings.run_mode is RunMode.UNINSTALL:
         steps.append("delete the record")
     done = 2 if model.framework_is_over else 0 if tasks_left(model) else 1
@@ -254,8 +298,8 @@ def dry_run_of_defrag(model: Model, now: float) -> dict[str, Any]:
     refused, state = objection_to_defrag(model, now), assess(model, now)
     members = sorted(voters(model.record), key=lambda member: member.id == state.leader)
     lines = [
-        "all history would be compacted: only the present value of each key stays",
-        "members would be defragmented one by one, and each would not answer meanwhile:",
+        "all history would be compacted: only the current value of each key is kept",
+        "members would be defragmented one by one, and each would be unavailable during its turn:",
     ]
     for member in members:
         latest = model.view(member.name).latest
@@ -337,7 +381,7 @@ def dry_run_of_rollout(model: Model, now: float) -> dict[str, Any]:
     lines = [f"{name}: {', '.join(changes)}" for name, changes in outdated(model).items()]
     lines += [str(reason) for reason in of_the_rollout(model, now)]
     refused = refused_in(model.phase, RolloutAsked) or objection_to_rollout(model)
-    refused = "a rollout is already under way" if under_way else refused
+    refused = "a rollout is already in progress" if under_way else refused
     if refused and not under_way:
         lines.append(f"nothing would be done: {refused}")
     return {"refused": refused, "lines": lines}

@@ -14,13 +14,14 @@ from etcdmesos.cluster.health.assessment import (
     silent_for,
     statuses,
     voters,
+    writes_stopped_at,
 )
+from etcdmesos.cluster.health.availability import unseen
 from etcdmesos.cluster.placement.constraints import tally
 from etcdmesos.cluster.placement.offered import excluded
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.members import not_held, not_released, unmeasured
 from etcdmesos.cluster.reseed.record import Reseed, Reseeded, ReseedStage
-from etcdmesos.cluster.reseed.safety import watched
 from etcdmesos.cluster.reseed.seed import unverified
 from etcdmesos.cluster.reseed.stages import next_in_hold, overdue
 from etcdmesos.cluster.restore.permission import awaits_answer, unable
@@ -46,6 +47,7 @@ from etcdmesos.cluster.safety.acts import (
 from etcdmesos.cluster.safety.origin import obstacle
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso, iso_ms
 
@@ -60,27 +62,14 @@ def of_the_loss(model: Model, now: float) -> tuple[Reason, ...]:
         return ()
     verdict = gate.permit(model, BeginReseed(), now)
     soon = () if isinstance(verdict, Wait) else (Reason(Code.RESEEDING_SOON),)
-    since = model.record.quorum_lost_at or model.unix_time(model.quorum_watch.since)
-    if (committed := model.progress.made_at) is not None:
-        since = min(since, model.unix_time(committed))  # Mesos takes longer to notice
-    lost = Reason(Code.QUORUM_LOST, since=iso(since), seconds=watched(model, now))
+    since = iso(model.unix_time(writes_stopped_at(model, now)))
+    lost = Reason(Code.QUORUM_LOST, since=since, seconds=_without_quorum(model, now))
     return (lost, *soon, *filter(None, [verdict.reason]))
 
 
-GIVEN_UP = 180.0
-"""Seconds after which Mesos has given up a lost machine, unless its masters are told to wait for
-longer."""
-
-
-def unseen(model: Model, now: float) -> tuple[str, ...]:
-    """The voters that have long been silent, and that Mesos still calls healthy: they live, and a
-    firewall keeps this scheduler from them."""
-    return _names(
-        member
-        for member in voters(model.record)
-        if silent_for(model, member, now) > GIVEN_UP
-        and any(one.state is TaskState.RUNNING and one.healthy for one in statuses(model, member))
-    )
+def _without_quorum(model: Model, now: float) -> float:
+    """Seconds since writes stopped, once the loss of quorum is confirmed; else 0."""
+    return 0.0 if model.quorum_watch is None else round(now - writes_stopped_at(model, now), 3)
 
 
 def before_the_loss_is_reported(model: Model, now: float) -> Iterator[Reason]:
@@ -172,25 +161,33 @@ _STAGES: Mapping[ReseedStage, Callable[[Model, Reseed, float], Iterator[Reason]]
 
 
 def of_a_reseeding(one: Reseeded) -> str:
-    """One that succeeded, and which writes may be missing since."""
-    by = "as the operator asked" if one.by_operator else f"as {one.why}"
-    source = f"backup {one.backup}, which no survivor could match" if one.backup else one.member
-    safe = "" if one.proven else "; a second cluster may have served until its members were killed"
-    return (
-        f"{iso(one.at)}: reseeded from {source}, {by}{_recovered(one)}; acknowledged writes after "
-        f"revision {one.revision} may be missing; the highest revision ever seen was "
-        f"{one.highest_revision}{safe}"
-    )
+    """A successful reseed, and which writes may be missing."""
+    return f"{iso(one.at)}: {_reseed_action(one)}.  {_reseed_data(one)}"
 
 
-def _recovered(one: Reseeded) -> str:
-    fault = f"; {one.log_fault}" if one.log_fault else ""
-    if not one.recovered:
-        return fault
-    source = "the backup and the change log" if one.backup else "the change log"
-    count = "1 more was" if one.recovered == 1 else f"{one.recovered} more were"
-    had = f"the best survivor had revision {one.survivor_revision}"
-    return f"; {had}, and {count} recovered from {source}{fault}"
+def _reseed_action(one: Reseeded) -> str:
+    why = "at an operator's request" if one.by_operator else f"because {one.why}"
+    source = f"backup {one.backup} (newer than every survivor)" if one.backup else one.member
+    return f"reseeded from {source} {why}"
+
+
+def _reseed_data(one: Reseeded) -> str:
+    said = []
+    if one.recovered:
+        source = "the backup and the change log" if one.backup else "the change log"
+        count = "1 more was" if one.recovered == 1 else f"{one.recovered} more were"
+        had = f"The best survivor had revision {one.survivor_revision}"
+        said.append(f"{had}, and {count} recovered from {source}.")
+    if one.log_fault:
+        said.append(f"Warning: {one.log_fault}.")
+    if one.highest_revision > one.revision:
+        said.append(f"The highest revision seen was {one.highest_revision}.")
+    else:
+        said.append("No lost writes were seen.")
+    said.append(f"Writes after revision {one.revision} may be missing.")
+    if not one.proven:
+        said.append("A second cluster may have served until its members were stopped.")
+    return "  ".join(said)
 
 
 def _reseeded(one: Reseeded) -> dict[str, Any]:
@@ -201,24 +198,34 @@ def _reseeded(one: Reseeded) -> dict[str, Any]:
     return {**told, "at": iso(one.at), "past": list(one.past), "text": of_a_reseeding(one)}
 
 
-def reseed_news(before: Record, after: Record) -> Iterator[tuple[str, bool]]:
-    """What a change of the record says about it, each a line and whether somebody should look."""
+def reseed_news(before: Record, after: Record) -> Iterator[HistoryEntry]:
+    """The events about quorum and reseeding that a change of the record causes."""
+    had, has = not before.quorum_lost_at, not after.quorum_lost_at
+    about: dict[str, str | bool] = {} if had is has else {"quorum": has}
+    from_backup = after.reseed is not None and after.reseed.point is not None
+    kind = HistoryKind.RESTORE if from_backup else HistoryKind.RESEED
+    for text in _reseed_steps(before, after):
+        yield HistoryEntry(kind=kind, text=text, warning=True, about=about)
+    for one in after.reseeds[-1:]:
+        if all(known.generation != one.generation for known in before.reseeds):
+            about = {**about, "repair": _reseed_action(one), "data": _reseed_data(one)}
+            yield HistoryEntry(kind=kind, text=of_a_reseeding(one), warning=True, about=about)
+
+
+def _reseed_steps(before: Record, after: Record) -> Iterator[str]:
     if after.quorum_lost_at and not before.quorum_lost_at:
-        yield "quorum is lost", True
+        yield "quorum is lost"
     elif before.quorum_lost_at and not after.quorum_lost_at and before.reseeds == after.reseeds:
-        yield "quorum is back", True
+        yield "quorum is back"
     was, now = before.reseed, after.reseed
     if now is not None and (was is None or was.generation < now.generation):
-        yield f"generation {now.generation}: {now.stage.value}, as {now.why}", True
+        yield f"generation {now.generation}: {now.stage.value}, because {now.why}"
     elif now is not None and was is not None and was.stage is not now.stage:
         seed = f" from {now.seed}" if now.seed else ""
-        yield f"generation {now.generation}: {now.stage.value}{seed}", True
+        yield f"generation {now.generation}: {now.stage.value}{seed}"
     for name, why in now.failures.items() if now is not None else ():
         if was is None or was.failures.get(name) != why:
-            yield f"{name} {why}", True
-    for one in after.reseeds[-1:]:
-        if before.reseeds[-1:] != (one,):
-            yield of_a_reseeding(one), True
+            yield f"{name} {why}"
 
 
 def reseed_stats(model: Model, now: float) -> dict[str, Any]:
@@ -227,7 +234,7 @@ def reseed_stats(model: Model, now: float) -> dict[str, Any]:
     reseed = record.reseed
     return {
         "quorum_lost_at": iso(record.quorum_lost_at) if record.quorum_lost_at else "",
-        "quorum_lost_seconds": round(watched(model, now), 3),
+        "quorum_lost_seconds": _without_quorum(model, now),
         "reseed": None
         if reseed is None
         else {
@@ -342,28 +349,38 @@ _RESTORE_STAGES: Mapping[RestoreStage, Callable[[Model, Restore, float], Iterabl
 
 
 def of_a_restore(one: Restored) -> str:
-    """One that succeeded, and which writes are missing since."""
-    why, mark, skipped = one.why.partition(SKIPPED)
-    why, warning, caveat = why.partition(CAVEAT)
+    """A successful restore, and which writes are missing."""
+    return f"{iso(one.at)}: {_restore_action(one)}.  {_restore_data(one)}"
+
+
+def _restore_action(one: Restored) -> str:
+    why = one.why.partition(SKIPPED)[0].partition(CAVEAT)[0]
     what = f"from {one.source} of {iso(one.taken_at)}"
     if why.endswith(MOVED):
         what = f"to revision {one.revision} as of {iso(one.taken_at)}, from {one.source}"
-    by = "as the operator asked" if one.by_operator else f"as {why.removesuffix(MOVED)}"
-    seen = one.highest_revision
-    lost = f"; the highest revision ever seen was {seen}" if seen else ""
-    back = f"; `restore {one.before} -over-living` leads back" if one.before else ""
-    twice = "" if one.bump else "; clients may see some revisions twice"
-    missing = f"writes after revision {one.revision} are missing"
+    by = "at an operator's request" if one.by_operator else f"because {why.removesuffix(MOVED)}"
+    return f"restored {what}, {by}"
+
+
+def _restore_data(one: Restored) -> str:
+    why, _, skipped = one.why.partition(SKIPPED)
+    caveat = why.partition(CAVEAT)[2]
+    missing = f"Writes after revision {one.revision} are missing."
     if one.former == CLOSED:
         missing = (
-            f"it has every write of the old cluster, which was closed at revision {one.revision}"
+            f"It has every write of the old cluster, which was closed at revision {one.revision}."
         )
     elif one.former == NOT_CLOSED:
-        missing += ", and the old cluster may still be taking writes: make sure that it is down"
-    return (
-        f"{iso(one.at)}: restored {what}, {by}; "
-        f"{missing}{lost}{twice}{back}{warning}{caveat}{mark}{skipped}"
+        missing += "  The old cluster may still be taking writes: make sure that it is down."
+    said = (
+        missing,
+        f"The highest revision seen was {one.highest_revision}." if one.highest_revision else "",
+        "" if one.bump else "Clients may see some revisions twice.",
+        f"To undo this, run `restore {one.before} -over-living`." if one.before else "",
+        f"Warning: {caveat}." if caveat else "",
+        f"Skipped: {skipped}." if skipped else "",
     )
+    return "  ".join(filter(None, said))
 
 
 def places(members: tuple[Member, ...]) -> str:
@@ -445,11 +462,21 @@ def _setting_back(model: Model) -> dict[str, Any] | None:
     }
 
 
-def restore_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
-    """What a step changed, each a line and whether somebody should look."""
+def restore_news(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """The events about restoring that a step causes."""
+    for text in _restore_steps(before, after):
+        yield HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=True)
+    for one in after.record.restores[-1:]:
+        if all(known.generation != one.generation for known in before.record.restores):
+            about = {"repair": _restore_action(one), "data": _restore_data(one)}
+            text, warning = of_a_restore(one), one.former != CLOSED
+            yield HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=warning, about=about)
+
+
+def _restore_steps(before: Model, after: Model) -> Iterator[str]:
     order, former = after.setting_back, before.setting_back
     if order is not None and order.failure and (former is None or not former.failure):
-        yield f"the cluster was not set back to {order.source}: {order.failure}", True
+        yield f"the cluster was not restored from {order.source}: {order.failure}"
     if before.record is after.record:
         return
     was, now = before.record.restore, after.record.restore
@@ -458,14 +485,7 @@ def restore_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
         what = f"{now.source}"
         if now.point is not None and now.point.moment is not None:
             what += f" (revision {now.point.revision}, from {now.point.name})"
-        yield f"{now.stage.value}, from {what}, as {now.why}{why}", True
+        yield f"{now.stage.value}, from {what}, because {now.why}{why}"
     for name, reason in now.refused.items() if now is not None else ():
         if was is None or name not in was.refused:
-            yield f"{name} {reason}", True
-    yield from _succeeded(before.record, after.record)
-
-
-def _succeeded(before: Record, after: Record) -> Iterator[tuple[str, bool]]:
-    for one in after.restores[-1:]:
-        if before.restores[-1:] != (one,):
-            yield of_a_restore(one), one.former != CLOSED
+            yield f"{name} {reason}"

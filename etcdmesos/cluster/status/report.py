@@ -138,7 +138,8 @@ def health(model: Model, now: float) -> tuple[bool, str]:
         counted = f"healthy: {len(state.agreeing)} of {state.voters} members"
         return True, counted + (f", but {noted}" if noted else "")
     if state.serving:
-        return True, f"serving, {model.phase}: {why(model, now)}"
+        how = progress.planned_work(model, now) or why(model, now)
+        return True, f"serving, {model.phase}: {how}"
     return False, f"not serving, {model.phase}: {why(model, now)}"
 
 

@@ -13,10 +13,15 @@ from typing import Any
 
 from attrs import frozen
 
+from etcdmesos.cluster.data_loss import unacknowledged
+from etcdmesos.cluster.membership.mixed_versions import auth_enabled
+from etcdmesos.cluster.reason import sentence
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Step, encode
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.backups import listed
+from etcdmesos.cluster.status.forecast import forecast_stats
+from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.units import iso
 from etcdmesos.version import VERSION
 
@@ -41,6 +46,10 @@ def status(model: Model, now: float) -> dict[str, Any]:
     for name in _NOT_SHOWN:
         del told[name]
     return {
+        "verdict": verdict(model, now),
+        "next": forecast_stats(model, now),
+        "data_loss": _data_loss(model),
+        "security": _security(model),
         "phase": told.pop("phase"),
         "phase_since": _moment(model, model.phase_since),
         "pause": _pause(model, now),
@@ -49,6 +58,23 @@ def status(model: Model, now: float) -> dict[str, Any]:
         "counters": counters,
         "backups": _backups(model, told["backups"]),
         "members": [_member(one) for one in told["members"]],
+    }
+
+
+def _data_loss(model: Model) -> dict[str, str] | None:
+    losses = unacknowledged(model.record)
+    return {"at": losses[-1].about["at"], "text": sentence(losses)} if losses else None
+
+
+def _security(model: Model) -> dict[str, Any]:
+    """What the members enforce, which may differ from the scheduler's flags until a rollout."""
+    members = model.record.members
+    enforced = [m.scheme == "https" for m in members] or [model.settings.tls is not None]
+    offered = any(enforced) or any(member.certified for member in members)
+    probed = model.progress.made_at is not None and model.membership.listing is not None
+    return {
+        "tls": "on" if all(enforced) else "partial" if offered else "off",
+        "authentication": auth_enabled(model) or (False if probed else None),
     }
 
 

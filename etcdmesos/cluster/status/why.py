@@ -21,6 +21,7 @@ from etcdmesos.cluster.health.assessment import (
     undecided,
     voters,
 )
+from etcdmesos.cluster.health.availability import unseen
 from etcdmesos.cluster.membership.bootstrap import hopeless
 from etcdmesos.cluster.membership.departure import WHY, leaving
 from etcdmesos.cluster.membership.departure import why as why_it_leaves
@@ -53,7 +54,6 @@ from etcdmesos.cluster.status.recovery import (
     of_the_loss,
     of_the_restore,
     to_copy,
-    unseen,
 )
 from etcdmesos.cluster.tasks.stopping import strays_kept
 from etcdmesos.cluster.volumes import abandoned

@@ -27,6 +27,7 @@ INVARIANTS = (
     Invariant.HEALTHY,
     Invariant.LIVENESS,
     Invariant.WHY,
+    Invariant.HEADLINE,
     Invariant.OFFERS,
     Invariant.EXECUTOR,
 )

@@ -1,0 +1,217 @@
+"""The lines of `etcd-mesos-ctl status`.
+
+The first line says whether clients can write, and the second what happens next.  A scheduler of an
+earlier version sends neither, so its phase and `why` take their place.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+from typing import Any
+
+from etcdmesos.cli.logs import BOLD, GREEN, RED, YELLOW
+from etcdmesos.cluster.status.entry import step_in_words
+from etcdmesos.units import duration
+
+from .client import LEADER
+from .output import Line, for_pasting, table, wrapped
+
+Status = Mapping[str, Any]
+"""The body of /v1/status."""
+
+MEMBERS = {
+    "NAME": "name",
+    "HOST": "hostname",
+    "ROLE": "role",
+    "STATE": "state",
+    "VERSION": "version",
+    "DB": "db",
+    "AGE": "age",
+}
+SCREEN = (80, 24)
+"""Columns and rows."""
+_COLOURS = {"healthy": GREEN, "down": RED}
+_SHOWN_ABOVE = ("no_quorum", "data_loss", "closed")
+"""Findings that the first lines state."""
+_OF_SURVIVORS = ("no_leader", "diverging_leaders", "stuck_commit_index")
+"""Findings that usually follow from others, and so come last."""
+
+
+def overview(status: Status, now: datetime, width: int | None, *, verbose: bool) -> list[Line]:
+    """All lines.  On a terminal, the problems that would not fit on a screen need `verbose`."""
+    top = [*summary(status, now), *_external(status.get("outside"), width)]
+    members = [Line(), *member_table(status, MEMBERS, now, width)] if status["members"] else []
+    facts = [*_backups(status, now), *_security(status), *(_internals(status) if verbose else ())]
+    bottom = [*members, Line(), *(Line(f"{name + ':':<12}{text}") for name, text in facts)]
+    problems = list(_problems(status))
+    if width is not None and not verbose:
+        problems = _fitting(problems, SCREEN[1] - 2 - _rows([*top, *bottom]))
+    return [*top, *([Line(), *problems] if problems else []), *bottom]
+
+
+def summary(status: Status, now: datetime | None = None) -> Iterator[Line]:
+    """The verdict, what happens next, and a possible loss of data.  Without `now`, times are
+    absolute, so that the lines change only when something happens."""
+    if "verdict" not in status:
+        yield Line(f"{status['cluster_name']}: {status['phase']}, {status['why']}")
+        yield from [Line(step_in_words(status["under_way"]))] if status["under_way"] else []
+        return
+    yield _headline(status, now)
+    if (following := status["next"]) is not None:
+        yield Line(f"{_when(following['at'], now)}: {following['text']}")
+    if (loss := status["data_loss"]) is not None:
+        yield Line(f"WARNING: {loss['text']}", RED)
+
+
+def changes(status: Status, now: datetime) -> Iterator[Line]:
+    """The status without the figures that always change."""
+    yield from summary(status)
+    yield from _problems(status)
+    for row in (_row(status, member, now) for member in status["members"]):
+        about = ", ".join(filter(None, (row["role"], row["state"])))
+        yield Line(f"{row['name']} on {row['hostname']}: {about}")
+
+
+def _headline(status: Status, now: datetime | None) -> Line:
+    verdict, since = status["verdict"], ""
+    if verdict["since"] and now is not None:
+        today = verdict["since"].startswith(now.date().isoformat())
+        day, _, time = verdict["since"].partition("T")
+        since = f" since {time if today else day} ({_ago(verdict['since'], now)})"
+    colour = _COLOURS.get(verdict["state"], YELLOW)
+    text = f"{status['cluster_name']}: {verdict['label']}{since}.  {verdict['text']}"
+    return Line(text, YELLOW if colour == GREEN and status["findings"] else colour)
+
+
+def _when(at: str, now: datetime | None) -> str:
+    if not at:
+        return "Now"
+    if now is None:
+        return f"Next, at {at}"
+    left = (datetime.fromisoformat(at) - now).total_seconds()
+    return f"Next, in {duration(left)}" if left >= 1 else "Next, any moment"
+
+
+def _ago(since: str, now: datetime) -> str:
+    return duration((now - datetime.fromisoformat(since)).total_seconds())
+
+
+def _problems(status: Status) -> Iterator[Line]:
+    if status["role"] != LEADER:
+        yield Line("This scheduler is not active, so it only shows the stored state.", YELLOW)
+    yield from map(Line, (status.get("next") or {}).get("details", ()))
+    for finding in sorted(status["findings"], key=lambda one: one["name"] in _OF_SURVIVORS):
+        if finding["name"] not in _SHOWN_ABOVE or finding["reason"] == "closing_alarm_left":
+            yield Line(f"{finding['name']}: {finding['text']}", YELLOW)
+    for leftover in status.get("leftovers", ()):
+        if leftover["state"] in ("awaited", "measuring", "corrupt"):  # the others are findings
+            yield Line(leftover["text"])
+
+
+def _fitting(lines: list[Line], rows: int) -> list[Line]:
+    """As many of `lines` as fit into `rows`, and at least the first."""
+    if _rows(lines) <= rows or len(lines) < 2:
+        return lines
+    count = max((n for n in range(1, len(lines)) if _rows(lines[:n]) < rows), default=1)
+    return [*lines[:count], Line(f"... and {len(lines) - count} more: run status -v")]
+
+
+def _rows(lines: list[Line]) -> int:
+    return sum(len(wrapped(line, SCREEN[0])) for line in lines)
+
+
+def _external(outside: Mapping[str, Any] | None, width: int | None) -> Iterator[Line]:
+    """The external member to start, and those that may be stopped."""
+    if outside is None:
+        return
+    if outside["start"] and width is None:
+        yield Line(f"start it with: {outside['start']}", YELLOW)
+    elif outside["start"]:
+        yield Line("start it with:", YELLOW)
+        yield from (Line(part, whole=True) for part in for_pasting(outside["start"]))
+    for one in outside["may_be_stopped"]:
+        at = f" at {one['client_url']}" if one["client_url"] else ""
+        yield Line(f"{one['name']}{at} has left the cluster, and may be stopped")
+
+
+def _backups(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
+    backups = status["backups"]
+    if backups is None:
+        yield "Backups", "off (set -backup-url)"
+        return
+    if (newest := backups["newest"]) is not None:
+        age = _ago(newest["taken_at"], now)
+        yield "Backups", f"the newest is {age} old, at revision {newest['revision']}"
+    else:
+        yield "Backups", "not listed yet" if backups["count"] is None else "none yet"
+    if (log := backups.get("change_log")) and log["windows"]:
+        *earlier, window = log["windows"]
+        more = f", and {len(earlier)} earlier" if earlier else ""
+        yield "Restorable", f"from {window['since']} to {window['until']}{more}"
+        if seconds := math.ceil(log["unstored_seconds"]):
+            yield "Change log", f"the last {duration(seconds)} of writes are not stored yet"
+
+
+def _security(status: Status) -> Iterator[tuple[str, str]]:
+    if (security := status.get("security")) is not None:
+        tls = security["tls"].replace("partial", "not enforced")
+        users = {True: "on", False: "off", None: "unknown"}[security["authentication"]]
+        yield "Security", f"TLS {tls}, authentication {users}"
+
+
+def _internals(status: Status) -> Iterator[tuple[str, str]]:
+    yield "Phase", f"{status['phase']} since {status['phase_since']}"
+    yield (
+        "Cluster",
+        (
+            f"ID {status['cluster_id'] or 'unknown'}, size {status['cluster_size']}, "
+            f"generation {status['generation']}, revision {status['highest_revision']}"
+        ),
+    )
+    yield "Scheduler", f"{status['role']}, epoch {status['epoch']}"
+    master = status["master"] or "no Mesos master"
+    yield "Framework", f"{status['framework_id'] or 'not registered'} at {master}"
+    yield from (("Reseed", one["text"]) for one in status["reseeds"][-1:])
+    yield from (("Restore", one["text"]) for one in status["restores"][-1:])
+
+
+def member_table(
+    status: Status, columns: Mapping[str, str], now: datetime, width: int | None
+) -> list[Line]:
+    """One row for each member.  Those with a finding stand out."""
+    rows = [_row(status, member, now) for member in status["members"]]
+    head, *others = table(rows, columns, width).split("\n")
+    troubled = {finding["member"] for finding in status["findings"]}
+    colours = [YELLOW if row["name"] in troubled else "" for row in rows]
+    return [Line(head, BOLD), *map(Line, others, colours)]
+
+
+def _row(status: Status, member: Mapping[str, Any], now: datetime) -> dict[str, Any]:
+    return {
+        **member,
+        "role": "leader" if member["leader"] else member["role"],
+        "state": _state(status, member) if status["role"] == LEADER else "",
+        "db": None if member["db_size"] is None else size(member["db_size"]),
+        "age": member["launched_at"] and _ago(member["launched_at"], now),
+    }
+
+
+def _state(status: Status, member: Mapping[str, Any]) -> str:
+    if member["serving"]:
+        return "serving"
+    if status["phase"] == "uninstalling":
+        external = (status.get("outside") or {"members": ()})["members"]
+        return "outside" if member["name"] in external else "ending"
+    found = (f["name"] for f in status["findings"] if f["member"] == member["name"])
+    return str(next(found, "restarting" if member["renewal"] else member["step"]))
+
+
+def size(count: float) -> str:
+    """Bytes, as people read them."""
+    for unit in ("B", "KiB", "MiB"):
+        if count < 1024:
+            return f"{count:.0f} {unit}"
+        count /= 1024
+    return f"{count:.1f} GiB"

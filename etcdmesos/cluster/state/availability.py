@@ -1,0 +1,39 @@
+"""Whether clients can write, as the model remembers it.  `health/availability.py` works it out."""
+
+from __future__ import annotations
+
+import enum
+
+from attrs import frozen
+
+
+class State(enum.Enum):
+    """The verdict in the first line of `status`.  The values never change."""
+
+    HEALTHY = "healthy"
+    """Clients can write, and no member has failed.  Planned work may be in progress."""
+    AT_RISK = "at_risk"
+    """Clients can write, but a member has failed or has different data."""
+    DOWN = "down"
+    UNKNOWN = "unknown"
+    STARTING = "starting"
+    CLOSED = "closed"
+    UNINSTALLED = "uninstalled"
+
+
+@frozen(kw_only=True)
+class Availability:
+    """The cluster as clients experience it.  No decision depends on this."""
+
+    state: State = State.UNKNOWN
+    since: float = 0.0
+    """When clients were first affected, which may be before the scheduler noticed."""
+    commits: bool = False
+    """A quorum commits proposals.  It also does while an alarm makes etcd reject writes."""
+
+    @property
+    def writable(self) -> bool | None:
+        """Whether clients can write; None if the scheduler cannot tell."""
+        if self.state in (State.DOWN, State.CLOSED):
+            return False
+        return True if self.commits else None

@@ -1,0 +1,116 @@
+"""The first line of `status`: can clients write, and since when?"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from etcdmesos.cluster.corruption.comparing import disagree
+from etcdmesos.cluster.health.assessment import assess, fresh_view, refuses, silent_for, voters
+from etcdmesos.cluster.health.availability import availability, failed, is_up, unseen
+from etcdmesos.cluster.safety.operations import Operation, in_progress
+from etcdmesos.cluster.state.availability import State
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind, label_of
+from etcdmesos.cluster.status.findings import trouble_of
+from etcdmesos.units import iso, iso_ms
+
+
+def verdict(model: Model, now: float) -> dict[str, Any]:
+    """The `verdict` of /v1/status."""
+    found = availability(model, now)
+    known = found.state is not State.UNKNOWN
+    return {
+        "state": found.state.value,
+        "label": label_of(found.state.value),
+        "writable": found.writable,
+        "since": iso(model.settings.wall_clock + found.since) if known else "",
+        "text": _text(model, now),
+    }
+
+
+def _text(model: Model, now: float) -> str:
+    found = availability(model, now)
+    if found.state is State.UNINSTALLED:
+        return "The scheduler no longer manages this cluster."
+    if found.writable is None and found.state is State.STARTING:
+        return "The cluster is not ready for clients yet."
+    answer = {True: "Clients can write", False: "Clients cannot write", None: "Cannot test writes"}
+    return f"{answer[found.writable]}: {_explanation(model, now)}."
+
+
+def _explanation(model: Model, now: float) -> str:
+    found = availability(model, now)
+    if found.state is State.CLOSED:
+        return "the cluster is read-only"
+    if found.state is State.DOWN and found.commits:
+        alarms = sorted({alarm.kind for alarm in assess(model, now).alarms})
+        return f"etcd has raised {' and '.join(alarms)}"
+    if found.state is State.DOWN:
+        return _why_down(model, now)
+    if not found.commits:
+        return _why_unknown(model, now)
+    if disagree(model):
+        return "the members' data differs"
+    config = voters(model.record)
+    up = sum(is_up(model, member, now) for member in config)
+    if found.state is State.AT_RISK:
+        size = max(len(config), model.record.target_size)
+        return f"{up} of {size} members up"
+    return "1 member up" if up == 1 else f"{up} members up"
+
+
+def _why_down(model: Model, now: float) -> str:
+    config = voters(model.record)
+    if in_progress(model, Operation.RESTORE, now):
+        return "a restore is in progress"
+    if in_progress(model, Operation.RESEED, now):
+        return "a reseed is in progress"
+    if all(model.ended(member) for member in config):
+        return "all members are dead"
+    if all(silent_for(model, m, now) or fresh_view(model, m, now) is None for m in config):
+        return "no member answers"
+    return "no quorum"
+
+
+def _why_unknown(model: Model, now: float) -> str:
+    if not model.leadership.held:
+        return "this scheduler is not the active one"
+    if not (model.store.loaded and model.record.served):
+        return "the scheduler has not found the cluster yet"
+    if any(refuses(model, member) for member in voters(model.record)):
+        return "etcd rejects this scheduler"
+    if unseen(model, now):
+        return "the scheduler cannot connect to the members"
+    return "the scheduler is still checking the members"
+
+
+def verdict_news(before: Model, after: Model, now: float) -> Iterator[HistoryEntry]:
+    """An event for each new verdict.  Incidents and the timeline are made from these."""
+    found = after.availability
+    if found.state is before.availability.state:
+        return
+    about: dict[str, str | bool] = {
+        "state": found.state.value,
+        "since": iso_ms(after.settings.wall_clock + found.since),
+    }
+    if found.writable is not None:
+        about["serving"] = found.commits
+    if warning := found.state in (State.AT_RISK, State.DOWN):
+        about["cause"] = _cause(after, now)
+    text = f"{label_of(found.state.value)}.  {_text(after, now)}"
+    yield HistoryEntry(kind=HistoryKind.AVAILABILITY, text=text, warning=warning, about=about)
+
+
+def _cause(model: Model, now: float) -> str:
+    reseed = model.record.reseed
+    if reseed is not None and reseed.sets_back:
+        return "an operator restored a backup over the running cluster"
+    if assess(model, now).alarms:
+        return _explanation(model, now)
+    gone = [m for m in voters(model.record) if model.ended(m) or silent_for(model, m, now)]
+    causes = (
+        f"{m.name} is corrupt" if m.corrupt else trouble_of(model, m, now).text
+        for m in gone or failed(model, now)
+    )
+    return " ".join("; ".join(causes).split()) or _explanation(model, now)

@@ -1,0 +1,85 @@
+"""Watches whether a client could write, and what the first line of `status` says about that.
+
+The truth comes from the etcd processes and the network, never from a scheduler.  Nothing is judged
+here: see `oracles/headline.py`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from etcdmesos.cluster.health.assessment import has_quorum
+from etcdmesos.cluster.health.availability import availability
+from etcdmesos.simulation.etcd import EtcdProcess
+from etcdmesos.simulation.facts import HeadlineRead
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+__all__ = ["ClientWatch"]
+
+LOOKS_EVERY = 1.0
+
+
+class ClientWatch:
+    """A client and an operator on the machine of the active scheduler."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._seen: object = None
+        self._since = 0.0
+        world.clock.call_after(LOOKS_EVERY, self._tick)
+
+    def _tick(self) -> None:
+        world, scheduler = self._world, self._world.scheduler
+        world.clock.call_after(LOOKS_EVERY, self._tick)
+        model = scheduler.model
+        if model is None or scheduler.paused:
+            self._seen = None
+            return
+        committing = [one for one in world.etcd.processes if self._commits(one)]
+        writable = self._writable(committing)
+        users = any(one.serving_peers and one.raft.state.users for one in world.etcd.processes)
+        knows_members = model.in_charge and model.record.served
+        can_probe = knows_members and (world.options.etcd_user or not users)
+        seen = (scheduler.process, writable, can_probe, [(p, p.raft.term) for p in committing])
+        if seen != self._seen:
+            self._seen, self._since = seen, world.clock.now
+        if writable is not None:
+            said, lasted = availability(model, scheduler.now), world.clock.now - self._since
+            world.see(
+                HeadlineRead(said=said, writable=writable, lasted=lasted, can_probe=can_probe)
+            )
+
+    def _writable(self, leaders: list[EtcdProcess]) -> bool | None:
+        """None if that depends on the client: on its place in the network, its timeouts, or which
+        of two clusters it knows."""
+        if all(leader.raft.state.alarms for leader in leaders):
+            return False
+        return True if len(leaders) == 1 and self._undisturbed(leaders[0]) else None
+
+    def _commits(self, process: EtcdProcess) -> bool:
+        if not process.serving_peers or process.paused or process.raft.leadership is None:
+            return False
+        return has_quorum(len(self._voters(process)), len(process.raft.state.voters))
+
+    def _voters(self, leader: EtcdProcess) -> list[EtcdProcess]:
+        """The running voters that the leader is connected to, including itself."""
+        return [
+            one
+            for one in self._world.etcd.processes
+            if one.serving_peers
+            and not one.paused
+            and one.cluster_id == leader.cluster_id
+            and one.member_id in leader.raft.state.voters
+            and (one is leader or self._world.network.connected(one.host.name, leader.host.name))
+        ]
+
+    def _undisturbed(self, leader: EtcdProcess) -> bool:
+        world, voters = self._world, self._voters(leader)
+        hosts = {world.scheduler.host.name, *(one.host.name for one in voters)}
+        if world.network.fate is not None or any(map(hosts.issuperset, world.network.impaired())):
+            return False
+        disks = (one.host.disk for one in voters)
+        slow = any(disk.slowness > 1.0 or disk.stalled_until > world.clock.now for disk in disks)
+        return not slow and all(one.ready for one in voters)

@@ -1,0 +1,328 @@
+"""What `status`, dry runs and the history say, compared with what clients experience.
+
+The scheduler and Mesos have their default timeouts.
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime
+from itertools import groupby, pairwise
+
+import pytest
+
+from etcdmesos.adapters.admin.incidents import incidents
+from etcdmesos.cli.ctl.overview import overview
+from etcdmesos.cluster.health import availability
+from etcdmesos.cluster.state.availability import State
+from etcdmesos.cluster.state.events import AcknowledgeAsked, RestartAsked, RolloutAsked
+from etcdmesos.cluster.status import v1
+from etcdmesos.cluster.status.dry_runs import dry_run_of_reseed
+from etcdmesos.simulation.backups.storage import UNIX_START
+from etcdmesos.simulation.facts import WriteAcknowledged
+from etcdmesos.simulation.invariants import Violation
+from etcdmesos.simulation.options import Options
+from tests.simulation.test_history import ToldWorld
+from tests.simulation.worst_moments import LESS, phase, reach
+
+PROBE = 3.0
+"""Seconds: the interval of the probes, and the client's pause between two writes."""
+
+
+class Watched(ToldWorld):
+    """A healthy cluster with a client that writes twice a second."""
+
+    def __init__(self, folder, **options):
+        usual = {"seed": 1, "agents": 6, "keeps_sandboxes": True, "backup_interval": 1800.0}
+        super().__init__(Options(**usual | options, write_pause=0.5), folder)
+        self.morning = datetime.fromtimestamp(UNIX_START, UTC)
+        self.writes = []
+        self.listeners.append(self._note_write)
+        self.start()
+        self.run(60.0)
+
+    def _note_write(self, fact):
+        if isinstance(fact, WriteAcknowledged):
+            self.writes.append(self.unix)
+
+    @property
+    def unix(self):
+        return UNIX_START + self.clock.now
+
+    def status(self):
+        return v1.status(self.scheduler.model, self.scheduler.now)
+
+    def screen(self):
+        now = datetime.fromtimestamp(self.unix, UTC)
+        return [line.text for line in overview(self.status(), now, 80, verbose=False)]
+
+    def history(self):
+        return [entry.shown() for entry in self.events.since(None)[0]]
+
+    def incidents(self):
+        return incidents(self.history(), "c", self.unix)
+
+    def switch_off(self, *names):
+        for name in names:
+            self.mesos.power_off(self.scheduler.model.record.member(name).hostname)
+
+    def longest_outage(self):
+        """The last write before it, and the first one after it."""
+        return max(pairwise(self.writes), key=lambda pair: pair[1] - pair[0])
+
+    def statuses(self, seconds):
+        for _ in range(seconds * 20):
+            self.run(0.05)
+            yield self.status()
+
+    def fail_over(self):
+        self.run(5.0)
+        self.scheduler.kill()
+        self.run(30.0)
+
+
+def unix(text):
+    return datetime.fromisoformat(text).timestamp()
+
+
+@pytest.fixture
+def world(tmp_path):
+    return Watched(tmp_path)
+
+
+@pytest.mark.parametrize("name", ["etcd-1", "etcd-2", "etcd-3"])
+def test_a_lost_member_is_a_risk_and_is_replaced_when_forecast(world, name):
+    """One of them is the leader, and the scheduler sends its test writes to one."""
+    lost_at = world.unix
+    world.switch_off(name)
+    assert all(status["verdict"]["writable"] for status in world.statuses(20))
+    status, (first, second, *_) = world.status(), world.screen()
+    assert re.fullmatch(r"\w+: at risk since .*  Clients can write: 2 of 3 members up\.", first)
+    assert re.fullmatch(rf"Next, in 4\ds: replace {name}, unless it returns first", second)
+    assert unix(status["verdict"]["since"]) == pytest.approx(lost_at, abs=PROBE)
+    world.run(120.0)
+    (incident,) = world.incidents()
+    assert [action["text"] for action in incident["actions"]] == [
+        f"removed {name} from the cluster",
+        "added etcd-4 as a learner",
+        "promoted etcd-4 to voter",
+    ]
+    removed_at = unix(incident["actions"][0]["time"])
+    assert removed_at == pytest.approx(unix(status["next"]["at"]), abs=PROBE)
+    assert (incident["severity"], incident["seconds_without_writes"]) == ("at_risk", 0)
+    assert (incident["data"], incident["data_lost"]) == ("No data was lost.", False)
+    assert name in incident["cause"]
+
+
+def test_an_outage_is_forecast_and_recorded_as_clients_saw_it(world):
+    world.switch_off("etcd-1", "etcd-2")
+    world.run(15.0)
+    early, (first, second, *_) = world.status(), world.screen()
+    assert re.fullmatch(r"\w+: DOWN since .*  Clients cannot write: no quorum\.", first)
+    assert second.startswith("Next, in 5m")
+    world.run(100.0)
+    later = world.status()
+    world.run(300.0)
+    began, ended = world.longest_outage()
+    assert ended - began > 310
+    # Mesos takes 75 to 90 s, and the reseed itself a few.
+    assert unix(early["next"]["at"]) == pytest.approx(ended, abs=20)
+    assert unix(later["next"]["at"]) == pytest.approx(ended, abs=6)
+    for said in (early["verdict"]["since"], later["verdict"]["since"], later["quorum_lost_at"]):
+        assert unix(said) == pytest.approx(began, abs=PROBE)
+    (incident,) = world.incidents()
+    assert incident["seconds_without_writes"] == pytest.approx(ended - began, abs=PROBE)
+    (recorded,) = re.findall(r"(\d+) s", world.status()["reseeds"][0]["why"])
+    assert int(recorded) == pytest.approx(ended - began, abs=6)
+    assert (incident["severity"], incident["exact"], incident["data_lost"]) == ("down", True, True)
+    assert re.findall(r"etcd-\d", incident["cause"]) == ["etcd-1", "etcd-2"]
+    assert incident["actions"][0]["text"].startswith("reseeded from etcd-3")
+    assert len(incident["report"].splitlines()) < 15 < len(incident["events"])
+
+
+def test_an_outage_is_one_incident_across_a_scheduler_failover(world):
+    world.switch_off("etcd-1", "etcd-2")
+    world.run(120.0)
+    since = world.status()["verdict"]["since"]
+    world.fail_over()
+    assert unix(world.status()["verdict"]["since"]) == pytest.approx(unix(since), abs=1)
+    assert [one["ended_at"] for one in world.incidents()] == [""]
+    world.run(300.0)
+    began, ended = world.longest_outage()
+    (incident,) = world.incidents()
+    assert incident["seconds_without_writes"] == pytest.approx(ended - began, abs=PROBE)
+
+
+def test_no_time_is_promised_if_an_operator_must_act(tmp_path):
+    world = Watched(tmp_path, auto_reseed=False)
+    world.switch_off("etcd-1", "etcd-2")
+    world.run(15.0)
+    assert re.fullmatch("Now: .*etcd-mesos-ctl reseed.*", world.screen()[1])
+
+
+def test_a_recovering_scheduler_says_that_a_dead_cluster_is_down(world):
+    world.switch_off("etcd-1", "etcd-2", "etcd-3")
+    world.mesos.fail_over()
+    for seconds in (20.0, 300.0):
+        world.run(seconds)
+        assert world.status()["phase"] == "recovering"
+        assert re.search("DOWN .* Clients cannot write: no member answers", world.screen()[0])
+
+
+def test_losing_the_master_or_the_scheduler_is_no_incident(world):
+    world.fail_over()
+    world.scheduler.pause()
+    world.run(2.0)
+    world.scheduler.resume()
+    world.mesos.kill_master()
+    world.run(60.0)
+    assert world.status()["verdict"]["state"] == "healthy"
+    assert world.incidents() == []
+
+
+def test_a_dry_run_knows_the_silent_members_that_status_knows(world):
+    world.switch_off("etcd-1", "etcd-2")
+    world.run(65.0)
+    silent = [one["member"] for one in world.status()["findings"] if one["name"] == "silent"]
+    plan = dry_run_of_reseed(world.scheduler.model, world.scheduler.now)
+    assert silent == plan["may_serve"] == ["etcd-1", "etcd-2"]
+    assert (plan["in_reach"], plan["proven_once_held"]) == (["etcd-3"], False)
+    assert all(re.search(r"silent for 6\d s", line) for line in plan["lines"][:2])
+
+
+def restart_two(world):
+    for number in (1, 2):
+        world.scheduler.post(RestartAsked(number=number, member=f"etcd-{number}"))
+
+
+def roll_out(world):
+    world.restart_schedulers(cpus=LESS)
+    reach(world, lambda: phase(world) == "healthy")
+    world.scheduler.post(RolloutAsked(number=1, action="start"))
+
+
+PLANNED = {
+    "rollout": roll_out,
+    "restarting": restart_two,
+    "replacing": lambda world: world.operator.replace(0),
+    "adding": lambda world: world.operator.resize(5),
+    "freeing": lambda world: world.operator.defragment(),
+}
+
+
+@pytest.mark.parametrize("name", PLANNED)
+def test_planned_work_is_named_and_raises_no_alarm(tmp_path, name):
+    world = Watched(tmp_path, elected=False)
+    PLANNED[name](world)
+    earlier = len(world.history())
+    seen = list(world.statuses(60))
+    assert {status["verdict"]["state"] for status in seen} == {"healthy"}
+    assert [status["findings"] for status in seen if status["findings"]] == []
+    assert [event["text"] for event in world.history()[earlier:] if event["warning"]] == []
+    doing = [status["next"]["text"] for status in seen if status["under_way"]]
+    assert {re.split("[ ,]", text)[0] for text in doing} == {name}
+    assert len({re.search(r"step \d of (\d)", text)[1] for text in doing}) == 1
+    assert seen[-1]["next"] is None
+
+
+def test_a_rollout_counts_down_to_each_step(tmp_path):
+    world = Watched(tmp_path, elected=False)
+    roll_out(world)
+    lines = [world.screen()[1] for _ in world.statuses(60)]
+    pattern = r"(Next|Now).*?: rollout, step (\d) of 3: update.*"
+    steps = (re.sub(pattern, r"\1 \2", line) for line in lines if line)
+    assert [key for key, _ in groupby(steps)] == [
+        f"{when} {number}" for number in "123" for when in ("Next", "Now")
+    ]
+
+
+def test_a_member_that_does_not_return_from_planned_work_is_a_risk(world):
+    world.scheduler.post(RestartAsked(number=1, member="etcd-1"))
+    world.clock.run_while(lambda: "etcd-1" not in world.scheduler.model.restarts, 60.0)
+    world.switch_off("etcd-1")
+    world.run(180.0)
+    assert [one["severity"] for one in world.incidents()] == ["at_risk"]
+
+
+def test_shrinking_the_cluster_is_no_incident(world):
+    world.operator.resize(1)
+    world.run(60.0)
+    assert (len(world.status()["members"]), world.incidents()) == (1, [])
+
+
+@pytest.mark.parametrize("size", [2, 3, 4])
+def test_moving_the_leader_logs_no_outage(tmp_path, size):
+    world = Watched(tmp_path, cluster_size=size)
+    earlier, leader = len(world.history()), world.status()["leader"]
+    world.operator.move_leader()
+    world.run(20.0)
+    assert world.status()["leader"] != leader
+    for event in world.history()[earlier:]:
+        assert event["kind"] != "availability"
+        assert event["about"].get("serving", True)
+        assert not event["warning"]
+        assert "-> degraded" not in event["text"] or "planned work" in event["text"]
+
+
+def test_a_possible_loss_is_shown_until_it_is_acknowledged(world):
+    """The warning and the acknowledgement both survive a failover, which repeats no event."""
+    world.switch_off("etcd-1", "etcd-2")
+    world.run(400.0)
+    world.fail_over()
+    assert re.match("WARNING: the reseed at .* may have lost writes", world.screen()[1])
+    assert [one["name"] for one in world.status()["findings"]] == ["data_loss"]
+    world.scheduler.post(AcknowledgeAsked(number=1, by="alice"))
+    world.fail_over()
+    assert (world.status()["data_loss"], world.status()["findings"]) == (None, [])
+    texts = [event["text"] for event in world.history()]
+    assert sum("reseeded from" in text for text in texts) == 1
+    assert sum(text.startswith("etcd-4 is a voter") for text in texts) == 1
+    assert sum("alice" in text and "acknowledged" in text for text in texts) == 1
+
+
+@pytest.mark.parametrize("automatic", [True, False])
+def test_the_history_names_the_right_leader_across_a_restore(tmp_path, automatic):
+    """The new cluster's terms are lower.  Only an automatic restore needs an acknowledgement."""
+    world = Watched(tmp_path, keeps_sandboxes=False, restore_automatic=automatic)
+    for _ in range(3):
+        world.operator.move_leader()
+        world.run(10.0)
+    earlier, killed_at = len(world.history()), world.unix
+    for member in world.status()["members"]:
+        world.switch_off(member["name"])
+        world.mesos.mark_agent_gone(member["hostname"])
+    world.run(30.0)
+    world.operator.restore()
+    world.run(60.0)
+    none, new = (event for event in world.history()[earlier:] if event["kind"] == "leader")
+    assert (none["about"]["member"], new["about"]["member"]) == ("", world.status()["leader"])
+    assert unix(none["time"]) == pytest.approx(killed_at, abs=10)
+    assert bool(world.status()["data_loss"]) is automatic
+    world.fail_over()
+    assert sum("data" in event["about"] for event in world.history()) == 1
+
+
+def test_the_worst_status_fits_one_screen(tmp_path):
+    world = Watched(tmp_path, cluster_size=7, agents=7, change_log_interval=10.0)
+    world.switch_off("etcd-1", "etcd-2", "etcd-3", "etcd-4")
+    world.run(100.0)
+    lines = world.screen()
+    assert sum(len(line) // 81 + 1 for line in lines) < 24
+    assert max(map(len, lines[:2])) <= 80
+    assert any(line.endswith("more: run status -v") for line in lines)
+
+
+@pytest.mark.parametrize(
+    ("function", "bug", "lost"),
+    [
+        ("_commits", lambda model, _: not model.record.quorum_lost_at, ("etcd-1", "etcd-2")),
+        ("_without_writes", lambda *_: State.UNKNOWN, ("etcd-1", "etcd-2")),
+        ("_commits", lambda model, _: model.phase == "healthy", ("etcd-1",)),
+    ],
+    ids=["waits for Mesos", "never says down", "takes degraded for an outage"],
+)
+def test_the_oracle_finds_a_planted_bug(world, monkeypatch, function, bug, lost):
+    monkeypatch.setattr(availability, function, bug)
+    world.switch_off(*lost)
+    with pytest.raises(Violation, match="the_headline_is_true"):
+        world.run(30.0)
