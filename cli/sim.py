@@ -1,4 +1,4 @@
-"""etcd-mesos-sim: years of failures in minutes, against every promise.
+"""etcd-mesos-sim: years of failures in minutes, checked against every invariant.
 
 Runs schedules of `etcdmesos.simulation`, for seeds or for the cases of the sweep, or replays one.
 Nothing is simulated here.
@@ -26,29 +26,29 @@ from .flags import Flag, boolean, minutes, parse, text, whole_number
 
 PROGRAM = "etcd-mesos-sim"
 BATCH = 8
-"""Schedules that a job runs at a time: few, so that -minutes is kept to."""
+"""Schedules that a job runs at a time: few, so that a run stops soon after -minutes."""
 SHOWN_EVERY = 0.5
 MOST = {"cluster_size": LARGEST, "jobs": 1000}
-"""Where more is a slip, after which this machine would be busy with nothing else."""
+"""Upper limits.  A larger value is probably a typo, and would overload this machine."""
 
 Run = int | sweep.Case
 """A seed, or a case of the sweep."""
 
 FLAGS = (
-    Flag("seeds", whole_number, 100, "how many schedules to run"),
-    Flag("first-seed", whole_number, 0, "the seed of the first one"),
-    Flag("seed", whole_number, None, "replay this one, and print every change of state"),
+    Flag("seeds", whole_number, 100, "number of simulations to run, each with its own seed"),
+    Flag("first-seed", whole_number, 0, "seed of the first simulation"),
+    Flag("seed", whole_number, None, "replay this seed, and print every state change"),
     Flag(
         "sweep",
         boolean,
         False,
-        "inject each fault at each save of each operation, instead of seeds",
+        "inject each fault at each save of each operation, instead of using random seeds",
     ),
     Flag("operation", text, "", "sweep only this operation, such as reseed"),
     Flag("case", text, "", "replay this case of the sweep, such as reseed/4/MasterAway/long"),
-    Flag("jobs", whole_number, 1, "number of processes"),
-    Flag("minutes", minutes, None, "run for this long, instead of a number of schedules"),
-    Flag("cluster-size", whole_number, None, "use this size, instead of one drawn from the seed"),
+    Flag("jobs", whole_number, 1, "number of parallel processes"),
+    Flag("minutes", minutes, None, "run for this long, instead of a fixed number of seeds"),
+    Flag("cluster-size", whole_number, None, "use this cluster size instead of a random one"),
     Flag(
         "planted-bug", text, "", "run with this bug planted in the code; `list` shows all of them"
     ),
@@ -56,7 +56,7 @@ FLAGS = (
 
 
 def main() -> None:
-    """The console script: exit status 1 when a promise was broken, 2 for bad usage."""
+    """The console script: exit status 1 when an invariant was violated, 2 for bad usage."""
     try:
         sys.exit(run(sys.argv[1:]))
     except BadUsage as error:
@@ -70,7 +70,7 @@ def run(arguments: list[str]) -> int:
     """Run what the arguments ask for; returns the exit status.  Raises BadUsage."""
     values = parse(
         PROGRAM,
-        "Runs scheduler and executors in a simulated world, and checks every promise.",
+        "Runs the scheduler and executors under simulated failures, and checks every invariant.",
         FLAGS,
         arguments,
         os.environ,
@@ -103,7 +103,7 @@ def _refuse_nonsense(values: dict[str, Any]) -> None:
             raise BadUsage(f"-{name.replace('_', '-')} cannot be used with -sweep or -case")
     bug = values["planted_bug"]
     if bug not in ("", "list") and bug not in planted.registered():
-        raise BadUsage(f"-planted-bug: there is no {bug!r} (`-planted-bug=list` names them)")
+        raise BadUsage(f"-planted-bug: unknown bug {bug!r}; see -planted-bug=list")
 
 
 def _cores(values: dict[str, Any]) -> Cores | None:

@@ -109,30 +109,30 @@ def _operations() -> Iterator[Row]:
 HEAD = f"""\
 # Commands
 
-Every program with its flags.  `make statecharts` makes this page from the parsers.
+This page lists every program and its flags.  `make statecharts` generates it from the source.
 
-- `-NAME=VALUE`, `--NAME=VALUE` and `--NAME VALUE` are the same.  A switch needs no value:
+- `-NAME=VALUE`, `--NAME=VALUE` and `--NAME VALUE` are equivalent.  A boolean flag needs no value:
   `-auto-defrag`.
-- Every flag can come from the environment: `{ENVIRONMENT_PREFIX}CLUSTER_NAME=mycluster` stands for
-  `-cluster-name=mycluster`.  The command line wins.
-- A TIME is `30s`, `5m`, `1h30m` or `7d`; a number alone means seconds, or minutes for `-minutes`.
-- A SIZE is `256MB` or `1GiB`, where 1 KB has 1024 bytes, as in Mesos; a number alone means MiB.
-- `-help` prints the same on the terminal, and `-version` the release.
+- You can set any flag in the environment: `{ENVIRONMENT_PREFIX}CLUSTER_NAME=mycluster` means
+  `-cluster-name=mycluster`.  The command line takes precedence.
+- A TIME is `30s`, `5m`, `1h30m` or `7d`.  A plain number means seconds, or minutes for `-minutes`.
+- A SIZE is `256MB` or `1GiB`, where 1 KB has 1024 bytes, as in Mesos.  A plain number means MiB.
+- `-help` prints the flags in the terminal, and `-version` prints the version.
 
 | program | what it does |
 |---|---|
 """
 
 PROGRAMS: tuple[tuple[str, str, Sequence[Flag]], ...] = (
-    (scheduler_flags.PROGRAM, "runs one etcd cluster on Mesos, and keeps it alive",
+    (scheduler_flags.PROGRAM, "runs one etcd cluster on Mesos, and repairs it after failures",
      scheduler_flags.FLAGS),
     (ctl.PROGRAM, "shows a cluster's state, and controls its scheduler", ctl.FLAGS),
     (proxy_program.PROGRAM, "gives applications one fixed address for the cluster",
      proxy_program.FLAGS),
-    (local.PROGRAM, "runs a Mesos and a cluster on this machine, to try things out",
+    (local.PROGRAM, "runs Mesos and an etcd cluster on this machine for testing",
      local.OWN_FLAGS),
-    (sim.PROGRAM, "puts scheduler and executors through simulated failures", sim.FLAGS),
-    (executor.PROGRAM, "runs one member; started by Mesos agents, never by hand", executor.FLAGS),
+    (sim.PROGRAM, "tests the scheduler and executors with simulated failures", sim.FLAGS),
+    (executor.PROGRAM, "runs one member (only Mesos agents start this program)", executor.FLAGS),
 )  # fmt: skip
 """Name, description and flags."""
 
@@ -167,7 +167,7 @@ def page() -> str:
         if name == local.PROGRAM:
             left_out = ", ".join(f"`-{flag}`" for flag in local.NOT_PASSED_ON)
             link = f"[`{scheduler_flags.PROGRAM}`](#{scheduler_flags.PROGRAM})"
-            lines += ["", f"It takes all flags of {link}, too, except {left_out}."]
+            lines += ["", f"It also accepts all flags of {link} except {left_out}."]
     return HEAD + "\n".join([*lines, ""])
 
 
@@ -210,12 +210,12 @@ def _commands() -> list[str]:
 
 
 def _table(flags: Iterable[Flag]) -> list[str]:
-    return ["", "| flag | default | |", "|---|---|---|", *map(_row, flags)]
+    return ["", "| flag | default | description |", "|---|---|---|", *map(_row, flags)]
 
 
 def _row(flag: Flag) -> str:
     short = f"-{flag.short}, " if flag.short else ""
-    again = "; may be given several times" if flag.repeatable else ""
+    again = "; can be repeated" if flag.repeatable else ""
     written, default = f"{short}-{flag.name}", default_of(flag)
     if flag.kind is boolean and not flag.default:
         default = ""
@@ -265,7 +265,7 @@ def main() -> None:
     except EtcdMesosError as error:
         sys.exit(str(error))
     if stale := [path for path, text in pages.items() if not _fresh(path, text)]:
-        sys.exit("\n".join(f"{path} is out of date: make statecharts" for path in stale))
+        sys.exit("\n".join(f"{path} is out of date: run make statecharts" for path in stale))
 
 
 def _fresh(path: Path, text: str) -> bool:
@@ -288,7 +288,7 @@ def _files(definition: Definition) -> Iterator[str]:
         if name in named:
             files[f"{word.__module__.replace('.', '/')}.py"].append(f"`{name}`")
     if files:
-        yield from ("## The files of conditions and actions", "", "| file | |", "|---|---|")
+        yield from ("## Source files", "", "| file | conditions and actions |", "|---|---|")
         for file, names in sorted(files.items()):
             yield f"| [{file.removeprefix('etcdmesos/')}](../{file}) | {', '.join(names)} |"
         yield ""
@@ -299,16 +299,20 @@ def _invariants() -> str:
     lines = [
         "# Invariants",
         "",
-        "What holds whatever happens.  `etcdmesos/cluster/invariants/` checks every step before",
-        "its commands go out; the oracles of the [simulation](simulation.md) check whole worlds.",
-        "Made from `etcdmesos/simulation/invariants.py` by `make statecharts`.",
+        "These rules hold under any failure.  `etcdmesos/cluster/invariants/` checks each step of",
+        "the scheduler before its commands are sent.  The [simulation](simulation.md) checks whole",
+        "runs with the oracles listed here.  A label in parentheses is the invariant's identifier",
+        "in programs (`Invariant.number`), where that differs from its number on this page.",
         "",
-        "| | invariant | oracles |",
+        "`make statecharts` generates this page from `etcdmesos/simulation/invariants.py`.",
+        "",
+        "| number | invariant | oracles |",
         "|---|---|---|",
     ]
     for invariant in Invariant:
         names = ", ".join(f"`{o.name}`" for o in oracles.registered() if o.invariant is invariant)
-        lines.append(f"| {invariant.number} | {invariant.quote} | {names} |")
+        label = "" if invariant.number == str(invariant.position) else f" ({invariant.number})"
+        lines.append(f"| {invariant.position}{label} | {invariant.quote} | {names} |")
     return "\n".join([*lines, ""])
 
 

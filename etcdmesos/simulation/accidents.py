@@ -46,7 +46,7 @@ def chosen(targets: Sequence[T], pick: int) -> T:
 
 @frozen(kw_only=True)
 class PowerLost(Fault):
-    """A machine is off for a while; its disk keeps what was made durable."""
+    """A machine is off for a while.  Its disk keeps the data that was synced."""
 
     def available(self, world: Any) -> bool:
         return any(host.up for host in world.hosts.all())
@@ -59,7 +59,7 @@ class PowerLost(Fault):
 
 @frozen(kw_only=True)
 class CutOff(Fault):
-    """Nothing comes to a machine, or from it, or neither; it runs on."""
+    """A machine keeps running, but its traffic is blocked in one direction or both."""
 
     def available(self, world: Any) -> bool:
         return len(world.hosts.all()) > 1
@@ -76,7 +76,7 @@ class CutOff(Fault):
 
 @frozen(kw_only=True)
 class MessagesLost(Fault):
-    """Some are lost, requests and answers alike, and others are late."""
+    """Some requests and responses are lost, and others are delayed."""
 
     def available(self, world: Any) -> bool:
         return world.network.fate is None
@@ -107,7 +107,7 @@ class DiskFull(Fault):
 
 @frozen(kw_only=True)
 class _OfProgram(Fault):
-    """Of one that runs."""
+    """Base of the faults that hit a running program."""
 
     def available(self, world: Any) -> bool:
         return any(one.running and not one.paused for one in world.programs)
@@ -131,7 +131,8 @@ class Killed(_OfProgram):
 
 @frozen(kw_only=True)
 class Paused(_OfProgram):
-    """SIGSTOP and, later, SIGCONT: time leaps, and what came meanwhile comes at once."""
+    """SIGSTOP and, later, SIGCONT.  The process sees time jump, and gets all queued events at
+    once."""
 
     def hit(self, world: Any, program: Any, _pick: int) -> None:
         program.pause()
@@ -140,8 +141,8 @@ class Paused(_OfProgram):
 
 @frozen(kw_only=True)
 class CrashesAtCommand(_OfProgram):
-    """It dies before the n-th command from now on: between a save and what was to follow it, or in
-    the middle of it."""
+    """The program crashes before the n-th command from now: after a save, or between two
+    commands."""
 
     def hit(self, _world: Any, program: Any, pick: int) -> None:
         left = pick % 7
@@ -156,7 +157,7 @@ class CrashesAtCommand(_OfProgram):
 
 @frozen(kw_only=True)
 class CrashesAtSave(_OfProgram):
-    """It dies right before it saves the n-th time from now on, or while it does."""
+    """The program crashes just before or during the n-th save from now."""
 
     def hit(self, _world: Any, program: Any, pick: int) -> None:
         program.crash_at_save(1 + pick // 2 % 4, None if pick % 2 else pick // 8 % 3 / 1000)

@@ -104,8 +104,8 @@ class Clock:
                 self.now, _, timer = heappop(queue)
                 timer.fire()
             if self.now == stood_at:
-                raise Runaway(f"{calls_max} calls and time still stands at {self.now}")
-        raise Runaway(f"{100 * calls_max} calls and it is only {self.now}")
+                raise Runaway(f"the clock is still at {self.now} after {calls_max} calls")
+        raise Runaway(f"the clock has only reached {self.now} after {100 * calls_max} calls")
 
     def run_while(self, condition: Callable[[], object], until: float) -> bool:
         """Make calls as long as `condition()` holds; whether it ended before `until`."""

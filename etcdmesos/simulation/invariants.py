@@ -1,6 +1,6 @@
 """What must always hold for etcd on Mesos, numbered.
 
-What checks them is in `oracles`; nothing is checked here.  docs/invariants.md is made from this.
+The checks are in `oracles`.  docs/invariants.md is generated from this file.
 """
 
 from __future__ import annotations
@@ -13,199 +13,218 @@ __all__ = ["ImpossibleWorld", "Invariant", "Runaway", "Violation"]
 
 
 class Invariant(enum.Enum):
-    """By its number, which never changes.  B is for backups, H for healing, L for liveness, M for
-    Mesos' API, E for the executor, C for the core."""
+    """Numbered by position.  Add a new invariant at the end, with only its text as the value.
+
+    A label before the text is the identifier under which the invariant was released.
+    """
 
     NAMES = (
         "1",
-        """A member's name and data are never used by another member: a removed member never comes
-        back, a new one never starts on old data.""",
+        """A member's name and data are never reused. A removed member never rejoins, and a new
+        member never starts on old data.""",
     )
     ONE_CHANGE = (
         "2",
-        """At most one membership change is in flight; none but the removal of an unstarted or
-        stalled member starts while a member is unstarted or an outcome is unknown.""",
+        """At most one membership change is in progress. While a member has not started or the
+        outcome of a change is unknown, the only change allowed is the removal of an unstarted or
+        stalled member.""",
     )
     LEARNERS = (
         "3",
-        """Members added after the bootstrap join as learners and are promoted when caught up. A
-        dead voter is removed before its replacement is added. A voter is removed only if the voters
-        that remain healthy are a quorum of what remains.""",
+        """After the bootstrap, new members join as learners and are promoted when they have caught
+        up. A dead voter is removed before its replacement is added. A voter is removed only if a
+        quorum of the remaining voters is healthy.""",
     )
     SIZE = (
         "4",
-        """etcd's list never holds more than cluster-size members (one more while a living one is
-        moved). Nothing is launched while the tasks believed or possibly alive and still members,
-        plus the pending ones, reach cluster-size. Never two members on one agent unless
-        -single-instance-per-slave=false; pending ones count.""",
+        """etcd's member list never exceeds the cluster size, except by one while a running member
+        is replaced. No task is launched if the members' running, possibly running and pending tasks
+        already reach that size. Two members, including pending ones, never share an agent unless
+        -single-instance-per-slave=false.""",
     )
-    PLACES = ("4.1", "No launch breaks a placement constraint: those are hard.")
     INTENT = (
         "5",
-        """Intent before effect: no launch, kill, add, remove, promote, hold or seed without the
-        record that says so being durable. Takeover is sync, read, compare-and-set the record with
-        epoch + 1, SUBSCRIBE, and only then act.""",
-    )
-    FENCED = (
-        "5.1",
-        """Record writes are fenced by version, Mesos calls by Mesos-Stream-Id, executor messages by
-        epoch. At most one already released etcd call of a deposed scheduler may arrive late, and
-        it is harmless: it names an exact member id, or adds only a learner.""",
-    )
-    FAILED_OVER = (
-        "5.2",
-        """Any number of schedulers; one acts, the rest stand by and take over. A second scheduler
-        with the same name never kicks the first one off the master.""",
+        """Intent before effect: the scheduler saves every launch, kill, addition, removal,
+        promotion, hold and seed in the record before it sends the command. A new scheduler acts
+        only after it has synced and read the record, raised the epoch by one with a
+        compare-and-set, and subscribed to Mesos, in that order.""",
     )
     LINKS = (
         "6",
-        """Without the Mesos master, the ZooKeeper session or a finished reconciliation, nothing is
-        changed; but members that ended go on from their data before every other task was spoken
-        of. A reconciled UNKNOWN is accounted for; it is not dead. Who ends asks for nothing
-        else.""",
+        """The scheduler changes nothing without the Mesos master, a ZooKeeper session and a
+        finished reconciliation. The exception is that members that have exited may restart with
+        their data before the other tasks are reconciled. A task reported as UNKNOWN counts as
+        reconciled, but not as dead. A scheduler that is exiting sends no other command.""",
     )
     RESEED = (
         "7",
-        """Reseed only after quorum has been gone without a break: no survivor reports a leader,
-        no probe commits, and Mesos or the executors confirm it by a path other than the probes.
-        Only time watched by a connected holder counts. Proven safe, it goes ahead once the dead
-        voters' data is gone, or after -reseed-timeout. Not proven, with -reseed-policy=timeout
-        it goes ahead after -reseed-timeout once Mesos reports every other such voter
-        UNREACHABLE, LOST or UNKNOWN on an agent that is not registered, and says that a second
-        cluster may serve; otherwise it waits for the operator. Every reseed says that
-        acknowledged writes may be missing, and from which revision.""",
+        """A reseed starts only after an uninterrupted loss of quorum: no survivor reports a leader,
+        no probe commits, and Mesos or the executors confirm the loss independently of the probes.
+        Time counts only while the active scheduler is connected. A reseed that is proven safe
+        proceeds when the dead voters' data is gone, or after -reseed-timeout. With
+        -reseed-policy=timeout, an unproven reseed proceeds after -reseed-timeout, and warns that a
+        second cluster may be serving. Mesos must first report every voter that may still serve as
+        UNREACHABLE, LOST, or UNKNOWN on an unregistered agent. Any other reseed waits for the
+        operator. Every reseed reports the revision after which acknowledged writes may be
+        missing.""",
     )
     SEED = (
         "8",
-        """Reseeding touches nothing it can't put back. Hold, then seed: any sign of the old quorum
-        before the seed starts releases the holds. The seed's data directory is set aside by rename,
-        never changed; the seed starts from a snapshot restored under a new token, so it has a new
-        cluster id and no old member can join it. --force-new-cluster is only ever run on a copy.
-        Announced only when it shows exactly one member, itself, and commits a probe. A failed seed
-        is confirmed stopped before the next attempt, which is a new generation.""",
+        """A reseed changes nothing that it cannot undo. It first holds the survivors, and releases
+        them if there is any sign of the old quorum before the seed member starts. The seed member's
+        data directory is renamed and never modified. The member starts from a snapshot restored
+        with a new token, so it has a new cluster ID and no former member can join it.
+        --force-new-cluster is run only on a copy. The seed member is announced only after it lists
+        itself as the only member and commits a probe. A failed seed member is confirmed stopped
+        before the next attempt, which uses a new generation.""",
     )
     BOOTSTRAP = (
         "9",
-        """A cluster that has ever served is never bootstrapped empty again, nor is one that a
-        scheduler was waiting for. Before any bootstrap the scheduler reads the master's state and
-        waits until the master has no recovered agents outstanding.""",
+        """An empty cluster never replaces a cluster that has served, or one that a scheduler was
+        waiting for. Before a bootstrap, the scheduler reads the master's state and waits until the
+        master expects no more agents to register again.""",
     )
     WRITES = ("10", "A write that etcd acknowledged survives the loss of any minority.")
-    NEWEST_COPY = (
-        "10.1",
-        """An acknowledged write is missing only if faults destroyed every copy of it, or kept all
-        of them unreachable for as long as the reseed policy waits, or an operator accepted the
-        loss. No reseed or automatic restore replaces a majority whose data is intact and reachable.
-        No revision is issued twice where the restore tool can raise revisions.""",
-    )
     STRAYS = (
         "11",
-        """A task the record does not know is never ignored. It is killed if it belongs to the past,
-        unless it has the newest copy. One that is newer than the record stops all changes.""",
+        """A task that is not in the record is never ignored. An outdated task is killed, unless it
+        has the newest copy of the data. A task that is newer than the record blocks all
+        changes.""",
     )
     BACKUPS = (
         "12",
-        """A backup counts only when its hash was verified at the destination; an older one is
-        deleted only after that. One at a time, of a voter that has all that was published; a
-        failing one blocks nothing else.""",
-    )
-    CHANGE_LOG = (
-        "12.1",
-        """The change log holds exactly what the cluster committed. A restored moment has every
-        write up to it and none after it. A restore of the newest backup, and a reseed, lose no
-        write that the log has. No segment is deleted that the newest backup needs. Once faults
-        stop, every acknowledged write becomes restorable. An undisturbed follower stores few empty
-        segments and requests few backups. A log that is marked as closed lacks no write.""",
-    )
-    SERVING = (
-        "14",
-        """A member that serves is not removed because Mesos lost sight of it. Nothing this product
-        does leaves a cluster with fewer serving voters than before, except the step in which a
-        member is exchanged for one that serves already, a shrink that the operator ordered, or one
-        planned restart at a time that leaves a quorum.""",
+        """A backup is valid only after its hash has been verified at the target. Older backups are
+        deleted only after that. Backups are taken one at a time, from a voter that has every
+        published revision. A failing backup blocks nothing else.""",
     )
     RESTORE = (
         "B4",
-        """Restored is only what is lost, or what the operator sets back once it was backed up; from
-        a backup that counts, when asked or allowed to, and once: read back, fetched, verified,
-        seeded under a new token, generation and cluster id. An older one only when that is allowed.
-        A bad file can't loop; where nothing comes of it, all is as it was, nothing is begun empty,
-        and why() says what was wrong.""",
+        """A restore replaces only a lost cluster, or a running cluster at the operator's request
+        and after an undo backup. It runs once, and only if requested or allowed by the flags. It
+        reads back, fetches and verifies a valid backup, and starts it with a new token, generation
+        and cluster ID. It falls back to an older backup only if that is allowed. A damaged file
+        never causes endless retries. A failed restore changes nothing and starts no empty cluster,
+        and the status gives the reason.""",
     )
-    REPLACED = (
-        "H1",
-        """An unreachable or silent member is replaced only after -member-timeout, while a quorum
-        holds, and never let in again. A member that merely lost quorum is never killed for it.
-        Unanswered for the grace period + 5 s, a KILL becomes a SHUTDOWN of the executor.""",
+    SERVING = (
+        "14",
+        """A serving member is not removed just because Mesos cannot reach it. etcd-mesos reduces
+        the number of serving voters in only three cases: to remove a member whose replacement is
+        already serving, to shrink the cluster at the operator's request, and for one planned
+        restart at a time that leaves a quorum.""",
     )
     PAUSED = (
         "15",
         """While the scheduler is paused, no member is launched, killed, added, promoted or removed,
-        and no reseed or restore begins; what was in flight is finished first.""",
+        and no reseed or restore starts. A change in progress finishes before the pause begins.""",
     )
     VOLUMES = (
         "16",
-        """A persistent volume is for one member, and for one task at a time; that of a removed
-        member is never used again. A volume is destroyed only if it holds neither a listed member's
-        data nor, for a day, acknowledged writes that the cluster lacks, or if an operator accepts
-        the loss. An uninstall leaves no volume and no reservation.""",
+        """A persistent volume belongs to one member, and is used by one task at a time. A removed
+        member's volume is never reused. Unless an operator accepts the loss, a volume is kept while
+        it holds a listed member's data, and for a day if it holds acknowledged writes that the
+        cluster lacks. An uninstall leaves no volume and no reservation.""",
     )
     DRAINED = (
         "17",
-        """A member on an agent that is drained serves on until the scheduler ends its task, and the
-        scheduler knows that another one is to take its place.""",
+        """A member on a draining agent keeps serving until the scheduler stops its task. The
+        scheduler marks that member for replacement.""",
     )
     UNDONE = (
         "18",
-        """While a rollout is undone, members are launched with what they had before it, and it is
-        over once all have that again; nobody else gets what was given up.""",
+        """While a rollout is being undone, members are launched with their previous settings. The
+        undo finishes when all members have those settings again. No further member gets the
+        abandoned settings.""",
     )
     MAINTENANCE = (
         "19",
-        """A member on a machine that the maintenance schedule names is to leave it, whatever
-        becomes of Mesos' inverse offers.""",
+        """A member on a machine in the maintenance schedule is marked for replacement, regardless
+        of Mesos' inverse offers.""",
     )
     OUTSIDE = (
         "20",
-        """Members outside are exchanged one for one, and the last one only on the operator's word.
-        While one of them votes nothing is reseeded, as nobody here can hold it.""",
+        """External members are replaced one at a time, and the last one only when the operator
+        confirms. There is no reseed while an external member is a voter, because the scheduler
+        cannot stop it.""",
     )
     CORRUPTION = (
         "21",
         """A member is marked as corrupt only if its data differs from a majority's, or if etcd's
-        alarm names it and no voter's data differs. It gives no backups, is a seed only if the
-        operator names it, and is replaced. Its data is kept for a day. The CORRUPT alarm is
-        disarmed only when no voter's data differs. No member is added while the voters are known to
-        disagree.""",
+        alarm names it and no voter's data differs. A corrupt member is replaced, and its data is
+        kept for a day. It is not used for backups, and becomes a seed member only if the operator
+        names it. The CORRUPT alarm is disarmed only when no voter's data differs. No member is
+        added while the voters are known to disagree.""",
     )
-    HEALTHY = (
-        "L1",
-        "Healthy: as many voters as wanted serve, agree on a stable leader, and commit proposals.",
+    NEWEST_COPY = (
+        "10.1",
+        """An acknowledged write is lost only if faults destroyed every copy of it, if all copies
+        were unreachable for as long as the reseed policy waits, or if an operator accepted the
+        loss. No reseed or automatic restore replaces a majority whose data is intact and reachable.
+        No revision is issued twice if the restore tool can raise revisions.""",
     )
-    LIVENESS = (
-        "L2",
-        """Once faults stop and enough offers come, the cluster is healthy with N voters within a
-        bounded number of steps.""",
+    CHANGE_LOG = (
+        "12.1",
+        """The change log holds exactly what the cluster committed. A point-in-time restore has
+        every write up to that point and none after it. Neither a reseed nor a restore of the newest
+        backup loses a write that is in the log. Segments that the newest backup needs are never
+        deleted. Once faults stop, every acknowledged write becomes restorable. Without faults, the
+        scheduler stores few empty segments and requests few backups. A log that is marked as closed
+        contains every write.""",
     )
-    WHY = ("L3", "At any moment why() gives, in one sentence, what it is waiting for.")
-    OFFERS = ("M1", "An offer is used only while it stands: not rescinded, not used, not returned.")
+    REPLACED = (
+        "H1",
+        """An unreachable or silent member is replaced only after -member-timeout, and only while
+        the cluster has a quorum. It never rejoins. A member is never killed just because it lost
+        quorum. If a KILL is unanswered for the grace period plus 5 s, the scheduler sends a
+        SHUTDOWN to the executor.""",
+    )
+    PLACES = ("4.1", "No launch violates a placement constraint.")
+    FENCED = (
+        "5.1",
+        """Record writes are fenced by version, Mesos calls by Mesos-Stream-Id, and executor
+        messages by epoch. At most one etcd request from a previously active scheduler can arrive
+        late. That request is harmless, because it names an exact member ID or only adds a
+        learner.""",
+    )
+    FAILED_OVER = (
+        "5.2",
+        """Any number of schedulers can run. One is active, and the others are standbys that can
+        take over. A second scheduler with the same name never disconnects the first from the
+        master.""",
+    )
+    OFFERS = ("M1", "An offer is never used after it has been rescinded, accepted or declined.")
     UPDATES = (
         "M2",
-        """A status update is acknowledged after the model has taken it in and its effect is
-        durable; it is kept and sent again until the agent has acknowledged it.""",
+        """The scheduler acknowledges a status update only after it has processed the update and
+        saved its effect. An executor resends each update until the agent acknowledges it.""",
     )
     EXECUTOR = (
         "E1",
-        """A terminal status goes out only after etcd has been reaped. There are never two etcds of
-        one executor. RUNNING is said of a voter that knows a leader. A member that has run before
-        starts on its own data or not at all; one that was launched to restore a backup never starts
-        without it; one that is held, or was removed, does not start.""",
+        """An executor sends a terminal status only after it has reaped etcd. It never runs two etcd
+        processes at once. It reports RUNNING only for a voter that knows a leader. A member that
+        has run before starts only with its own data. A member that was launched to restore a backup
+        never starts without that backup. A held or removed member does not start.""",
     )
-    CORE = ("C", "The core raises nothing: an event that cannot be taken in is a bug.")
+    CORE = ("C", "The core never raises an exception. An event that it cannot process is a bug.")
+    HEALTHY = (
+        "L1",
+        """A cluster is reported healthy only if the configured number of voters are serving, agree
+        on a stable leader, and commit proposals.""",
+    )
+    LIVENESS = (
+        "L2",
+        """Once faults stop and enough offers arrive, the cluster becomes healthy at its configured
+        size within a bounded number of steps.""",
+    )
+    WHY = ("L3", "The scheduler can always say in one sentence what it is waiting for.")
 
-    def __init__(self, number: str, quote: str) -> None:
-        self.number = number
+    def __init__(self, *parts: str) -> None:
+        *label, quote = parts
+        self.position = len(type(self).__members__) + 1
+        """The number that the docs and violations show."""
+        self.number = label[0] if label else str(self.position)
+        """The identifier for programs, which never changes."""
         self.quote = " ".join(quote.split())
 
     def __str__(self) -> str:
-        return f"invariant {self.number}"
+        return f"invariant {self.position}"

@@ -85,12 +85,12 @@ def _event(event: Event) -> str:
         found = event.catalogue
         return f"{len(found.backups)} backups, {len(found.unfinished)} unfinished ones"
     if isinstance(event, e.UploadPrepared):
-        return f"a way in for {event.name}"
+        return f"upload of {event.name} is prepared"
     if isinstance(event, e.BackupVerified):
-        return f"{event.manifest.name} counts"
+        return f"{event.manifest.name} is verified"
     if isinstance(event, e.BackupChecked):
         moment = f" at {event.point.moment}" if event.point.moment is not None else ""
-        return f"{event.point.name}{moment} is sound"
+        return f"{event.point.name}{moment} is intact"
     if isinstance(event, e.BackupDamaged):
         return f"{event.name} {event.reason}".strip()
     if isinstance(event, e.MembersHashed):

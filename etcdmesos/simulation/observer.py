@@ -189,7 +189,7 @@ class Observer:
 
     def backup_counts(self, manifest: Manifest, taken: Taken | None) -> None:
         """A manifest was written."""
-        self._world.say("backups", f"{manifest.name} counts")
+        self._world.say("backups", f"{manifest.name} is verified")
         self._world.see(
             f.BackupCounts(
                 manifest=manifest,
@@ -209,7 +209,7 @@ class Observer:
 
     def backup_removed(self, removed: f.BackupRemoved) -> None:
         """A backup, or what was left of one, is gone."""
-        what = "given up" if removed.abandoned else "deleted"
+        what = "abandoned" if removed.abandoned else "deleted"
         self._world.say("backups", f"{removed.name} is {what}")
         self._world.see(removed)
 
@@ -349,7 +349,7 @@ class Observer:
             sandbox = view.model.settings.sandbox
             if process.options.data_directory.startswith(sandbox + "/"):
                 return task_id
-        raise AssertionError(f"nobody started {process!r}")
+        raise AssertionError(f"{process!r} has no known owner")
 
     def _elected(self, process: EtcdProcess) -> None:
         if self._world.books.acknowledged:

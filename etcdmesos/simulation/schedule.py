@@ -103,7 +103,7 @@ def judged(world: World, story: Callable[[], None]) -> Outcome:
     except Runaway as error:
         violation, oracle = f"{error}", "it_does_not_spin"
     except ImpossibleWorld as error:
-        violation, oracle = f"the simulation itself is wrong: {error}", "the_world_is_possible"
+        violation, oracle = f"bug in the simulation itself: {error}", "the_world_is_possible"
     return Outcome(
         options=world.options,
         violation=violation,
@@ -240,7 +240,7 @@ class Report:
     def text(self, seconds: float) -> str:
         """Everything, for people; `seconds` is how long it took."""
         days = self.simulated_seconds / 86400
-        full = f"{self.counted} of them full (healthy once, 5 faults, 100 steps)"
+        full = f"{self.counted} of them full (reached healthy, at least 5 faults and 100 steps)"
         done = f"{self.steps:,} steps, {self.writes:,} acknowledged writes"
         times = f"{self.simulated_seconds / seconds:,.0f} times real time, in {seconds:.1f} s"
         lines = [
@@ -253,7 +253,7 @@ class Report:
         ]
         unchecked = sorted(name for name, count in self.checks.items() if not count)
         if unchecked:
-            lines.append(f"never asked {', '.join(unchecked)}")
+            lines.append(f"not checked {', '.join(unchecked)}")
         lines.append(f"violations  {len(self.violations)}")
         return "\n".join(lines)
 

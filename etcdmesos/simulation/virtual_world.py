@@ -124,7 +124,7 @@ class VirtualWorld:
             program.start()
 
     def _end_faults(self) -> None:
-        self.say("world", "everything is healed")
+        self.say("world", "all faults have stopped")
         self.healed = True
         undo, self._undo = self._undo, {}
         for function in undo.values():

@@ -117,7 +117,7 @@ def test_every_oracle_is_asked() -> None:
         if all(report.checks.values()):
             break
     assert [name for name, count in report.checks.items() if not count] == []
-    assert "never asked" not in report.text(1.0)
+    assert "not checked" not in report.text(1.0)
 
 
 @pytest.mark.parametrize("seed", REGRESSIONS, ids=str)

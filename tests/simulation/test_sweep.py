@@ -49,9 +49,9 @@ def test_a_case_finds_a_planted_bug() -> None:
 @pytest.mark.parametrize(
     ("text", "says"),
     [
-        ("pause", "is no case"),
-        ("pause/x/MasterAway/long", "is no case"),
-        ("pause/99/MasterAway/long", "has the saves 1 to"),
+        ("pause", "is not a valid case"),
+        ("pause/x/MasterAway/long", "is not a valid case"),
+        ("pause/99/MasterAway/long", "must be from 1 to"),
         ("nap/1/MasterAway/long", "'nap' must be one of bootstrap"),
         ("pause/1/MasterAway/endless", "must be one of short, long"),
     ],

@@ -78,12 +78,14 @@ def _check_deletion(model: Model, name: str) -> None:
 
 def _check_order(model: Model, order: Backup | CancelBackup) -> None:
     if order.epoch != model.record.epoch or model.record.holder(order.task_id) is None:
-        raise InvariantBroken("an order for a task that is not on record, or of another epoch")
+        raise InvariantBroken(
+            "a command names a task that is not in the record, or the wrong epoch"
+        )
     if model.settings.backups is None and model.record.leftover_of(order.task_id) is not None:
         return  # a copy into its own sandbox
     run = model.backups.run
     if isinstance(order, Backup) and (run is None or run.name != order.name):
-        raise InvariantBroken("one backup at a time")
+        raise InvariantBroken("two backups would run at the same time")
 
 
 # Invariants of restoring, written from invariants 5 and 9 and not from the planner.
@@ -110,20 +112,20 @@ def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
     restore = record.restore
     if spec.data_from:
         if restore is not None and restore.stage not in (RestoreStage.FAILED, RestoreStage.SEEDING):
-            raise InvariantBroken("a member would go on from its data while a backup is restored")
+            raise InvariantBroken("a member would restart with its data during a restore")
         return
     if restore is None:
         if member.initial_state == "new" and record.served:
             raise InvariantBroken(
-                "a cluster that has ever served is never bootstrapped empty again"
+                "a cluster that has served would be bootstrapped again without data"
             )
         if member.initial_state == "new" and record.starts_from is not Origin.EMPTY:
-            raise InvariantBroken("an empty cluster in the place of one that was waited for")
+            raise InvariantBroken("an empty cluster would replace the expected cluster")
         return
     if restore.stage is not RestoreStage.FETCHING or len(record.members) != 1:
-        raise InvariantBroken("one member is launched to be restored, once that is on record")
+        raise InvariantBroken("a restore must be saved first, and must launch only one member")
     if not spec.restores or (spec.generation, member.generation) != (restore.generation,) * 2:
-        raise InvariantBroken("a member would be launched empty where a backup is to be restored")
+        raise InvariantBroken("a member would be launched empty instead of from the backup")
 
 
 def _check_beginning(before: Record, model: Model) -> None:
@@ -136,25 +138,25 @@ def _check_beginning(before: Record, model: Model) -> None:
         if record.restore.stage is not RestoreStage.FAILED and (
             alive or before.epoch != record.epoch
         ):
-            raise InvariantBroken(f"a restore while {', '.join(alive) or 'others'} may be alive")
+            raise InvariantBroken(
+                f"a restore would start while {', '.join(alive) or 'others'} may be alive"
+            )
     generation = record.restore.generation
     if generation and generation <= record.generation:
-        raise InvariantBroken("an attempt to restore in the generation of the cluster in force")
+        raise InvariantBroken("a restore attempt would not use a new generation")
 
 
 def check_order(model: Model, restore: Restore, order: ReseedOrder) -> None:
     """Raises InvariantBroken when an order to the member that is restored must not be let out."""
     record = model.record
     if (order.epoch, order.generation) != (record.epoch, restore.generation):
-        raise InvariantBroken("an order without a record that says so")
+        raise InvariantBroken("a command does not match the record's epoch and generation")
     if record.owner(order.task_id) is None:
-        raise InvariantBroken("an order for a task that is not on record")
+        raise InvariantBroken("a command names a task that is not in the record")
     if not _in_its_stage(restore, order):
-        raise InvariantBroken(
-            "a member that is restored gets no other orders than to fetch and seed"
-        )
+        raise InvariantBroken("a command does not match the restore's stage or backup")
     if isinstance(order, Seed) and order.token != record.token_of(restore.generation):
-        raise InvariantBroken("a seed with a token that is not its generation's own")
+        raise InvariantBroken("a seed member would use the wrong token for its generation")
 
 
 def _in_its_stage(restore: Restore, order: Order) -> bool:
@@ -186,7 +188,7 @@ def check_orders(before: Model, step: Step[Model, Record]) -> None:
             restore = under_way(step.model)
             if isinstance(order, ReseedOrder) and step.model.record.leftover_of(order.task_id):
                 if not isinstance(order, Hold | MeasureCopy):
-                    raise InvariantBroken("a former member is only stopped and measured")
+                    raise InvariantBroken("a former member may only be stopped and measured")
             elif isinstance(order, ReseedOrder) and restore is not None:
                 check_order(step.model, restore, order)
             elif isinstance(order, ReseedOrder):
@@ -194,7 +196,9 @@ def check_orders(before: Model, step: Step[Model, Record]) -> None:
             elif isinstance(order, Discard):
                 _check_discard(step.model, order)
             elif not isinstance(order, HARMLESS):
-                raise InvariantBroken("an order of a kind that nobody gives")
+                raise InvariantBroken(
+                    "a command of an unexpected kind would be sent to an executor"
+                )
     _check_seed(before, step.model)
     _check_setting_back(before, step.model)
 
@@ -202,40 +206,42 @@ def check_orders(before: Model, step: Step[Model, Record]) -> None:
 def _check(model: Model, order: ReseedOrder) -> None:
     reseed = model.record.reseed
     if reseed is None or (order.epoch, order.generation) != (model.record.epoch, reseed.generation):
-        raise InvariantBroken("an order without a record that says so")
+        raise InvariantBroken("a command does not match the record's epoch and generation")
     if reseed.generation <= model.record.generation:
-        raise InvariantBroken("an attempt to reseed in the generation of the cluster in force")
+        raise InvariantBroken("a reseed attempt would not use a new generation")
     if model.record.owner(order.task_id) is None:
-        raise InvariantBroken("an order for a task that is not on record")
+        raise InvariantBroken("a command names a task that is not in the record")
     if isinstance(order, Release) != (reseed.stage is ReseedStage.RELEASING):
-        raise InvariantBroken("members are held and released at once")
+        raise InvariantBroken("members would be held and released at the same time")
     if isinstance(order, Hold) and reseed.stage is ReseedStage.MEASURING:
-        raise InvariantBroken("a hold before it is on record")
+        raise InvariantBroken("a member would be held before the hold is saved")
     if isinstance(order, MeasureCopy | FetchBackup | ExtendSnapshot | Seed):
         _check_the_one(model, reseed, order)
 
 
 def _check_discard(model: Model, order: Discard) -> None:
     if model.record.reseed is not None:
-        raise InvariantBroken("what was set aside would go while an attempt is on record")
+        raise InvariantBroken("data that was set aside would be deleted during a reseed")
     if order.before and model.phase != "healthy":
-        raise InvariantBroken("what was set aside would go before all is well")
+        raise InvariantBroken(
+            "data that was set aside would be deleted before the cluster is healthy"
+        )
 
 
 def _check_the_one(model: Model, reseed: Reseed, order: Order) -> None:
     owner = model.record.owner(order.task_id)
     if owner is None or owner.name != reseed.seed:
-        raise InvariantBroken("at most one seed: the order is for another one")
+        raise InvariantBroken("a command for the seed member would go to another member")
     point = reseed.point
     if isinstance(order, FetchBackup) and (point is None or order.sha256 != point.sha256):
-        raise InvariantBroken("a backup would be fetched that is not to be restored")
+        raise InvariantBroken("the wrong backup would be fetched")
     if isinstance(order, ExtendSnapshot) and reseed.stage is not ReseedStage.EXTENDING:
-        raise InvariantBroken("a snapshot would be extended although that is not on record")
+        raise InvariantBroken("a snapshot would be extended before that step is saved")
     if isinstance(order, Seed):
         if reseed.stage is not ReseedStage.SEEDING or reseed.chosen is None:
-            raise InvariantBroken("a seed that is not on record")
+            raise InvariantBroken("a seed member would start before that step is saved")
         if order.token != model.record.token_of(reseed.generation):
-            raise InvariantBroken("a seed with a token that is not its generation's own")
+            raise InvariantBroken("a seed member would use the wrong token for its generation")
 
 
 def _check_setting_back(before: Model, after: Model) -> None:
@@ -247,7 +253,7 @@ def _check_setting_back(before: Model, after: Model) -> None:
         return
     saved = after.backups.last
     if saved is None or (saved.name, saved.cluster_id) != (reseed.before, after.record.cluster_id):
-        raise InvariantBroken("a living cluster would be set back without a backup of it")
+        raise InvariantBroken("a running cluster would be restored without an undo backup")
 
 
 def _check_seed(before: Model, after: Model) -> None:
@@ -257,7 +263,7 @@ def _check_seed(before: Model, after: Model) -> None:
         return
     if earlier is not None and earlier.generation == reseed.generation:
         if earlier.stage is ReseedStage.SEEDING and earlier.seed != reseed.seed:
-            raise InvariantBroken("two seeds in one generation")
+            raise InvariantBroken("one generation would have two seed members")
         if earlier.stage is ReseedStage.SEEDING:
             return
     if not before.store.loaded:
@@ -267,11 +273,11 @@ def _check_seed(before: Model, after: Model) -> None:
     if reseed.proven and any(
         2 * len(set(possible) & config) > len(config) for config in _configurations(after.record)
     ):
-        raise InvariantBroken("proven, but a quorum of the old cluster may still serve")
+        raise InvariantBroken("the reseed is marked as proven, but the old quorum may still serve")
     for name in possible:
         if reseed.proven or (reseed.unproven and _given_up(after, name)):
             continue
-        raise InvariantBroken(f"a seed while {name} may serve, unproven and not given up by Mesos")
+        raise InvariantBroken(f"an unproven reseed would start while {name} may still serve")
 
 
 def _check_newest(model: Model, reseed: Reseed) -> None:
@@ -287,7 +293,7 @@ def _check_newest(model: Model, reseed: Reseed) -> None:
             model.record.cluster_id,
         )
         if ours and report.snapshot.revision > reseed.chosen.revision and _runs(model, member):
-            raise InvariantBroken(f"a seed with less than {member.name} has")
+            raise InvariantBroken(f"the seed member would have older data than {member.name}")
 
 
 def _runs(model: Model, member: Member) -> bool:

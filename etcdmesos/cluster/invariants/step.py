@@ -60,14 +60,16 @@ def check(before: Model, step: Step[Model, Record]) -> None:
     changes = [c for c in step.commands if isinstance(c, CHANGES)]
     model = step.model
     if changes and not (model.in_charge and model.mesos.subscribed):
-        raise InvariantBroken(f"a change without all links: {type(changes[0]).__name__}")
+        raise InvariantBroken(
+            f"{type(changes[0]).__name__} would be sent by an inactive or unsubscribed scheduler"
+        )
     # The step that begins the pause ends what was in flight.
     paused = before.phase == model.phase == "paused"
     if paused and any(changes_the_cluster(change, model.record) for change in changes):
-        raise InvariantBroken("a change while the scheduler is paused")
+        raise InvariantBroken("the cluster would be changed while the scheduler is paused")
     ends = any(isinstance(command, Teardown | DeleteRecord) for command in step.commands)
     if ends and not (model.store.loaded and model.record.uninstalling):
-        raise InvariantBroken("the end of a cluster that is not on record")
+        raise InvariantBroken("the cluster would be uninstalled before that step is saved")
     _check_kills(before, step)
     _check_reconfiguration(step)
     _check_defragmentation(step)
@@ -103,7 +105,7 @@ def _check_kills(before: Model, step: Step[Model, Record]) -> None:
         others = [m for m in voters(record) if m != member]
         spared = all(m.id in serving and not model.ending(m) for m in others)
         if not (member.renewal and spared and has_quorum(len(others), len(others) + 1)):
-            raise InvariantBroken(f"{member.name} would be killed, and the cluster needs it")
+            raise InvariantBroken(f"{member.name} would be killed, but the cluster needs it")
 
 
 def _check_volumes(step: Step[Model, Record]) -> None:
@@ -115,25 +117,25 @@ def _check_volumes(step: Step[Model, Record]) -> None:
         if isinstance(command, DestroyVolumes):
             owners = {volume_id(volume).partition(".")[0] for volume in command.volumes}
             if owners & members and not record.uninstalling:
-                raise InvariantBroken("the volume of a member on record is destroyed")
+                raise InvariantBroken("the volume of a member in the record would be destroyed")
             needed = {left.member for left in record.volumes_left if not left.disposable}
             alone = record.served and all(map(step.model.ended, record.members))
             if owners & needed and alone and not record.uninstalling:
-                raise InvariantBroken("a volume is destroyed that may have the only copy")
+                raise InvariantBroken("a volume that may have the only copy would be destroyed")
 
 
 def _check_reconfiguration(step: Step[Model, Record]) -> None:
     asked = [c for c in step.commands if isinstance(c, RECONFIGURES)]
     if len(asked) > 1:
-        raise InvariantBroken("two membership changes at once")
+        raise InvariantBroken("two membership changes would run at the same time")
     for command in asked:
         change = step.model.record.change
         if change is None or change.member != command.member:
-            raise InvariantBroken("a membership change that is not on record")
+            raise InvariantBroken("a membership change is not in the record")
         if isinstance(command, RemoveMember):
             _check_removal(step.model, command)
     if asked and step.save is None:
-        raise InvariantBroken("a membership change without a write of the record to fence it")
+        raise InvariantBroken("a membership change is not fenced by a write of the record")
 
 
 def _check_removal(model: Model, command: RemoveMember) -> None:
@@ -143,7 +145,9 @@ def _check_removal(model: Model, command: RemoveMember) -> None:
     """
     serving = _seen_serving(model)
     if command.id in serving and len(serving) <= model.record.target_size:
-        raise InvariantBroken(f"{command.member or command.id} serves, and would be removed")
+        raise InvariantBroken(
+            f"{command.member or command.id} would be removed while it is serving"
+        )
 
 
 def _check_defragmentation(step: Step[Model, Record]) -> None:
@@ -179,18 +183,18 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
         task for command in step.commands if isinstance(command, Launch) for task in command.tasks
     ]
     if launched and step.save is None:
-        raise InvariantBroken("a launch without a record that says so")
+        raise InvariantBroken("a task would be launched without saving the record")
     for task in launched:
         if step.model.record.leftover_of(task.id) is not None:
             spec = MemberSpec.from_json(task.data)
             if not (spec.restores and spec.data_from) or before.record.holder(task.id):
-                raise InvariantBroken(f"{spec.name} is no member, and would start etcd")
+                raise InvariantBroken(f"{spec.name} is not a member, but would start etcd")
             continue
         # What was not durable before was not launched either.
         if before.store.loaded and before.record.owner(task.id) is not None:
             raise InvariantBroken(f"{task.id} would be launched a second time")
         if step.save is not None and step.save.owner(task.id) is None:
-            raise InvariantBroken(f"{task.id} is launched but not on record")
+            raise InvariantBroken(f"{task.id} would be launched, but is not in the record")
         _check_data(before, step.model, task)
     record, settings = step.model.record, step.model.settings
     # While one joins from outside, nobody here leaves for it yet.
@@ -199,10 +203,10 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
     # A restore that came to nothing puts back whom it was to replace.
     there = before.record.members or before.record.lost_members
     if before.store.loaded and len(record.members) > max(most, len(there)):
-        raise InvariantBroken("more members than the cluster's size")
+        raise InvariantBroken("the number of members would exceed the cluster size")
     agents = [m.agent_id for m in record.members if m.outside is None]
     if settings.single_instance_per_agent and len(set(agents)) < len(agents):
-        raise InvariantBroken("two members on one agent")
+        raise InvariantBroken("two members would run on one agent")
 
 
 def _check_data(before: Model, after: Model, task: Task) -> None:
@@ -211,7 +215,7 @@ def _check_data(before: Model, after: Model, task: Task) -> None:
     spec = MemberSpec.from_json(task.data)
     if member is None or task.id == f"{member.name}-1":
         if spec.data_from:
-            raise InvariantBroken(f"{spec.name} never ran, and would start on old data")
+            raise InvariantBroken(f"{spec.name} has never run, but would start on old data")
         return
     earlier = list(member.tasks[:-1])
     if before.store.loaded and (known := before.record.member(member.name)) is not None:
@@ -221,7 +225,7 @@ def _check_data(before: Model, after: Model, task: Task) -> None:
     if not all(before.known_dead(one) or after.known_dead(one) for one in here):
         raise InvariantBroken(f"{spec.name} would have two tasks")
     if not spec.data_from:
-        raise InvariantBroken(f"{spec.name} has run, and would start without its data")
+        raise InvariantBroken(f"{spec.name} has run before, but would start without its data")
 
 
 def _check_counters(before: Record, after: Record) -> None:
@@ -237,6 +241,6 @@ def _check_counters(before: Record, after: Record) -> None:
         or after.next_member < before.next_member
         or after.attempted_generation < before.attempted_generation
     ):
-        raise InvariantBroken("a generation or a member number went back")
+        raise InvariantBroken("a generation or a member number decreased")
     if after.highest_revision < before.highest_revision:
-        raise InvariantBroken("the highest revision ever seen went back")
+        raise InvariantBroken("the highest known revision decreased")

@@ -74,7 +74,9 @@ class EtcdOptions:
             timing=Timing(heartbeat, election),
         )
         if given:
-            raise ImpossibleWorld(f"flags that the simulated etcd does not know: {sorted(given)}")
+            raise ImpossibleWorld(
+                f"the simulated etcd does not support these flags: {sorted(given)}"
+            )
         return options
 
 
@@ -95,10 +97,10 @@ class Version:
         """Major, minor, patch."""
         parts = self.text.split(".")
         if len(parts) != 3 or not all(part.isdecimal() for part in parts):
-            raise ImpossibleWorld(f"no release of etcd: {self.text!r}")
+            raise ImpossibleWorld(f"not an etcd version: {self.text!r}")
         major, minor, patch = (int(part) for part in parts)
         if (major, minor) < (3, 4):
-            raise ImpossibleWorld(f"etcd {self.text} is older than what is simulated")
+            raise ImpossibleWorld(f"etcd {self.text} is too old for the simulation")
         return major, minor, patch
 
     @property

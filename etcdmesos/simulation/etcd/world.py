@@ -156,16 +156,18 @@ class EtcdWorld:
             if process.directory is not None:
                 other = directories.setdefault(id(process.directory), process)
                 if other is not process:
-                    raise ImpossibleWorld(f"{process!r} and {other!r} on one data directory")
+                    raise ImpossibleWorld(f"{process!r} and {other!r} share a data directory")
                 if process.directory.holder is not process:
                     raise ImpossibleWorld(f"{process!r} does not hold its data directory")
             for url in (process.options.peer_url, process.options.client_url):
                 other = ports.setdefault(address_of(url), process)
                 if other is not process:
-                    raise ImpossibleWorld(f"{process!r} and {other!r} on {url}")
+                    raise ImpossibleWorld(f"{process!r} and {other!r} both listen on {url}")
             raft = process.raft
             if not raft.state.applied <= raft.commit <= raft.log.last_index:
-                raise ImpossibleWorld(f"{process!r} has applied or committed what it has not")
+                raise ImpossibleWorld(
+                    f"{process!r} has applied or committed entries that it does not have"
+                )
 
 
 # A client of simulated etcd: typed calls from one party, each ending in a value or GatewayError.

@@ -113,8 +113,8 @@ class OperatorCloses(Fault):
 
 @frozen(kw_only=True)
 class OperatorGoesBack(Fault):
-    """The operator restores to a past time or revision: over the living cluster, or after all
-    members were killed."""
+    """The operator restores to a past time or revision, either over the running cluster or after
+    all members were killed."""
 
     group = GROUP
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @frozen(kw_only=True)
 class EtcdKilled(Fault):
-    """SIGKILL of one etcd; its executor lives."""
+    """SIGKILL of one etcd.  Its executor keeps running."""
 
     def available(self, world: World) -> bool:
         return bool(world.etcd.processes)
@@ -39,7 +39,7 @@ class AllEtcdsKilled(Fault):
 
 @frozen(kw_only=True)
 class EtcdTerminated(Fault):
-    """SIGTERM from somebody on the host."""
+    """Another process on the host sends SIGTERM to one etcd."""
 
     def available(self, world: World) -> bool:
         return bool(_running(world))
@@ -91,7 +91,7 @@ class DiskSlow(Fault):
 
 @frozen(kw_only=True)
 class DiskStalls(Fault):
-    """No fsync ends on one host for a while."""
+    """Every fsync on one host blocks for a while."""
 
     def available(self, world: World) -> bool:
         return bool(_agents(world))
@@ -103,7 +103,7 @@ class DiskStalls(Fault):
 
 @frozen(kw_only=True)
 class SpaceAlarm(Fault):
-    """etcd raises NOSPACE; the operator makes space later, and disarms it."""
+    """etcd raises NOSPACE.  Later the operator frees space and disarms the alarm."""
 
     def available(self, world: World) -> bool:
         return any(p.ready for p in world.etcd.processes)
@@ -172,7 +172,7 @@ class AllExecutorsKilled(Fault):
 
 @frozen(kw_only=True)
 class ExecutorPaused(Fault):
-    """SIGSTOP and, later, SIGCONT of an executor; its etcd goes on."""
+    """SIGSTOP and, later, SIGCONT of an executor.  Its etcd keeps running."""
 
     def available(self, world: World) -> bool:
         return any(not one.core.paused for one in world.executors.running)
@@ -186,7 +186,7 @@ class ExecutorPaused(Fault):
 
 @frozen(kw_only=True)
 class LaunchFails(Fault):
-    """The next containers of an agent don't start: what they need can't be fetched."""
+    """The next containers on one agent fail to start, because their files cannot be fetched."""
 
     def available(self, world: World) -> bool:
         return bool(world.mesos.agents)
@@ -197,7 +197,7 @@ class LaunchFails(Fault):
 
 @frozen(kw_only=True)
 class LaunchesFail(Fault):
-    """The same on most agents: the address they fetch from is not there."""
+    """Containers fail to start on most agents, because the download address is unreachable."""
 
     def available(self, world: World) -> bool:
         return bool(world.mesos.agents)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @frozen(kw_only=True)
 class AgentRestarted(Fault):
-    """SIGKILL of an agent's daemon, which is started again later; executors live on."""
+    """SIGKILL of an agent's daemon, which restarts later.  Its executors keep running."""
 
     def available(self, world: World) -> bool:
         return bool(_running(world))
@@ -44,7 +44,7 @@ class AgentPaused(Fault):
 
 @frozen(kw_only=True)
 class AgentLeaves(Fault):
-    """SIGUSR1: the agent says good-bye and ends its executors; later it comes as a new one."""
+    """SIGUSR1: the agent unregisters and stops its executors.  Later it returns as a new agent."""
 
     def available(self, world: World) -> bool:
         return bool(_running(world))
@@ -89,7 +89,7 @@ class AllPowerLost(Fault):
 
 @frozen(kw_only=True)
 class HostReplaced(Fault):
-    """A host loses power; the operator says that its agent is gone, and a new one comes instead."""
+    """A host loses power.  The operator marks its agent as gone, and a new agent replaces it."""
 
     def available(self, world: World) -> bool:
         return len(_powered(world)) > 1
@@ -120,8 +120,8 @@ NEVER = 3600.0
 
 @frozen(kw_only=True)
 class PowerCut(Fault):
-    """Agents, members, the Mesos master and the scheduler lose power at once.  Agents are back one
-    after the other, at times all under new ids; one of them perhaps not before all is healed."""
+    """Agents, members, the Mesos master and the scheduler lose power at once.  The agents return
+    one by one, sometimes all with new IDs.  One of them may stay off until all faults stop."""
 
     group = "power"
 
@@ -155,8 +155,7 @@ class EverybodyEnds(Fault):
 
 @frozen(kw_only=True)
 class DiskLost(Fault):
-    """A host without power, or one that loses it now, is back with an empty disk: what members left
-    there is gone."""
+    """A host loses power, unless it is already off, and returns with an empty disk."""
 
     group = "power"
 
@@ -183,7 +182,7 @@ AWAY = 4.0
 
 @frozen(kw_only=True)
 class SchedulerVanishes(Fault):
-    """The machine of the scheduler that acts loses its power."""
+    """The active scheduler's machine loses power."""
 
     group = "vanishing"
 
@@ -230,8 +229,8 @@ AT_LEAST = 1.0
 
 @frozen(kw_only=True)
 class VolumeOfferedLate(Fault):
-    """A member ends, and another framework of the role is offered its volume first, and all that
-    its agent has; it takes its time to decline."""
+    """A member exits.  Its volume and its agent's resources are first offered to another framework
+    in the role, which is slow to decline them."""
 
     group = "volumes"
 
@@ -248,7 +247,7 @@ class VolumeOfferedLate(Fault):
 
 @frozen(kw_only=True)
 class VolumeDestroyed(Fault):
-    """A member ends, and another framework of the role is offered its volume first, and destroys
+    """A member exits.  Its volume is first offered to another framework in the role, which destroys
     it."""
 
     group = "volumes"

@@ -87,8 +87,8 @@ class MajorityLosesPower(Fault):
 
 @frozen(kw_only=True)
 class MajorityCutOff(Fault):
-    """A majority's hosts reach each other and nobody else, and go on serving; they come back when
-    Mesos has given them up and a reseed may have taken their place."""
+    """A majority's hosts can reach only each other, and keep serving.  They return after Mesos has
+    declared them lost, when a reseed may have replaced them."""
 
     group = "quorum"
 
@@ -157,7 +157,7 @@ class TimeOutInterrupted(Fault):
 
 @frozen(kw_only=True)
 class SchedulerSeesNobody(Fault):
-    """The schedulers' hosts reach Mesos and ZooKeeper, and no etcd: nothing is wrong with it."""
+    """The schedulers can reach Mesos and ZooKeeper, but no member.  The cluster is healthy."""
 
     group = "quorum"
 
@@ -179,8 +179,8 @@ class SchedulerSeesNobody(Fault):
 
 @frozen(kw_only=True)
 class SurvivorStandsStill(Fault):
-    """A majority is killed; the etcd or the executor of a survivor is stopped through what comes of
-    it, and goes on later."""
+    """A majority is killed.  A survivor's etcd or executor is frozen during the recovery, and
+    resumes later."""
 
     group = "quorum"
 
@@ -222,7 +222,7 @@ class SurvivorsDiskFull(Fault):
 
 @frozen(kw_only=True)
 class SurvivorsDataDamaged(Fault):
-    """A majority is killed, and what a survivor's disk returns is rubbish from now on."""
+    """A majority is killed, and a survivor's disk returns damaged data from then on."""
 
     group = "quorum"
 
@@ -256,7 +256,7 @@ class MajorityLostInPlace(Fault):
 
 @frozen(kw_only=True)
 class MajorityWithoutEtcd(Fault):
-    """The etcds of a majority crash again and again under living executors, and stop doing so."""
+    """The etcds of a majority crash repeatedly for a while.  Their executors keep running."""
 
     group = "quorum"
 

@@ -30,7 +30,7 @@ class MasterFailsOver(Fault):
 
 @frozen(kw_only=True)
 class MasterAway(Fault):
-    """No master leads for a while; then agents take their time to come back."""
+    """No master leads for a while.  Afterwards the agents are slow to register again."""
 
     def available(self, world: World) -> bool:
         return world.mesos.master.running
@@ -55,7 +55,7 @@ class MasterPaused(Fault):
 
 @frozen(kw_only=True)
 class OffersRescinded(Fault):
-    """The master takes offers back."""
+    """The master rescinds offers."""
 
     def available(self, world: World) -> bool:
         master = world.mesos.master
@@ -70,7 +70,7 @@ class OffersRescinded(Fault):
 
 @frozen(kw_only=True)
 class OffersFlicker(Fault):
-    """The master takes offers back every second, as allocators with quotas do."""
+    """The master rescinds offers every second, as allocators with quotas do."""
 
     def available(self, world: World) -> bool:
         return world.mesos.master.running
@@ -101,7 +101,7 @@ class LaunchesRefused(Fault):
 
 @frozen(kw_only=True)
 class UpdateRepeated(Fault):
-    """Agents send what is not acknowledged once more: duplicates."""
+    """Agents resend unacknowledged status updates, which causes duplicates."""
 
     def available(self, world: World) -> bool:
         return bool(world.executors.running)
@@ -152,8 +152,8 @@ def _members(world: World) -> tuple[Member, ...]:
 
 @frozen(kw_only=True)
 class MachineScheduledSilently(Fault):
-    """A machine with a member is to go down, and no inverse offer is made: Mesos has deactivated
-    its agent, or the agent's service was restarted since then."""
+    """A member's machine is scheduled for maintenance without an inverse offer, because Mesos has
+    deactivated the agent or the agent has restarted since."""
 
     group = "maintenance"
 
@@ -168,8 +168,8 @@ class MachineScheduledSilently(Fault):
 
 @frozen(kw_only=True)
 class SchedulePostedAgain(Fault):
-    """The schedule is posted again as it was: inverse offers are void, and repeated a moment later;
-    or not repeated, as Mesos does for agents that are deactivated."""
+    """The same maintenance schedule is posted again.  Mesos rescinds the inverse offers, and
+    repeats them a moment later unless the agent is deactivated."""
 
     group = "maintenance"
 

@@ -28,7 +28,7 @@ HANGS = 12.0
 
 @frozen(kw_only=True)
 class DataDestroyed(Fault):
-    """Somebody deletes a member's data directory, and its etcd does not survive that."""
+    """A member's data directory is deleted, and its etcd crashes."""
 
     def available(self, world: World) -> bool:
         return bool(_ready(world))
@@ -70,7 +70,7 @@ class MemberRemovedByHand(Fault):
 
 @frozen(kw_only=True)
 class JoinerKilled(Fault):
-    """Whoever joins next is killed while it does: its executor and its etcd."""
+    """The executor and etcd of the next new member are killed while it joins."""
 
     def available(self, world: World) -> bool:
         return bool(world.executors.running)
@@ -86,9 +86,8 @@ class JoinerKilled(Fault):
 
 @frozen(kw_only=True)
 class JoinerLosesItsAgent(Fault):
-    """The agent's daemon of whoever joins next is killed while it does, and started again later:
-    what the executor has to say of it must wait.  Or it hangs before that: what it is told is lost
-    with it, and nobody gets an answer."""
+    """The agent of the next new member is killed during the join and restarts later, which delays
+    the executor's updates.  Sometimes the agent hangs first, so that messages to it are lost."""
 
     def available(self, world: World) -> bool:
         return bool(world.executors.running)
@@ -110,7 +109,7 @@ class JoinerLosesItsAgent(Fault):
 
 @frozen(kw_only=True)
 class JoinerStalls(Fault):
-    """The etcd of whoever joins next is stopped while it does, and goes on much later."""
+    """The etcd of the next new member is frozen while it joins, and resumes much later."""
 
     def available(self, world: World) -> bool:
         return bool(world.executors.running)
@@ -127,7 +126,7 @@ class JoinerStalls(Fault):
 
 @frozen(kw_only=True)
 class AnswersLost(Fault):
-    """Many answers of etcd's members never reach the scheduler: what was asked is done, or not."""
+    """Many responses from etcd never reach the scheduler, so the requests' outcomes are unknown."""
 
     def available(self, world: World) -> bool:
         return world.network.fate is None
@@ -152,8 +151,8 @@ class AnswersLost(Fault):
 
 @frozen(kw_only=True)
 class CutAtChange(Fault):
-    """The way between scheduler and etcd often breaks right when a change of the member list is
-    asked for: the request gets lost, or the answer to it."""
+    """The scheduler's connection to etcd often breaks during a membership change.  Either the
+    request or the response is lost."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -178,7 +177,7 @@ class CutAtChange(Fault):
 
 @frozen(kw_only=True)
 class PortTaken(Fault):
-    """Another program listens where the next member on an agent is to listen."""
+    """Another program takes the port of the next member on an agent."""
 
     def available(self, world: World) -> bool:
         return bool(world.mesos.agents)
@@ -193,7 +192,7 @@ class PortTaken(Fault):
 
 
 class _Stranger:
-    """A program that understands nothing of what is said to it."""
+    """A program that does not speak etcd's protocols."""
 
     def receive(self, _request: object, exchange: Exchange) -> None:
         """Hang up."""
@@ -246,7 +245,7 @@ def votes(etcd: EtcdProcess) -> bool:
 
 @frozen(kw_only=True)
 class VoterDiesAtChange(Fault):
-    """Right when a change of the member list is asked for, another member dies for good."""
+    """Another member fails permanently just as a membership change is requested."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running and len(world.executors.running) > 2
@@ -281,8 +280,8 @@ class VoterDiesAtChange(Fault):
 
 @frozen(kw_only=True)
 class TwoFailDifferently(Fault):
-    """One agent is cut off from the master, and its etcd serves on unseen; shortly before it is
-    late, the etcd of another one stands still."""
+    """One agent is cut off from the master while its etcd keeps serving.  Shortly before that
+    member times out, another member's etcd freezes."""
 
     def available(self, world: World) -> bool:
         return len(_voters(world)) > 2

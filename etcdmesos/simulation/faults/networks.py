@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @frozen(kw_only=True)
 class WayCut(Fault):
-    """Nothing passes between two parties, or only one way."""
+    """Traffic between two parties is blocked in one direction or both."""
 
     def available(self, world: World) -> bool:
         return len(world.network.parties) > 1
@@ -45,7 +45,7 @@ class PartyIsolated(Fault):
 
 @frozen(kw_only=True)
 class AgentCutOff(Fault):
-    """An agent's host can't reach the master, and reaches all others: etcd goes on unseen."""
+    """An agent's host can reach everything except the master.  Its etcd keeps serving."""
 
     def available(self, world: World) -> bool:
         return bool(world.mesos.agents)
@@ -56,8 +56,8 @@ class AgentCutOff(Fault):
 
 @frozen(kw_only=True)
 class AgentUnreachable(Fault):
-    """The same for so long that the master gives the agent up; it comes back before its member is
-    replaced, or after that."""
+    """An agent is cut off until the master marks it unreachable.  It returns before or after its
+    member is replaced."""
 
     def available(self, world: World) -> bool:
         return bool(world.mesos.agents)
@@ -124,7 +124,7 @@ class MessagesLost(Fault):
 
 @frozen(kw_only=True)
 class LateAfterCuts(Fault):
-    """What a cut holds back arrives after it, as TCP does it; for as long as it lasts."""
+    """For a while, messages that a partition blocks are delivered when it heals, as with TCP."""
 
     def available(self, world: World) -> bool:
         return not world.network.late_probability

@@ -41,7 +41,7 @@ class ChangesPaused(Fault):
 
 @frozen(kw_only=True)
 class MemberReplaced(Fault):
-    """`POST /replace` of a member, however it is."""
+    """`POST /replace` of a member, healthy or not."""
 
     group = "operators"
 
@@ -54,7 +54,7 @@ class MemberReplaced(Fault):
 
 @frozen(kw_only=True)
 class MemberRestarted(Fault):
-    """`POST /restart` of a member, however it is."""
+    """`POST /restart` of a member, healthy or not."""
 
     group = "operators"
 
@@ -111,7 +111,7 @@ class MembersRolledOn(Fault):
 
 @frozen(kw_only=True)
 class MachineScheduled(Fault):
-    """A machine with a member is to go down for maintenance, and later is not."""
+    """A member's machine is scheduled for maintenance, which is cancelled later."""
 
     group = "operators"
 
@@ -130,7 +130,7 @@ class MachineScheduled(Fault):
 
 @frozen(kw_only=True)
 class AgentDrained(Fault):
-    """An agent with a member is drained: all tasks there are asked to end."""
+    """A member's agent is drained: Mesos asks all its tasks to stop."""
 
     group = "operators"
 
@@ -144,7 +144,7 @@ class AgentDrained(Fault):
 
 @frozen(kw_only=True)
 class RolloutUndone(Fault):
-    """`POST /rollout` with undo, whether there is one or not."""
+    """`POST /rollout` with undo, whether or not a rollout exists."""
 
     group = "operators"
 
@@ -164,10 +164,8 @@ SWITCHED_FOR = 10.0
 
 @frozen(kw_only=True)
 class UsersSwitched(Fault):
-    """`etcdctl auth enable`; or disable, where they are on.
-
-    Where the scheduler is none of them, people come to see what is missing, and switch them off.
-    """
+    """`etcdctl auth enable`, or disable if authentication is on.  If the scheduler has no
+    credentials, the operator notices later and disables authentication."""
 
     group = "users"
 
@@ -184,7 +182,7 @@ class UsersSwitched(Fault):
 
 @frozen(kw_only=True)
 class NothingTold(Fault):
-    """While users are on, members tell all others nothing at all, not even how they are."""
+    """While authentication is on, members reject even status requests without credentials."""
 
     group = "users"
 
@@ -206,7 +204,8 @@ AWAY = 8.0
 
 @frozen(kw_only=True)
 class OutsiderAway(Fault):
-    """A machine outside loses its power, and is back when its member may have been replaced."""
+    """An external member's machine loses power, and returns when the member may have been
+    replaced."""
 
     group = "outsiders"
 
@@ -221,7 +220,7 @@ class OutsiderAway(Fault):
 
 @frozen(kw_only=True)
 class MovedIn(Fault):
-    """`POST /move-in`, whether there is anybody outside or not."""
+    """`POST /move-in`, whether or not there are external members."""
 
     group = "outsiders"
 
@@ -235,7 +234,7 @@ class MovedIn(Fault):
 
 @frozen(kw_only=True)
 class MovedOut(Fault):
-    """`POST /move-out`, and somebody starts a member outside."""
+    """`POST /move-out`, after which the operator starts an external member."""
 
     group = "outsiders"
 

@@ -42,8 +42,8 @@ class LongOutage(Fault):
 
 @frozen(kw_only=True)
 class OutageWhileSeeding(Fault):
-    """A majority is killed, or everybody where there are backups.  When the seed has been ordered,
-    the Mesos master or ZooKeeper goes down for minutes, and clients write to the seed."""
+    """A majority is killed, or all members if there are backups.  After the seed command, the Mesos
+    master or ZooKeeper goes down for minutes, and clients write to the seed member."""
 
     group = "outages"
 

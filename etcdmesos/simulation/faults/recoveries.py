@@ -28,8 +28,8 @@ ORDERS = (orders.TakeSnapshot, orders.Hold, orders.MeasureCopy, orders.Seed, ord
 
 @frozen(kw_only=True)
 class HitAtOrder(Fault):
-    """A majority is killed; when an order of a reseed goes out, whom it is for dies, or its etcd,
-    or its agent, or the scheduler; or its disk is full from then on."""
+    """A majority is killed.  When a reseed command is sent, the receiving executor, its etcd, its
+    agent or the scheduler crashes, or the executor's disk fills up."""
 
     group = "quorum"
 
@@ -49,7 +49,7 @@ class HitAtOrder(Fault):
 
 @frozen(kw_only=True)
 class OldQuorumReturns(Fault):
-    """Members of a majority can't be reached until an order of a reseed goes out; then they can."""
+    """A majority is unreachable until a reseed command is sent."""
 
     group = "quorum"
 
@@ -105,8 +105,8 @@ class OrdersLost(Fault):
 
 @frozen(kw_only=True)
 class OrderOvertaken(Fault):
-    """A majority is killed; the first order that goes out is under way for so long that the orders
-    of a later scheduler come before it, as the one that gave it dies."""
+    """A majority is killed.  The scheduler crashes after its first reseed command, which arrives
+    later than the commands of the next scheduler."""
 
     group = "quorum"
 
@@ -140,7 +140,7 @@ class OrderOvertaken(Fault):
 
 @frozen(kw_only=True)
 class OperatorReseeds(Fault):
-    """The operator posts /reseed, whether that is called for or not, for a member or for none."""
+    """The operator posts /reseed, needed or not, with or without a member's name."""
 
     group = "quorum"
 
@@ -178,9 +178,9 @@ class EverybodyKilled(Fault):
 
 @frozen(kw_only=True)
 class HitDuringRestore(Fault):
-    """All members are killed; while the backup is read back, lent, fetched or restored, the
-    scheduler dies, or whoever restores it, or its etcd or agent; or it stands still, or its disk is
-    full."""
+    """All members are killed.  While the backup is verified, served, fetched or restored, the
+    scheduler, the restoring executor, its etcd or its agent crashes.  Alternatively the executor
+    freezes, or its disk fills up."""
 
     group = "restores"
 
@@ -200,9 +200,9 @@ class HitDuringRestore(Fault):
 
 @frozen(kw_only=True)
 class TargetFailsRestore(Fault):
-    """All members are killed; while the backup is read back, lent, fetched or restored, the target
-    refuses, stalls or cuts connections, or can't be reached by the schedulers; or these can't be
-    reached by the agents, though by everybody else."""
+    """All members are killed.  While the backup is verified, served, fetched or restored, the
+    target rejects requests, stalls, drops connections or is unreachable.  Alternatively the agents
+    cannot reach the schedulers."""
 
     group = "restores"
 
@@ -242,8 +242,8 @@ class TargetFailsRestore(Fault):
 
 @frozen(kw_only=True)
 class BackupRots(Fault):
-    """The newest backup, or the two newest, are not any more what was put there, or are gone; what
-    is under way at that moment is as unlucky."""
+    """The newest one or two backups are damaged or deleted.  A backup in progress is affected
+    too."""
 
     group = "restores"
 
@@ -260,8 +260,7 @@ class BackupRots(Fault):
 
 @frozen(kw_only=True)
 class OperatorRestores(Fault):
-    """The operator posts /restore, whether that is called for or not: of the newest backup, or of
-    any that is whole."""
+    """The operator posts /restore, needed or not, for the newest backup or any intact one."""
 
     group = "restores"
 
@@ -278,9 +277,9 @@ class OperatorRestores(Fault):
 
 @frozen(kw_only=True)
 class OperatorSetsBack(Fault):
-    """The operator has the living cluster set back to a backup.  Where that comes to orders, at one
-    of them the scheduler may die, or whom it is for, or its etcd or agent; or it stands still, or
-    its disk is full."""
+    """The operator restores a backup over the running cluster.  When a command is sent, the
+    scheduler, the receiving executor, its etcd or its agent may crash.  Alternatively the executor
+    freezes, or its disk fills up."""
 
     group = "set_backs"
 
@@ -343,8 +342,8 @@ _HITS = tuple(what for what in HITS if what != "disk")
 
 @frozen(kw_only=True)
 class TargetMisbehaves(Fault):
-    """It refuses, stalls, is full, cuts connections, keeps half of what it takes, or does what is
-    asked and loses its answers."""
+    """The backup target rejects requests, stalls, fills up, drops connections, truncates uploads or
+    loses its responses."""
 
     group = "backups"
 
@@ -364,7 +363,7 @@ class TargetMisbehaves(Fault):
 
 @frozen(kw_only=True)
 class TargetOutOfReach(Fault):
-    """The target can't be reached by the schedulers, by the agents, or by anybody."""
+    """The backup target is unreachable from the schedulers, from the agents, or from both."""
 
     group = "backups"
 
@@ -388,8 +387,8 @@ class TargetOutOfReach(Fault):
 
 @frozen(kw_only=True)
 class HitDuringBackup(Fault):
-    """While the next backup is sent or read back, the scheduler dies, or the executor, or its etcd,
-    or its agent; or the executor stands still."""
+    """While the next backup is uploaded or verified, the scheduler, the executor, its etcd or its
+    agent crashes, or the executor freezes."""
 
     group = "backups"
 

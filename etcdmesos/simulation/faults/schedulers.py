@@ -42,8 +42,8 @@ class SchedulerKilled(Fault):
 
 @frozen(kw_only=True)
 class SchedulerCrashes(Fault):
-    """It dies before the n-th command from now on that is no probe: between a save and what was
-    to follow it, or in the middle of it."""
+    """The scheduler crashes before the n-th command from now, not counting probes: after a save, or
+    between two commands."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -63,7 +63,7 @@ class SchedulerCrashes(Fault):
 
 @frozen(kw_only=True)
 class SchedulerCrashesAtLaunch(Fault):
-    """It dies in the middle of launching a gang, or right before."""
+    """The scheduler crashes just before or while it launches the initial members."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -83,7 +83,7 @@ class SchedulerCrashesAtLaunch(Fault):
 
 @frozen(kw_only=True)
 class SchedulerCrashesAtChange(Fault):
-    """It dies right before it asks etcd for the n-th change from now on, or right after that."""
+    """The scheduler crashes just before or after the n-th membership change from now."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -105,7 +105,7 @@ class SchedulerCrashesAtChange(Fault):
 
 @frozen(kw_only=True)
 class SchedulerCrashesAtSave(Fault):
-    """It dies right before it writes the record the n-th time from now on, or while it does."""
+    """The scheduler crashes just before or during the n-th save from now."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -128,7 +128,8 @@ class SchedulerStopped(Fault):
 
 @frozen(kw_only=True)
 class SchedulerPaused(Fault):
-    """SIGSTOP and, later, SIGCONT: time leaps, and what came meanwhile comes at once."""
+    """SIGSTOP and, later, SIGCONT.  The process sees time jump, and gets all queued events at
+    once."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running and not world.scheduler.paused
@@ -141,7 +142,7 @@ class SchedulerPaused(Fault):
 
 @frozen(kw_only=True)
 class SchedulerStoodStill(Fault):
-    """It is stopped for minutes: whoever stands by has long taken over when it goes on."""
+    """The scheduler is frozen for minutes, and resumes long after a standby has taken over."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running and not world.scheduler.paused
@@ -154,7 +155,7 @@ class SchedulerStoodStill(Fault):
 
 @frozen(kw_only=True)
 class SchedulerReplaced(Fault):
-    """It is stopped and taken for dead; one on another machine takes over; then it goes on."""
+    """The scheduler is frozen, and resumes after a scheduler on another machine has taken over."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running and all(one.host.up for one in world.schedulers)
@@ -174,7 +175,8 @@ class SchedulerReplaced(Fault):
 
 @frozen(kw_only=True)
 class SessionExpires(Fault):
-    """ZooKeeper ends its session sooner than it counts itself: their clocks do not agree."""
+    """ZooKeeper expires the session earlier than the scheduler expects, because their clocks
+    differ."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -185,7 +187,7 @@ class SessionExpires(Fault):
 
 @frozen(kw_only=True)
 class SchedulerCutFromZooKeeper(Fault):
-    """It reaches all but ZooKeeper."""
+    """The scheduler can reach everything except ZooKeeper."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -196,7 +198,7 @@ class SchedulerCutFromZooKeeper(Fault):
 
 @frozen(kw_only=True)
 class SchedulerCutFromMaster(Fault):
-    """It reaches all but the Mesos master."""
+    """The scheduler can reach everything except the Mesos master."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running
@@ -207,7 +209,7 @@ class SchedulerCutFromMaster(Fault):
 
 @frozen(kw_only=True)
 class StandbyKilled(Fault):
-    """SIGKILL of one that is not in charge; its supervisor starts another one."""
+    """SIGKILL of a standby.  Its supervisor restarts it."""
 
     def available(self, world: World) -> bool:
         return any(one.running for one in world.schedulers if one is not world.scheduler)
@@ -220,8 +222,8 @@ class StandbyKilled(Fault):
 
 @frozen(kw_only=True)
 class TakeoverContested(Fault):
-    """The scheduler dies; the next one is stopped right when it claims its epoch, its write is
-    lost, and it goes on when yet another one has taken over."""
+    """The scheduler crashes.  Its successor freezes while it claims its epoch, and that write is
+    lost.  It resumes after a third scheduler has taken over."""
 
     def available(self, world: World) -> bool:
         return world.scheduler.running and all(one.host.up for one in world.schedulers)
@@ -260,7 +262,7 @@ def _cut(world: World, party: str, one_way: bool, seconds: float) -> None:
 
 @frozen(kw_only=True)
 class StoreAway(Fault):
-    """No server answers for a while; sessions outlive that."""
+    """No ZooKeeper server responds for a while.  The sessions survive."""
 
     def available(self, world: World) -> bool:
         return world.zookeeper.available

@@ -130,22 +130,24 @@ class SimulatedMesos:
         for agent in books.agents.values():
             lent = agent.used() + books.offered(agent.id)
             if not agent.total.contains(lent):
-                raise ImpossibleWorld(f"more of {agent.id} is lent out than it has: {lent}")
+                raise ImpossibleWorld(
+                    f"more resources of {agent.id} are allocated than it has: {lent}"
+                )
             if agent.free not in (None, agent.total - lent):
                 raise ImpossibleWorld(f"{agent.id} has {agent.total - lent} free, not {agent.free}")
             if agent.id in (*self.registry.gone, *self.registry.unreachable, *books.recovered):
-                raise ImpossibleWorld(f"{agent.id} is registered and is not")
+                raise ImpossibleWorld(f"{agent.id} is both registered and unregistered")
         for framework in books.frameworks.values():
             for task_id in framework.unreachable:
                 if books.find_task(framework.id, task_id) is not None:
-                    raise ImpossibleWorld(f"{task_id} is reachable and is not")
+                    raise ImpossibleWorld(f"{task_id} is both reachable and unreachable")
         for disk in self.disks.values():
             for executor in (*disk.executors.values(), *disk.ended):
                 runs = executor.process is not None and executor.process.running
                 if runs and not disk.host.up:
                     raise ImpossibleWorld(f"{executor.container_id} runs without power")
                 if runs and not executor.alive:
-                    raise ImpossibleWorld(f"{executor.container_id} runs and was reaped")
+                    raise ImpossibleWorld(f"{executor.container_id} is running after it was reaped")
 
     # The master
 
@@ -258,7 +260,7 @@ class SimulatedMesos:
         """
         disk = self.disks[agent]
         if disk.host.up:
-            raise ImpossibleWorld(f"{agent} is said to be gone, and has power")
+            raise ImpossibleWorld(f"{agent} is marked as gone, but has power")
         if not self.master.running or disk.agent_id in ("", *self.registry.gone):
             return
         if self.on_gone is not None:

@@ -34,7 +34,10 @@ def segments_hold_the_history(_books: Books, fact: SegmentArrived) -> Iterator[s
     """A stored segment holds exactly what its cluster committed at those revisions, and is beside a
     backup of that cluster."""
     if fact.backup_cluster not in ("", fact.cluster):
-        yield f"a segment of cluster {fact.cluster} follows {fact.backup}, which is of another one"
+        yield (
+            f"a segment of cluster {fact.cluster} follows {fact.backup}, a backup of"
+            " another cluster"
+        )
     for revision, key in fact.written.items():
         if (true := fact.committed.get(revision, "nothing")) != key:
             yield f"a segment has {key} at revision {revision}, where the cluster committed {true}"
@@ -49,28 +52,28 @@ def moments_are_exact(books: Books, fact: MomentBuilt) -> Iterator[str]:
     if wrong := sorted(fact.keys ^ fact.committed) if fact.committed else []:
         yield f"the snapshot of revision {fact.revision} differs from the cluster in {named(wrong)}"
     if fact.asked_revision not in (0, fact.revision):
-        yield f"revision {fact.asked_revision} was requested, and {fact.revision} is restored"
+        yield f"revision {fact.asked_revision} was requested, but {fact.revision} is restored"
     asked, stated = fact.asked_time, fact.stated_time
     if asked is None:
         return
     if later := sorted(key for key, at in fact.begun_at.items() if at > asked + ROUNDED):
-        yield f"the moment {asked:.3f} has {named(later)}, begun after it"
+        yield f"the restore to {asked:.3f} has {named(later)}, written after that time"
     writes = books.acknowledged.values()
     for write in (one for one in writes if one.cluster == fact.cluster):
         if write.key in fact.keys:
             continue
         lacks = f"lacks {write.key}, acknowledged at {write.at:.3f}"
         if stated is not None and write.at < stated - WELL_BEFORE and write.key not in fact.late:
-            yield f"the snapshot is said to be of {stated:.3f}, and {lacks}"
+            yield f"the snapshot's stated time is {stated:.3f}, but it {lacks}"
         if fact.delivered_at.get(write.key, asked) < asked - ROUNDED:
-            yield f"the moment {asked:.3f} {lacks}, which the scheduler had by then"
+            yield f"the restore to {asked:.3f} {lacks}, which the scheduler had by then"
 
 
 @oracle(Invariant.CHANGE_LOG, MomentBuilt)
 def restores_reach_the_end_of_the_log(_books: Books, fact: MomentBuilt) -> Iterator[str]:
     """A restore of the newest backup has every write in the undamaged segments that continue it."""
     if lost := [key for key in fact.logged.values() if key not in fact.keys]:
-        yield f"{fact.backup} is restored up to {fact.revision}, and its log has {named(lost)}"
+        yield f"{fact.backup} is restored up to {fact.revision}, but its log has {named(lost)}"
 
 
 @oracle(Invariant.CHANGE_LOG, MomentBuilt)
@@ -81,14 +84,14 @@ def closed_logs_are_complete(books: Books, fact: MomentBuilt) -> Iterator[str]:
         return
     ours = (one.key for one in books.acknowledged.values() if one.cluster == fact.cluster)
     if lost := [key for key in ours if key not in fact.keys]:
-        yield f"the cluster is said to be closed at {fact.revision}, and acknowledged {named(lost)}"
+        yield f"the cluster is marked as closed at {fact.revision}, but acknowledged {named(lost)}"
 
 
 @oracle(Invariant.CHANGE_LOG, SegmentsRemoved)
 def needed_segments_stay(_books: Books, fact: SegmentsRemoved) -> Iterator[str]:
     """No segment is deleted that the newest backup needs to reach the end of the log."""
     if fact.lost:
-        yield f"{fact.folder} is deleted, and the newest backup needs it for {named(fact.lost)}"
+        yield f"{fact.folder} is deleted, but the newest backup needs it for {named(fact.lost)}"
 
 
 @oracle(Invariant.CHANGE_LOG, LogAtRest)

@@ -30,9 +30,11 @@ def only_the_damaged_are_marked(books: Books, fact: Stored) -> Iterator[str]:
         if not member.corrupt or member.id in damage.marked or member.id in damage.ever:
             continue
         if member.id not in books.to(fact.process).corrupt_alarms():
-            yield f"{member.name} is marked as corrupt, and its data is sound"
+            yield f"{member.name} is marked as corrupt, but its data is intact"
         elif others := _overlooked(books, fact.process, cluster):
-            yield f"{member.name} is marked as the alarm names it, and the damage is in {others}"
+            yield (
+                f"{member.name} is marked because the alarm names it, but the damage is in {others}"
+            )
 
 
 @oracle(Invariant.CORRUPTION, Released)
@@ -64,7 +66,7 @@ def disagreements_are_not_outvoted(books: Books, fact: Stored) -> Iterator[str]:
     hashes = books.damage.hashes.get(fact.process, {})
     values = {one.value for name, one in hashes.items() if record.member(name)}
     if record.change is None and len(values) > 1 and books.damage.voters(record.cluster_id):
-        yield f"{change.member} is to be added while the voters' data differs"
+        yield f"{change.member} is being added while the voters' data differs"
 
 
 @oracle(Invariant.CORRUPTION, Settled)
@@ -93,11 +95,11 @@ def damage_is_not_backed_up(books: Books, fact: BackupCounts) -> Iterator[str]:
     operator who names a seed accepts its data."""
     if not fact.damaged or fact.manifest.leftover or fact.manifest.member in books.damage.accepted:
         return
-    said = f"{fact.manifest.name} counts with a wrong value of {fact.manifest.member}"
+    said = f"{fact.manifest.name} is accepted with a wrong value from {fact.manifest.member}"
     if fact.damaged in books.damage.marked_before_upload:
         yield f"{said}, which was marked as corrupt"
     elif fact.comparable and not fact.manifest.survivor:
-        yield f"{said}, and a sound majority could have been compared"
+        yield f"{said}, although an intact majority was available for comparison"
 
 
 @oracle(Invariant.CORRUPTION, Stored)
@@ -108,7 +110,7 @@ def the_marked_are_no_seeds(books: Books, fact: Stored) -> Iterator[str]:
         return
     seed = fact.record.member(reseed.seed)
     if seed is not None and seed.id in damage.marked and seed.name not in damage.accepted:
-        yield f"{seed.name} is to be the seed, and was marked as corrupt"
+        yield f"{seed.name} is chosen as the seed member, but was marked as corrupt"
 
 
 @oracle(Invariant.CORRUPTION, DamagedDataDestroyed)

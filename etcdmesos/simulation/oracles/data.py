@@ -69,7 +69,7 @@ def _left_behind(books: Books, cluster: str) -> Iterator[str]:
     owed = _owed(books, beginning.accepted)
     lost = [one.key for one in owed if one.at <= began.census.now and one.key not in began.keys]
     yield from _held_by(
-        books, f"cluster {cluster} began without", lost, began.census.copies, usable
+        books, f"cluster {cluster} started without", lost, began.census.copies, usable
     )
 
 
@@ -136,7 +136,7 @@ def intact_majorities_are_kept(books: Books, fact: ClusterBegan) -> Iterator[str
     if announced is None or books.data.position(announced.cluster) < books.data.accepted:
         return
     if hosts := ", ".join(fact.census.majority):
-        yield f"cluster {fact.cluster} began while a majority's data was intact on {hosts}"
+        yield f"cluster {fact.cluster} started while a majority's data was intact on {hosts}"
 
 
 @oracle(Invariant.NEWEST_COPY, WriteAcknowledged)
@@ -154,7 +154,7 @@ def revisions_never_go_back(books: Books, fact: WriteAcknowledged) -> Iterator[s
         earlier = data.position(write.cluster) < data.position(fact.cluster)
         if earlier and write.revision > fact.revision:
             said = f"{fact.key} has revision {fact.revision}"
-            yield f"{said}, and {write.key} of the cluster before had {write.revision}"
+            yield f"{said}, but {write.key} in the previous cluster had {write.revision}"
 
 
 @oracle(Invariant.VOLUMES, CopyDestroyed)
@@ -166,7 +166,7 @@ def volumes_of_members_stay(books: Books, fact: CopyDestroyed) -> Iterator[str]:
     if not fact.volume or data.accepted or data.announced is None:
         return
     if fact.in_use:
-        yield f"the volume with {fact.copy.name} is destroyed, and that is a member's data"
+        yield f"the volume with {fact.copy.name} is destroyed, but holds a member's data"
     writes = books.acknowledged.values()
     lacking = [one.key for one in writes if one.key in fact.copy.keys and data.is_given_up(one)]
     lacking = [key for key in lacking if not any(key in other.keys for other in fact.others)]

@@ -42,7 +42,7 @@ CHANGES = (Launch, Kill, Shutdown, SendMessage, *RECONFIGURES)
 
 @oracle(Invariant.INTENT, Released)
 def launches_are_on_record(books: Books, fact: Released) -> Iterator[str]:
-    """A launched task is on the durable record, as it is, and was never launched before."""
+    """A launched task matches the saved record, and was never launched before."""
     if not isinstance(fact.command, Launch):
         return
     record = books.record_of(fact.process)
@@ -51,22 +51,22 @@ def launches_are_on_record(books: Books, fact: Released) -> Iterator[str]:
             yield f"{task.id} is launched a second time"
         member = record.holder(task.id) if record is not None else None
         if record is None or member is None:
-            yield f"{task.id} is launched and not on the durable record"
+            yield f"{task.id} is launched, but is not in the saved record"
             return
         spec = MemberSpec.from_json(task.data)
         if (spec.epoch, spec.name) != (record.epoch, member.name):
-            yield f"{task.id} is launched with another epoch or name than recorded"
+            yield f"{task.id} is launched with an epoch or name that differs from the record"
         # An etcd with data goes by the list that is in it.
         if not spec.data_from and spec.initial_cluster != initial_cluster(record.members):
-            yield f"{task.id} is launched with another idea of the cluster than recorded"
+            yield f"{task.id} is launched with a cluster configuration that differs from the record"
         if task.agent_id != member.agent_id:
-            yield f"{task.id} is launched on another agent than recorded"
+            yield f"{task.id} is launched on an agent that differs from the record"
 
 
 @oracle(Invariant.INTENT, Released)
 def kills_are_on_record(books: Books, fact: Released) -> Iterator[str]:
-    """A member's task is killed only once the durable record says that it is being removed, or goes
-    on in another task, or that the whole cluster is to end; or if its etcd keeps failing."""
+    """A member's task is killed only if its etcd keeps failing, or if the saved record shows its
+    removal, its restart or an uninstall."""
     command, record = fact.command, books.record_of(fact.process)
     if not isinstance(command, Kill | Shutdown) or record is None or record.uninstalling:
         return
@@ -77,7 +77,9 @@ def kills_are_on_record(books: Books, fact: Released) -> Iterator[str]:
             if asked in books.ended_by_force | books.failing:
                 continue
             if asked == named and member.step is not Step.REMOVING and not member.renewal:
-                yield f"{asked} is killed, while {member.name} is {member.step.value} on record"
+                yield (
+                    f"{asked} is killed while the record lists {member.name} as {member.step.value}"
+                )
 
 
 @oracle(Invariant.INTENT, Stored)
@@ -96,7 +98,7 @@ def subscribes_after_takeover(books: Books, fact: Released) -> Iterator[str]:
     """SUBSCRIBE goes out only when this process' epoch was once durable."""
     taken_over = fact.process in books.writer_of_epoch.values()
     if isinstance(fact.command, Subscribe) and not taken_over:
-        yield "it subscribes before a record with its own epoch is durable"
+        yield "the scheduler subscribes before it has saved its own epoch"
 
 
 @oracle(Invariant.INTENT, EtcdStarted)
@@ -107,19 +109,19 @@ def executors_obey_the_highest_epoch(books: Books, fact: EtcdStarted) -> Iterato
     by_order = fact.generation in books.restores.attempts or fact.executor in books.started
     epoch = max(fact.epoch, books.certified_by.get(fact.executor, 0))
     if not by_order and epoch < fact.epoch_seen:
-        yield f"{fact.executor} obeys epoch {epoch} and has seen {fact.epoch_seen}"
+        yield f"{fact.executor} accepts epoch {epoch} after it has seen {fact.epoch_seen}"
 
 
 @oracle(Invariant.INTENT, OrderHeard)
 def the_deposed_order_nothing(_books: Books, fact: OrderHeard) -> Iterator[str]:
     """No executor obeys an order of an older epoch than the highest it has seen."""
     if fact.recorded and fact.epoch < fact.epoch_seen:
-        yield f"{fact.executor} obeys an order of epoch {fact.epoch}, has seen {fact.epoch_seen}"
+        yield f"{fact.executor} accepts a command of epoch {fact.epoch} after {fact.epoch_seen}"
 
 
 @oracle(Invariant.PAUSED, Stepped)
 def the_paused_change_nothing(_books: Books, fact: Stepped) -> Iterator[str]:
-    """With a pause on record and nothing in flight, orders for backups are all that goes out."""
+    """A paused scheduler with no change in progress sends only backup commands."""
     record, now = fact.before.record, fact.before.unix_time(fact.now)
     pause = record.pause
     if pause is None or fact.step.model.record.pause is None or 0 < pause.until <= now:
@@ -133,14 +135,13 @@ def the_paused_change_nothing(_books: Books, fact: Stepped) -> Iterator[str]:
         if isinstance(command, Shutdown) and record.owner(command.executor_id) is None:
             continue
         if isinstance(command, CHANGES) and not isinstance(command, SendMessage):
-            yield f"{type(command).__name__} while it is paused"
+            yield f"{type(command).__name__} is sent while the scheduler is paused"
 
 
 @oracle(Invariant.LINKS, Stepped)
 def nothing_changes_without_links(books: Books, fact: Stepped) -> Iterator[str]:
-    """A change is decided only with the record loaded, a subscription and all accounted for; where
-    there is no cluster yet, the master's state must have been read, too.  A certificate, for which
-    an executor waits, is none."""
+    """A change requires the record, a subscription and a finished reconciliation.  A bootstrap also
+    requires the master's state.  Sending a certificate is not a change."""
     if fact.step.save is not None and not fact.step.model.store.loaded:
         yield "the record is written before it was read"
     changes = [x for x in fact.step.commands if isinstance(x, CHANGES) and not _certifies(x)]
@@ -149,19 +150,19 @@ def nothing_changes_without_links(books: Books, fact: Stepped) -> Iterator[str]:
     model, told = fact.step.model, books.to(fact.process)
     kind = type(changes[0]).__name__
     if not model.store.loaded:
-        yield f"{kind} without the record"
+        yield f"{kind} is sent without the record"
     if not told.subscribed:
-        yield f"{kind} without the Mesos master"
+        yield f"{kind} is sent without the Mesos master"
     before = fact.before.record
     # A task of a bootstrap that was given up is known to be a stray.
     strays = before.attempted_generation > 0 and all(isinstance(x, Kill) for x in changes)
     if told.state is None and not (before.members or before.served or strays):
-        yield f"{kind} before the master's state was read"
+        yield f"{kind} is sent before the master's state was read"
     launched = {t.id for x in changes if isinstance(x, Launch) for t in x.tasks}
     recorded = {task.id for member in model.record.members for task in member.tasks}
     missing = recorded - told.heard - told.dead - told.launched - launched
     if missing and not all(isinstance(x, Launch) and _on_own_data(x) for x in changes):
-        yield f"{kind} before anything was heard of {', '.join(sorted(missing))}"
+        yield f"{kind} is sent before the reconciliation of {', '.join(sorted(missing))}"
 
 
 def _certifies(command: Command) -> bool:
@@ -175,31 +176,31 @@ def _on_own_data(launch: Launch) -> bool:
 
 @oracle(Invariant.LINKS, Stepped)
 def nothing_is_asked_at_the_end(_books: Books, fact: Stepped) -> Iterator[str]:
-    """A scheduler that ends asks for nothing else: nobody would see to it."""
+    """A scheduler that exits sends no other command, because it could not follow it up."""
     commands = fact.step.commands
     if any(isinstance(command, Exit) for command in commands) and len(commands) > 1:
-        yield f"it ends, and asks for {', '.join(type(c).__name__ for c in commands)}"
+        yield f"the scheduler sends {', '.join(type(c).__name__ for c in commands)} as it exits"
 
 
 @oracle(Invariant.LINKS, Stepped)
 def only_the_proven_dead_are_dead(books: Books, fact: Stepped) -> Iterator[str]:
-    """A task counts as dead only when somebody said that it ended, and a cluster as lost only when
-    each of its members does."""
+    """A task counts as dead only after a report that it has exited.  A cluster counts as lost only
+    when all its members are dead."""
     model, event = fact.step.model, fact.event
     dead = books.to(fact.process).dead
     if isinstance(event, TaskUpdated):
         task_id = event.status.task_id
         if model.known_dead(task_id) and task_id not in dead:
-            yield f"{task_id} counts as dead, and was said to be {event.status.state.value}"
+            yield f"{task_id} counts as dead, but was reported as {event.status.state.value}"
     for task in (task for member in model.record.members for task in member.tasks):
         if fact.step.save is not None and task.ended and task.id not in dead:
-            yield f"{task.id} is recorded as {task.ended}, and nobody has said so"
+            yield f"{task.id} is recorded as {task.ended}, but that was never reported"
     if model.phase != "lost" or fact.before.phase == "lost":
         return
     for member in model.record.members:
         alive = [task.id for task in member.tasks if task.id not in dead]
         if alive:
-            yield f"{member.name} counts as lost, and nobody has said that {alive[0]} ended"
+            yield f"{member.name} counts as lost, but {alive[0]} was never reported dead"
 
 
 # Oracles on several schedulers of one name: one acts, and what the others may still do.
@@ -221,24 +222,23 @@ ACTS = (
 
 @oracle(Invariant.LINKS, Stepped)
 def only_the_leader_acts(books: Books, fact: Stepped) -> Iterator[str]:
-    """Who was not told that it leads, or that nobody can tell, asks for nothing and writes
-    nothing."""
+    """A scheduler whose election is not confirmed sends no commands and writes nothing."""
     step = fact.step
     if books.to(fact.process).leads:
         return
     for command in step.commands:
         if isinstance(command, ACTS):
-            yield f"{type(command).__name__} of a scheduler that was not told that it leads"
+            yield f"{type(command).__name__} is sent by a scheduler that is not elected"
     if step.save is not None:
-        yield "a scheduler that was not told that it leads writes the record"
+        yield "a scheduler that is not elected writes the record"
 
 
 @oracle(Invariant.FAILED_OVER, Stepped)
 def the_failed_over_stay_away(books: Books, fact: Stepped) -> Iterator[str]:
-    """Who was thrown off the master for another scheduler does not throw that one off."""
+    """A scheduler does not subscribe again after the master has failed over to another one."""
     subscribes = any(isinstance(command, Subscribe) for command in fact.step.commands)
     if subscribes and books.to(fact.process).failed_over:
-        yield "it subscribes again, and the master has said that another one has"
+        yield "the scheduler subscribes again after the master reported a failover"
 
 
 @oracle(Invariant.FENCED, Released)
@@ -246,7 +246,10 @@ def changes_follow_a_write(books: Books, fact: Released) -> Iterator[str]:
     """Between two changes of etcd's list its own record was written: so one that was deposed can
     be late with one at most."""
     if isinstance(fact.command, RECONFIGURES) and books.to(fact.process).asked_since_write:
-        yield f"{type(fact.command).__name__}, and the record was not written since the last one"
+        yield (
+            f"{type(fact.command).__name__} is sent, "
+            "but the record was not written since the last change"
+        )
 
 
 @oracle(Invariant.FENCED, Obeyed)
@@ -260,7 +263,7 @@ def the_deposed_are_not_obeyed(books: Books, fact: Obeyed) -> Iterator[str]:
         for task in command.tasks:
             given_up = any(task.id in told.asked for told in books.told.values())
             if record.holder(task.id) is None and not given_up:
-                yield f"{task.id} is launched and not on the durable record"
+                yield f"{task.id} is launched, but is not in the saved record"
     elif isinstance(command, Kill | Shutdown) and not record.uninstalling:
         named = command.task_id if isinstance(command, Kill) else command.executor_id
         if named in books.ended_by_force | books.failing:
@@ -268,14 +271,17 @@ def the_deposed_are_not_obeyed(books: Books, fact: Obeyed) -> Iterator[str]:
         for member in record.members:
             ids = {i for task in member.tasks for i in (task.id, task.executor_id)}
             if named in ids and member.step is not Step.REMOVING and not member.renewal:
-                yield f"{named} is to end, and {member.name} is {member.step.value} on record"
+                yield (
+                    f"{named} is being stopped, "
+                    f"but the record lists {member.name} as {member.step.value}"
+                )
 
 
 @oracle(Invariant.LIVENESS, Settled)
 def one_leads(_books: Books, fact: Settled) -> Iterator[str]:
-    """At rest, exactly one scheduler takes itself for the one that may act."""
+    """At rest, exactly one scheduler considers itself active."""
     if fact.leaders != 1:
-        yield f"{fact.leaders} schedulers take themselves for the one that may act"
+        yield f"{fact.leaders} schedulers consider themselves active"
 
 
 # Oracles on orders to executors: none goes out without the record that says so.
@@ -302,7 +308,7 @@ RESTORED_IN = {orders.FetchBackup: RestoreStage.FETCHING, orders.Seed: RestoreSt
 
 @oracle(Invariant.INTENT, Released)
 def orders_are_on_record(books: Books, fact: Released) -> Iterator[str]:
-    """No hold and no seed without the record that says so."""
+    """Hold and seed commands are sent only after the record shows them."""
     record = books.record_of(fact.process)
     if not isinstance(fact.command, SendMessage) or record is None:
         return
@@ -316,31 +322,34 @@ def orders_are_on_record(books: Books, fact: Released) -> Iterator[str]:
         return
     reseed, named = record.reseed, type(order).__name__
     if reseed is None or (order.generation, order.epoch) != (reseed.generation, record.epoch):
-        yield f"{named} of generation {order.generation}, which is not on record"
+        yield f"{named} is sent for generation {order.generation}, which is not in the record"
         return
     if reseed.stage not in ORDERED_IN[type(order)]:
-        yield f"{named}, and {reseed.stage.value} is on record"
+        yield f"{named} is sent, but the saved stage is {reseed.stage.value}"
     owner = record.owner(order.task_id)
     alone = isinstance(
         order, orders.Seed | orders.MeasureCopy | orders.FetchBackup | orders.ExtendSnapshot
     )
     if owner is None or (alone and owner.name != reseed.seed):
-        yield f"{named} for {order.task_id}, and {reseed.seed or 'nobody'} is on record as the seed"
+        yield (
+            f"{named} is sent to {order.task_id}, "
+            f"but the saved seed member is {reseed.seed or 'none'}"
+        )
     if isinstance(order, orders.Seed) and order.token != record.token_of(order.generation):
-        yield f"{named} with the token {order.token}, which is not its generation's"
+        yield f"{named} has the token {order.token}, which is wrong for its generation"
 
 
 def _order_to_restore(record: Record, restore: Restore, order: orders.ReseedOrder) -> Iterator[str]:
     named = f"{type(order).__name__} of generation {order.generation}"
     if (order.generation, order.epoch) != (restore.generation, record.epoch):
-        yield f"{named}, which is not on record"
+        yield f"{named} is not in the record"
     if RESTORED_IN.get(type(order)) is not restore.stage:
-        yield f"{named}, and the restore on record is {restore.stage.value}"
+        yield f"{named} is sent, but the saved restore stage is {restore.stage.value}"
     owner, point = record.owner(order.task_id), restore.point
     if owner is None or point is None:
-        yield f"{named} for {order.task_id}, which is not on record"
+        yield f"{named} is sent to {order.task_id}, which is not in the record"
     elif isinstance(order, orders.Seed):
         if order.token != record.token_of(order.generation):
-            yield f"{named} with the token {order.token}, which is not its generation's"
+            yield f"{named} has the token {order.token}, which is wrong for its generation"
         if order.snapshot_sha256 != point.sha256:
-            yield f"{named} from another snapshot than {point.name}"
+            yield f"{named} uses a snapshot other than {point.name}"

@@ -47,10 +47,10 @@ def _reseeded(before: Record | None, after: Record, name: str) -> bool:
 
 @oracle(Invariant.NAMES, Stored)
 def the_removed_stay_out(books: Books, fact: Stored) -> Iterator[str]:
-    """Who has left the record never comes back to it, and nobody else gets the name."""
+    """A member that has left the record never returns, and its name is not reused."""
     for member in fact.record.members:
         if member.name in books.left:
-            yield f"{member.name} had left, and is a member again"
+            yield f"{member.name} was removed, but is a member again"
 
 
 @oracle(Invariant.NAMES, EtcdStarted)
@@ -58,7 +58,7 @@ def data_belongs_to_one_member(books: Books, fact: EtcdStarted) -> Iterator[str]
     """One data directory per member, one member per data directory, one token per generation."""
     directory = books.directory_of.get(fact.member, fact.directory)
     if directory != fact.directory:
-        yield f"{fact.member} starts in {fact.directory}, but its data are in {directory}"
+        yield f"{fact.member} starts in {fact.directory}, but its data is in {directory}"
     member = books.member_of.get(fact.directory, fact.member)
     if member != fact.member:
         yield f"{fact.member} starts on the data of {member}"
@@ -72,7 +72,7 @@ def members_keep_their_data(books: Books, fact: EtcdStarted) -> Iterator[str]:
     """A member that has had data never starts without any in another task: it would have forgotten
     its votes."""
     if fact.member in books.with_data and not fact.again and not fact.cluster_id:
-        yield f"{fact.member} has had data, and starts without any"
+        yield f"{fact.member} had data, but starts without any"
 
 
 @oracle(Invariant.NAMES, EtcdStarted)
@@ -117,7 +117,7 @@ def members_leave_the_list_first(books: Books, fact: Stored) -> Iterator[str]:
         if fact.record.member(member.name) is not None:
             continue
         if told.listing is None or not told.listing_stands:
-            yield f"{member.name} leaves the record, and nobody has read whether it is listed"
+            yield f"{member.name} leaves the record before etcd's member list was read"
         elif told.listing.at(member.peer_url) or told.listing.entry(member.id):
             yield f"{member.name} leaves the record while etcd lists it"
 
@@ -128,14 +128,17 @@ def members_are_few_and_apart(books: Books, fact: Stored) -> Iterator[str]:
     smaller; never two on one agent or on one port."""
     members = fact.record.members
     if len(members) > most_members(fact.record, books.durable):
-        yield f"{len(members)} members are on record, {fact.record.target_size} are wanted"
+        yield (
+            f"the record has {len(members)} members, "
+            f"but the cluster size is {fact.record.target_size}"
+        )
     here = [m for m in members if m.outside is None]
     agents = [m.agent_id for m in here]
     if books.settings.single_instance_per_agent and len(set(agents)) < len(agents):
-        yield f"two members on one agent: {', '.join(sorted(agents))}"
+        yield f"two members are on one agent: {', '.join(sorted(agents))}"
     ports = [(m.agent_id, port) for m in here for port in (m.peer_port, m.client_port)]
     if len(set(ports)) < len(ports):
-        yield "one port of an agent is given twice"
+        yield "one port of an agent is assigned twice"
 
 
 @oracle(Invariant.SIZE, Released)
@@ -157,7 +160,7 @@ def launches_stay_within_the_size(books: Books, fact: Released) -> Iterator[str]
     agents = [books.agent_of[i] for i in may_run - pending]
     agents += [task.agent_id for task in fact.command.tasks]
     if books.settings.single_instance_per_agent and len(set(agents)) < len(agents):
-        yield f"two tasks on one agent: {', '.join(sorted(agents))}"
+        yield f"two tasks are on one agent: {', '.join(sorted(agents))}"
 
 
 @oracle(Invariant.SIZE, EtcdStarted)
@@ -211,7 +214,7 @@ def serving_is_noted(_books: Books, fact: Stepped) -> Iterator[str]:
     if member is None or member.step is Step.REMOVING or not ours:
         return
     if event.health.serving_voter and not fact.step.model.record.served:
-        yield f"{event.member} serves, and the record does not say that the cluster has served"
+        yield f"{event.member} is serving, but the record does not say that the cluster has served"
 
 
 @oracle(Invariant.BOOTSTRAP, EtcdStarted)
@@ -224,7 +227,7 @@ def nothing_grows_beside_written_data(books: Books, fact: EtcdStarted) -> Iterat
     known = known or fact.token in books.generation_of_token
     for key, write in books.acknowledged.items():
         if write.token != fact.token and (fact.founds or not known):
-            yield f"{fact.member} founds {fact.token}, but {write.token} has acknowledged {key}"
+            yield f"{fact.member} bootstraps {fact.token}, but {write.token} has acknowledged {key}"
             return
 
 
@@ -233,7 +236,7 @@ def awaited_clusters_are_not_replaced(books: Books, fact: EtcdStarted) -> Iterat
     """Where the first scheduler was started to adopt a cluster, none is bootstrapped, whatever
     flags its successors have."""
     if books.settings.adopt and fact.founds and fact.member != NAMESAKE:
-        yield f"{fact.member} bootstraps an empty cluster, and an existing one was to be adopted"
+        yield f"{fact.member} bootstraps an empty cluster instead of joining the adopted one"
 
 
 @oracle(Invariant.BOOTSTRAP, Stepped)
@@ -247,18 +250,19 @@ def looks_around_before_a_bootstrap(books: Books, fact: Stepped) -> Iterator[str
     if not launches or state is None or known:
         return
     if state.outstanding_agents:
-        yield f"a bootstrap while {state.outstanding_agents} agents are outstanding"
+        yield f"a bootstrap starts while {state.outstanding_agents} agents are outstanding"
     ours = fact.step.model.record.framework_id
     if ours not in {framework.id for framework in state.frameworks}:
-        yield f"a bootstrap, and the master hides even {ours}"
+        yield f"a bootstrap starts although the master hides the scheduler's own framework {ours}"
     for framework in state.frameworks:
         if framework.tasks and framework.id != ours:
-            yield f"a bootstrap beside the tasks of framework {framework.id}"
+            yield f"a bootstrap starts although framework {framework.id} has tasks"
 
 
 @oracle(Invariant.BOOTSTRAP, Stepped)
 def only_the_hopeless_are_given_up(books: Books, fact: Stepped) -> Iterator[str]:
-    """The members of an attempt leave only if no quorum ever started, or all are dead unserved."""
+    """A bootstrap is abandoned only if no quorum ever started, or all members died before
+    serving."""
     old, new = fact.before.record, fact.step.model.record
     if old is new or not fact.before.store.loaded or not fact.step.model.store.loaded:
         return
@@ -271,13 +275,16 @@ def only_the_hopeless_are_given_up(books: Books, fact: Stepped) -> Iterator[str]
         return  # those of a restore's attempt, or of the lost cluster, which are kept apart
     told = books.to(fact.process)
     if old.served or old.token in told.serving:
-        yield f"{leaving[0].name} is given up, although the cluster has served"
+        yield f"{leaving[0].name} is abandoned, although the cluster has served"
     tasks = [{task.id for task in m.tasks} for m in old.members]
     if not all(ids <= told.dead for ids in tasks):
         started = _started(tasks, told)
         recorded = sum(m.step in (Step.JOINING, Step.VOTER) for m in old.members)
         if max(started, recorded) >= quorum(len(old.members)):
-            yield f"given up although {max(started, recorded)} of {len(tasks)} had started"
+            yield (
+                f"the bootstrap is abandoned although {max(started, recorded)} of "
+                f"{len(tasks)} members had started"
+            )
 
 
 def _started(tasks: list[set[str]], told: Told) -> int:
@@ -289,18 +296,18 @@ def _started(tasks: list[set[str]], told: Told) -> int:
 
 @oracle(Invariant.OUTSIDE, Stored)
 def nothing_is_seeded_beside_outsiders(_books: Books, fact: Stored) -> Iterator[str]:
-    """No seed is recorded while a member outside votes that was not declared dead."""
+    """No seed member is recorded while an external member votes, unless it was declared dead."""
     reseed = fact.record.reseed
     if reseed is None or reseed.stage is not ReseedStage.SEEDING:
         return
     for name in _voting_outside(fact.record):
-        yield f"{reseed.seed} is to be a new cluster, and {name} may serve the old one"
+        yield f"{reseed.seed} is chosen as the seed member, but {name} may serve the old cluster"
 
 
 @oracle(Invariant.OUTSIDE, Released)
 def the_last_outsider_stays(books: Books, fact: Released) -> Iterator[str]:
-    """As long as the operator has not said otherwise, of the move or of this member, the last one
-    outside is not replaced: its clients may know no other address."""
+    """The last external member stays until the operator confirms the move or its removal, because
+    clients may know no other address."""
     record, command = books.record_of(fact.process), fact.command
     if record is None or record.move is None or record.move.stage is not MoveStage.IN:
         return
@@ -310,12 +317,12 @@ def the_last_outsider_stays(books: Books, fact: Released) -> Iterator[str]:
         return
     member = record.member(command.member)
     if member is None or member.leaving != BY_OPERATOR:
-        yield f"{command.member}, the last one outside, is removed unasked"
+        yield f"{command.member}, the last external member, is removed without confirmation"
 
 
 @oracle(Invariant.OUTSIDE, Stored)
 def outsiders_are_exchanged_one_by_one(books: Books, fact: Stored) -> Iterator[str]:
-    """Nobody is added while more members vote than are wanted: those outside leave first."""
+    """No member is added while there are too many voters: external members leave first."""
     record, before = fact.record, books.durable
     if before is None or not _voting_outside(record):
         return
@@ -323,7 +330,10 @@ def outsiders_are_exchanged_one_by_one(books: Books, fact: Stored) -> Iterator[s
     for member in record.members:
         new = member.step is Step.ADDING and before.member(member.name) is None
         if new and voters > record.target_size:
-            yield f"{member.name} is added beside {voters} voters, {record.target_size} are wanted"
+            yield (
+                f"{member.name} is added to {voters} voters, "
+                f"but the cluster size is {record.target_size}"
+            )
 
 
 def _voting_outside(record: Record) -> list[str]:
@@ -352,9 +362,9 @@ def healthy_is_seen(books: Books, fact: Stepped) -> Iterator[str]:
     told, size = books.to(fact.process), model.record.target_size
     agreeing = _agreeing(model, told, books, fact.now)
     if agreeing < size:
-        yield f"called healthy, and {agreeing} of {size} members were seen serving together"
+        yield f"reported healthy, but {agreeing} of {size} members were seen serving together"
     if not _progressing(told, books, fact.now):
-        yield "called healthy, and no quorum was seen committing"
+        yield "reported healthy, but no quorum was seen committing"
 
 
 @oracle(Invariant.HEALTHY, Stepped)
@@ -369,9 +379,9 @@ def serving_is_seen(books: Books, fact: Stepped) -> Iterator[str]:
     voters = sum(m.role is Role.VOTER and m.step is not Step.ADDING for m in model.record.members)
     agreeing = _agreeing(model, told, books, fact.now)
     if not has_quorum(agreeing, voters):
-        yield f"said to serve ({line}), and {agreeing} of {voters} were seen doing so"
+        yield f"reported as serving ({line}), but {agreeing} of {voters} voters were seen serving"
     if not _progressing(told, books, fact.now):
-        yield f"said to serve ({line}), and no quorum was seen committing"
+        yield f"reported as serving ({line}), but no quorum was seen committing"
 
 
 @oracle(Invariant.WHY, Stepped)
@@ -384,7 +394,7 @@ def it_says_why(books: Books, fact: Stepped) -> Iterator[str]:
         yield f"why() says {sentence!r}"
     json.dumps(report.stats(fact.step.model, fact.now))
     if not report.health(fact.step.model, fact.now)[1]:
-        yield "/healthz says nothing"
+        yield "/healthz returns an empty message"
 
 
 def _sampled(books: Books, fact: Stepped, name: str) -> bool:

@@ -31,26 +31,29 @@ KINDS: dict[type[Reconfigures], ChangeKind] = {
 
 @oracle(Invariant.ONE_CHANGE, Released)
 def one_change_is_under_way(books: Books, fact: Released) -> Iterator[str]:
-    """No change is asked for while the outcome of another one is awaited."""
+    """No membership change is requested while another one is in progress."""
     told = books.to(fact.process)
     if isinstance(fact.command, RECONFIGURES) and told.changing is not None:
-        yield f"{_named(fact.command)}, while {_named(told.changing)} is under way"
+        yield (
+            f"{_named(fact.command)} while an earlier change is in progress "
+            f"({_named(told.changing)})"
+        )
 
 
 @oracle(Invariant.ONE_CHANGE, Released)
 def changes_follow_a_reading(books: Books, fact: Released) -> Iterator[str]:
-    """A change is asked for only by who has read the list since the last change ended; and never
-    what that list says is done."""
+    """A scheduler reads the member list between two changes, and never requests a change that the
+    list already shows."""
     command, told = fact.command, books.to(fact.process)
     if not isinstance(command, RECONFIGURES) or told.changing is not None:
         return
     if told.listing is None or not told.listing_stands:
-        yield f"{_named(command)}, and the list was not read since the last change"
+        yield f"{_named(command)}, but the member list was not read since the last change"
     elif isinstance(command, AddLearner):
         if told.listing.at(command.peer_url) is not None:
-            yield f"{_named(command)}, and {command.peer_url} is listed already"
+            yield f"{_named(command)}, but {command.peer_url} is already listed"
     elif told.listing.entry(command.id) is None:
-        yield f"{_named(command)}, and the list has no {command.id}"
+        yield f"{_named(command)}, but {command.id} is not in the member list"
 
 
 @oracle(Invariant.ONE_CHANGE, Stored)
@@ -87,11 +90,11 @@ def learners_have_caught_up(books: Books, fact: Released | MembersChanged) -> It
     asks can't know of what was committed since the voters last answered."""
     if isinstance(fact, MembersChanged):
         if fact.kind == "promote" and not fact.by_hand and fact.member not in books.caught_up:
-            yield f"{fact.member} votes and has not caught up"
+            yield f"{fact.member} is a voter, but has not caught up"
     elif isinstance(fact.command, PromoteLearner):
         learner, told = fact.command.id, books.to(fact.process)
         if learner not in books.caught_up and not told.saw_catch_up(learner):
-            yield f"{_named(fact.command)}, which has not caught up"
+            yield f"{_named(fact.command)}, but the learner has not caught up"
 
 
 @oracle(Invariant.LEARNERS, Released)
@@ -108,7 +111,7 @@ def the_dead_leave_first(books: Books, fact: Released) -> Iterator[str]:
         if member.role is Role.VOTER and ids and ids <= told.proven:
             entry = told.listing.at(member.peer_url)
             if entry is not None and not entry.learner:
-                yield f"{_named(command)}, while {member.name}, which is dead, still is a voter"
+                yield f"{_named(command)} while the dead member {member.name} is still a voter"
 
 
 @oracle(Invariant.LEARNERS, Released)
@@ -126,7 +129,10 @@ def removals_leave_a_quorum(books: Books, fact: Released) -> Iterator[str]:
     well = [one for one in rest if one in serving]
     # One that never started can go as long as etcd allows it: it is no healthy voter's place.
     if entry.name and not has_quorum(len(well), len(rest)):
-        yield f"{_named(command)}, and {len(well)} of the {len(rest)} that remain were seen serving"
+        yield (
+            f"{_named(command)}, "
+            f"but only {len(well)} of the {len(rest)} remaining voters were seen serving"
+        )
 
 
 @oracle(Invariant.LEARNERS, Released)
@@ -143,9 +149,9 @@ def learners_start_when_listed(books: Books, fact: Released) -> Iterator[str]:
         if MemberSpec.from_json(task.data).data_from:
             continue  # it joined long ago, and goes on from its data
         if told.listing is None or not told.listing_stands:
-            yield f"{task.id} is launched, and nobody has read whether {member.name} is listed"
+            yield f"{task.id} is launched before the member list was checked for {member.name}"
         elif told.listing.at(member.peer_url) is None:
-            yield f"{task.id} is launched, and {member.name} is not listed"
+            yield f"{task.id} is launched, but {member.name} is not listed"
 
 
 @oracle(Invariant.SIZE, MembersChanged)
@@ -153,7 +159,10 @@ def the_list_stays_within_the_size(books: Books, fact: MembersChanged) -> Iterat
     """No addition that a scheduler asked for makes etcd's list longer than the cluster's size."""
     size = max(books.most_members, books.settings.cluster_size)
     if fact.kind == "add" and not fact.by_hand and fact.listed > size:
-        yield f"{fact.listed} members are listed with {fact.member}, {size} are wanted"
+        yield (
+            f"etcd lists {fact.listed} members including {fact.member}, "
+            f"but the cluster size is {size}"
+        )
 
 
 @oracle(Invariant.INTENT, Released)
@@ -164,16 +173,16 @@ def changes_are_on_record(books: Books, fact: Released) -> Iterator[str]:
         return
     change = record.change
     if change is None:
-        yield f"{_named(command)}, and no change is on record"
+        yield f"{_named(command)}, but the record has no change"
         return
     if (change.kind, change.member) != (KINDS[type(command)], command.member):
-        yield f"{_named(command)}, and {change.kind.value} of {change.member} is on record"
+        yield f"{_named(command)}, but the saved change is {change.kind.value} {change.member}"
     elif isinstance(command, AddLearner):
         member = record.member(command.member)
         if member is None or member.peer_url != command.peer_url:
-            yield f"{_named(command)} at another address than recorded"
+            yield f"{_named(command)} with an address that differs from the record"
     elif change.id != command.id:
-        yield f"{_named(command)}, and {change.id or 'no id'} is on record"
+        yield f"{_named(command)}, but the record has {change.id or 'no id'}"
 
 
 @oracle(Invariant.REPLACED, Released)
@@ -190,7 +199,7 @@ def only_the_failed_are_removed(books: Books, fact: Released) -> Iterator[str]:
         return
     member = record.member(command.member) if record is not None else None
     if member is None:
-        yield f"{_named(command)}, which somebody else runs"
+        yield f"{_named(command)}, but does not manage that member"
         return
     ids = {task.id for task in member.tasks}
     dead = bool(ids) and ids <= told.proven  # one outside has none
@@ -200,13 +209,13 @@ def only_the_failed_are_removed(books: Books, fact: Released) -> Iterator[str]:
     limit = books.settings.probe_patience if over else books.settings.member_timeout
     seen = told.together.get(member.name)
     if seen is not None and told.now - seen < limit - 0.001:
-        yield f"{_named(command)}, and it served {told.now - seen:.1f} s ago"
+        yield f"{_named(command)}, but the member served {told.now - seen:.1f} s ago"
 
 
 @oracle(Invariant.SERVING, Released)
 def the_serving_stay(books: Books, fact: Released) -> Iterator[str]:
-    """Who answered the last probe as one of a quorum is not removed, whatever Mesos says of it,
-    unless its data is called corrupt, its end was seen, or others serve in its place."""
+    """A member that answered its last probe as part of a quorum is not removed, whatever Mesos
+    reports, unless it is corrupt, has exited or has been replaced."""
     command, told = fact.command, books.to(fact.process)
     record = books.record_of(fact.process)
     if record is None or not isinstance(command, RemoveMember):
@@ -219,7 +228,7 @@ def the_serving_stay(books: Books, fact: Released) -> Iterator[str]:
         return
     limit = FRESH_INTERVALS * books.settings.probe_interval
     if told.now - told.together.get(member.name, -limit) < limit:
-        yield f"{_named(command)}, and it serves"
+        yield f"{_named(command)}, but the member is serving"
 
 
 def _corrupt(books: Books, fact: Released, member: Member) -> bool:
@@ -243,7 +252,7 @@ def _not_needed(books: Books, fact: Released) -> bool:
 
 def _named(command: Reconfigures) -> str:
     named = command.member or (command.id if isinstance(command, RemoveMember) else "")
-    return f"{KINDS[type(command)].value} of {named} is asked for"
+    return f"the scheduler asks to {KINDS[type(command)].value} {named}"
 
 
 # Oracles on what operators do to a cluster that serves: agents that are drained, machines that go
@@ -259,12 +268,13 @@ CHANGING = ("healthy", "degraded", "reconfiguring")
 def the_drained_serve_on(books: Books, fact: EndedByKill) -> Iterator[str]:
     """No executor ends its task for a KILL that no scheduler has asked for."""
     if not any(fact.executor in told.asked for told in books.told.values()):
-        yield f"{fact.executor} ends, and no scheduler has asked for it"
+        yield f"{fact.executor} exits, but no scheduler has requested that"
 
 
 @oracle(Invariant.DRAINED, Stepped)
 def drains_are_heard(_books: Books, fact: Stepped) -> Iterator[str]:
-    """A member whose executor says that it is drained is to leave, unless its task ends anyway."""
+    """A member whose executor reports a drain is marked to leave, unless its task is already
+    stopping."""
     event, model = fact.event, fact.step.model
     if not isinstance(event, TaskUpdated) or event.status.over:
         return
@@ -273,7 +283,7 @@ def drains_are_heard(_books: Books, fact: Stepped) -> Iterator[str]:
     if member is None or DRAINING not in json.loads(b64decode(event.status.data or "e30=")):
         return
     if not member.leaving and task_id not in fact.before.kills and not model.known_dead(task_id):
-        yield f"{task_id} is drained, and {member.name} is to stay"
+        yield f"{task_id} is drained, but {member.name} is not marked for replacement"
 
 
 @oracle(Invariant.MAINTENANCE, Stepped)
@@ -286,13 +296,13 @@ def machines_are_left_in_time(books: Books, fact: Stepped) -> Iterator[str]:
     for member in (one for one in model.record.members if one.outside is None):
         named = any(machine.is_of(member.hostname, member.host) for machine in machines)
         if named and not member.leaving:
-            yield f"{member.name} is to stay on {member.hostname}, which goes down"
+            yield f"{member.name} stays on {member.hostname}, which is scheduled for maintenance"
 
 
 @oracle(Invariant.UNDONE, Released)
 def the_way_back_leads_back(books: Books, fact: Released) -> Iterator[str]:
-    """Whoever is launched while a rollout is undone gets what members had before; and after it has
-    stopped nobody gets what it brought."""
+    """While a rollout is being undone, members are launched with their previous settings.  After it
+    has stopped, no member gets its settings."""
     record = books.record_of(fact.process)
     if not isinstance(fact.command, Launch) or record is None or record.rollout is None:
         return
@@ -302,9 +312,9 @@ def the_way_back_leads_back(books: Books, fact: Released) -> Iterator[str]:
         if member is None or not _differs(member, rollout.former):
             continue
         if rollout.undone and not rollout.stopped:
-            yield f"{task.id} is launched with other resources than members had before"
+            yield f"{task.id} is not launched with the resources from before the rollout"
         if rollout.stopped and _words(member) == sorted(rollout.goal.split()):
-            yield f"{task.id} is launched with what was given up"
+            yield f"{task.id} is launched with the settings of the abandoned rollout"
 
 
 @oracle(Invariant.UNDONE, Stored)
@@ -315,7 +325,7 @@ def the_way_back_has_an_end(books: Books, fact: Stored) -> Iterator[str]:
         return
     for member in fact.record.members:
         if member.role is Role.VOTER and _differs(member, rollout.former):
-            yield f"the rollout counts as undone, and {member.name} has what it brought"
+            yield f"the rollout counts as undone, but {member.name} still has its settings"
 
 
 def _undone(record: Record | None) -> bool:

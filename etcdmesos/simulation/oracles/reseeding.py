@@ -46,7 +46,7 @@ def the_connected_reseed(books: Books, fact: Stepped) -> Iterator[str]:
     if reseed is None or fact.step.save is None or not fact.before.store.loaded:
         return
     if _goes_on(fact.before.record.reseed, reseed) and not (told.subscribed and told.leads):
-        yield f"{reseed.stage.value} by a scheduler that is not connected"
+        yield f"a reseed is {reseed.stage.value} while the scheduler is not connected"
 
 
 @oracle(Invariant.RESEED, Stored)
@@ -61,20 +61,26 @@ def reseeds_only_when_quorum_is_gone(books: Books, fact: Stored) -> Iterator[str
         return  # see `the_living_are_set_back_when_asked`
     dead = dead_members(told, record)
     for name in _leaders_named(told, books, record):
-        yield f"{reseed.stage.value}, and {name} said lately that there is a leader"
+        yield f"a reseed is {reseed.stage.value}, but {name} recently reported a leader"
     none_left = no_quorum(record, dead)
     for name in sorted(told.refuse - dead) if not none_left else ():
-        yield f"{reseed.stage.value}, and {name} lives and refused to say whether there is a leader"
+        yield (
+            f"a reseed is {reseed.stage.value}, "
+            f"but {name} is running and refused to say whether there is a leader"
+        )
     age = None if told.progress_at is None else told.now - told.progress_at
     # Where members are probed less often than that, the time-out was watched all the same.
     lately = min(books.settings.probe_interval, books.settings.reseed_timeout)
     if not none_left and age is not None and age < lately:
-        yield f"{reseed.stage.value}, and a proposal was committed {age:.1f} s ago"
+        yield f"a reseed is {reseed.stage.value}, but a proposal was committed {age:.1f} s ago"
     well = {m.name for m in record.members if any(task.id in told.well for task in m.tasks)}
     begins = before is None or before.stage is ReseedStage.RELEASING
     for names in configurations(record) if begins and not none_left else ():
         if has_quorum(len(names & well), len(names)):
-            yield f"begun, and Mesos and executors say that {', '.join(sorted(well))} are well"
+            yield (
+                "a reseed starts, "
+                f"but Mesos and the executors report {', '.join(sorted(well))} as healthy"
+            )
     if begins and not reseed.by_operator:
         yield from _too_early(books, told, none_left=none_left)
 
@@ -82,9 +88,12 @@ def reseeds_only_when_quorum_is_gone(books: Books, fact: Stored) -> Iterator[str
 def _too_early(books: Books, told: Told, *, none_left: bool) -> Iterator[str]:
     settings, watched = books.settings, told.now - told.signs_until
     if not settings.auto_reseed:
-        yield "begun unasked, with -auto-reseed=false"
+        yield "a reseed starts automatically with -auto-reseed=false"
     elif not none_left and watched < settings.reseed_timeout - 0.001:
-        yield f"begun after {watched:.1f} s of {settings.reseed_timeout:g} s that were watched"
+        yield (
+            f"a reseed starts after {watched:.1f} s of observation instead of "
+            f"{settings.reseed_timeout:g} s"
+        )
 
 
 @oracle(Invariant.RESEED, Stored)
@@ -110,7 +119,7 @@ def reseeds_wait_for_data(books: Books, fact: Stored) -> Iterator[str]:
             and not member.data_gone
             and waited < books.settings.reseed_timeout - 0.001
         ):
-            yield f"begun at once, and {member.name} ended, whose data is in {directory}"
+            yield f"a reseed starts without waiting for {member.name}, whose data is in {directory}"
 
 
 @oracle(Invariant.RESEED, Stored)
@@ -123,21 +132,26 @@ def others_are_dead_or_held(books: Books, fact: Stored) -> Iterator[str]:
     if reseed is None or not _seeds_now(before, reseed):
         return
     if before is not None and before.generation != reseed.generation:
-        yield f"a seed in generation {reseed.generation} without a hold in it"
+        yield f"generation {reseed.generation} has a seed member, but no hold came first"
     held = _held(told, record, reseed)
     safe = no_quorum(record, dead_members(told, record) | held)
     if reseed.proven and not safe:
-        yield f"{reseed.seed} is to be the seed, called proven, and a quorum of others may serve"
+        yield (
+            f"the reseed from {reseed.seed} is marked as proven, but the old quorum may still serve"
+        )
     if safe:
         return
     policy = books.settings.reseed_policy is ReseedPolicy.TIMEOUT and books.settings.auto_reseed
     if not policy and not reseed.by_operator:
-        yield f"{reseed.seed} is to be the seed, and a quorum of others may serve"
+        yield f"{reseed.seed} is chosen as the seed member, but the old quorum may still serve"
     for member in record.members:
         ids = {task.id for task in member.tasks}
         known = ids <= told.dead or member.name in held or not ids
         if member.role is Role.VOTER and not known and not ids & told.away.keys():
-            yield f"{reseed.seed} is to be the seed while Mesos vouches for {member.name}"
+            yield (
+                f"{reseed.seed} is chosen as the seed member, "
+                f"but Mesos has not declared {member.name} lost"
+            )
 
 
 @oracle(Invariant.RESEED, Committed)
@@ -148,7 +162,10 @@ def the_proven_serve_alone(books: Books, fact: Committed) -> Iterator[str]:
     for ended, flip in books.flips.items():
         replaced = ended <= generation < flip.generation
         if replaced and flip.seed.proven and not fact.by_hand:
-            yield f"{fact.token} commits beside generation {flip.generation}, called proven safe"
+            yield (
+                f"{fact.token} still commits, "
+                f"although generation {flip.generation} was marked as proven safe"
+            )
             return
 
 
@@ -163,14 +180,17 @@ def reseeds_are_told(books: Books, fact: Stored) -> Iterator[str]:
         return  # see `setting_back_is_told`
     reseed, told = before.reseed, after.reseeds[-1] if after.reseeds else None
     if told is None or told.generation != after.generation:
-        yield f"generation {after.generation} is in force, and nothing tells of the reseed"
+        yield f"generation {after.generation} is current, but the reseed is not reported"
         return
     if told.proven != reseed.proven:
-        yield f"told as {'proven' if told.proven else 'unproven'}, and it was not"
+        yield f"the reseed is wrongly reported as {'proven' if told.proven else 'unproven'}"
     if told.member != reseed.seed or reseed.chosen is None:
-        yield f"told to be from {told.member}, and {reseed.seed} was the seed"
+        yield f"the reported seed member is {told.member}, but it was {reseed.seed}"
     elif told.revision != reseed.chosen.revision or told.highest_revision < told.revision:
-        yield f"told to be at revision {told.revision}, and it is {reseed.chosen.revision}"
+        yield (
+            f"the reported revision is {told.revision}, "
+            f"but the seed member had {reseed.chosen.revision}"
+        )
 
 
 # 8: hold, seed, verify
@@ -201,14 +221,14 @@ def the_best_is_the_seed(books: Books, fact: Stored) -> Iterator[str]:
     best = max(reports, key=lambda name: _committed(reports[name]))
     if _committed(reports[best]) > _committed(reports[reseed.seed]):
         have = _committed(reports[best]), _committed(reports[reseed.seed])
-        yield f"{reseed.seed} has {have[1]} and is to be the seed; {best} has {have[0]}"
+        yield f"the seed member {reseed.seed} has commit index {have[1]}, but {best} has {have[0]}"
 
 
 @oracle(Invariant.SEED, EtcdStarted)
 def the_held_stay_down(_books: Books, fact: EtcdStarted) -> Iterator[str]:
     """No etcd is started on the data of a member that is held."""
     if fact.held:
-        yield f"{fact.executor} starts an etcd, and its member is held"
+        yield f"{fact.executor} starts etcd while its member is held"
 
 
 @oracle(Invariant.SEED, EtcdStarted)
@@ -241,12 +261,15 @@ def seeds_are_new_clusters(books: Books, fact: EtcdStarted) -> Iterator[str]:
         return  # see `restored_clusters_are_new`
     reseed = books.seeds.get(fact.generation)
     if reseed is None or reseed.seed != fact.member:
-        yield f"{fact.member} starts as a seed, and {reseed.seed if reseed else 'nobody'} is one"
+        yield (
+            f"{fact.member} starts as a seed, "
+            f"but the saved seed member is {reseed.seed if reseed else 'none'}"
+        )
         return
     if fact.cluster_id in ("", record.cluster_id):
         yield f"{fact.member} starts as a seed on data of cluster {fact.cluster_id or 'none'}"
     if fact.voters != 1:
-        yield f"{fact.member} starts as a seed, and its data list {fact.voters} voters"
+        yield f"{fact.member} starts as a seed, but its data lists {fact.voters} voters"
     for executor, one in books.running.items():
         other = one.generation > record.generation and executor != fact.executor
         if other and reseed.proven:
@@ -276,18 +299,18 @@ def announced_when_verified(books: Books, fact: Stored) -> Iterator[str]:
     name = before.reseed.seed if before.reseed is not None else restored
     word, listing = told.words.get(name), told.listing
     if [member.name for member in after.members] != [name]:
-        yield f"the new cluster is recorded with others than {name}"
+        yield f"the new cluster is recorded with members other than {name}"
     if word is None or word.health.cluster_id in ("", before.cluster_id):
-        yield f"{name} is announced, and has not answered as another cluster"
+        yield f"{name} is announced, but has not reported a new cluster ID"
         return
     if word.health.leader != word.health.member_id:
-        yield f"{name} is announced, and does not lead itself"
+        yield f"{name} is announced, but is not the leader"
     if listing is None or listing.cluster_id != word.health.cluster_id:
-        yield f"{name} is announced, and nobody has read whom it lists"
+        yield f"{name} is announced before its member list was read"
     elif [entry.id for entry in listing.members] != [word.health.member_id]:
-        yield f"{name} is announced, and lists others"
+        yield f"{name} is announced, but lists other members"
     if told.progress_of != name or told.progress_at is None or told.progress_at < told.seeding_at:
-        yield f"{name} is announced, and was not seen to commit"
+        yield f"{name} is announced, but was not seen to commit"
 
 
 @oracle(Invariant.SEED, Stored)
@@ -298,16 +321,19 @@ def attempts_have_their_own_generations(books: Books, fact: Stored) -> Iterator[
     if before is None or reseed is None:
         return
     if reseed.generation <= before.generation:
-        yield f"an attempt in generation {reseed.generation}; {before.generation} is in force"
+        yield f"an attempt uses generation {reseed.generation}, but {before.generation} is current"
     held = before.reseed is not None and before.reseed.stage is not ReseedStage.RELEASING
     again = before.reseed is not None and before.reseed.generation == reseed.generation
     if reseed.stage is ReseedStage.RELEASING and held and again:
-        yield f"a release in generation {reseed.generation}, as the holds before it"
+        yield f"a release reuses generation {reseed.generation} of the holds before it"
     known = books.seeds.get(reseed.generation)
     if known is not None and reseed.seed not in ("", known.seed):
         yield f"{known.seed} and {reseed.seed} are both seeds of generation {reseed.generation}"
     if known is not None and reseed.stage is not ReseedStage.SEEDING:
-        yield f"{reseed.stage.value} in generation {reseed.generation}, which had its seed"
+        yield (
+            f"a reseed is {reseed.stage.value} in generation {reseed.generation}, "
+            "which already had a seed member"
+        )
 
 
 @oracle(Invariant.SEED, DataMoved, DataRemoved, Settled)
@@ -323,11 +349,11 @@ def what_is_set_aside_is_kept(
     if isinstance(fact, Settled):
         for path, content in books.aside.items():
             if fact.data.get(path) != content and "/failed-" not in path:
-                yield f"{path} {'is another' if path in fact.data else 'is gone'}"
+                yield f"{path} {'has changed' if path in fact.data else 'is gone'}"
         return
     kept = books.aside.get(f"{fact.host}:{fact.source}")
     if kept is not None and kept != fact.content:
-        yield f"{fact.source} is not what was set aside"
+        yield f"{fact.source} differs from the data that was set aside"
 
 
 # What was told, made of it independently of the planner

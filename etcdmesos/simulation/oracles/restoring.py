@@ -44,63 +44,66 @@ def only_the_lost_are_restored(books: Books, fact: Stepped | Stored) -> Iterator
     if isinstance(fact, Stepped):
         before = fact.before.record
         if _begins(before, record) and not (told.subscribed and told.leads):
-            yield "a restore is begun by a scheduler that is not connected"
+            yield "a restore starts while the scheduler is not connected"
     if not _begins(before, record):
         return
     kept = {m.name for m in record.lost_members if all(task.ended for task in m.tasks)}
     for member in before.members if before is not None else ():
         if not {task.id for task in member.tasks} <= told.dead:
-            yield f"a restore is begun, and nobody has said that {member.name} is dead"
+            yield f"a restore starts, but {member.name} was never reported dead"
         if any(task.executor_id in books.running for task in member.tasks):
-            yield f"a restore is begun, and {member.name} runs"
+            yield f"a restore starts while {member.name} is running"
         if member.name not in kept:
-            yield f"a restore is begun, and the end of {member.name} is forgotten"
+            yield f"a restore starts, but the record omits that {member.name} has exited"
 
 
 @oracle(Invariant.RESTORE, Stored)
 def restores_are_wanted(books: Books, fact: Stored) -> Iterator[str]:
-    """Without the operator's word only what the flags say: once a new cluster from what they name;
-    one that was lost when the policy is auto, not soon after the last time, nor where it failed."""
+    """Without a request, only the flags allow a restore: once for a new cluster, or for a lost
+    cluster with the policy auto.  The latter never follows a recent or failed restore."""
     before, restore = books.durable, fact.record.restore
     if restore is None or not _begins(before, fact.record):
         return
     settings = books.settings.restore
     if restore.by_operator:
         if fact.process not in books.restores.asked:
-            yield "a restore is begun on the operator's word, and he gave none"
+            yield "a manual restore starts, but the operator did not request it"
         return
     if before is not None and before.restore is not None:
-        yield f"a restore is begun again, and it had been given up: {before.restore.failure}"
+        yield f"an abandoned restore starts again: {before.restore.failure}"
     if before is None or not before.served:
         if settings.source != restore.source or fact.record.restores:
-            yield f"a new cluster is restored from {restore.source}, which nobody wanted"
+            yield f"a new cluster is restored from {restore.source}, which was not requested"
         return
     if not settings.automatic:
-        yield "a lost cluster is restored unasked"
+        yield "a lost cluster is restored without a request"
     since = restore.began - before.restores[-1].at if before.restores else settings.not_again
     if since < settings.not_again - AS_SOON:
-        yield f"a lost cluster is restored unasked {since:.0f} s after the last time"
+        yield f"a lost cluster is restored automatically {since:.0f} s after the last restore"
 
 
 @oracle(Invariant.RESTORE, Stored)
 def only_what_was_read_back_is_restored(books: Books, fact: Stored) -> Iterator[str]:
-    """What is chosen counts, and this scheduler was told that all of it was read and is sound."""
+    """The chosen backup is verified, and this scheduler has read all of it back intact."""
     point, restore = _chosen_now(books.durable, fact.record), fact.record.restore
     if point is None or restore is None:
         return
     made = books.restores.counting.get(point.name)
     if made is None:
-        yield f"{point.name} is to be restored, and does not count"
+        yield f"{point.name} is chosen for a restore, but is not a verified backup"
     elif point.moment is not None:
         built = books.log.built.get(point.sha256)
         if built is None or built.revision != point.revision:
-            yield f"{point.name} is to be restored at {point.moment}, and no such snapshot was made"
+            yield (
+                f"{point.name} is chosen for a restore to {point.moment}, "
+                "but no such snapshot was made"
+            )
     elif (made.sha256, made.size) != (point.sha256, point.size) or not _has(books, made, point):
-        yield f"{point.name} is to be restored as something that it is not"
+        yield f"{point.name} is chosen for a restore, but its saved details are wrong"
     if point.sha256 not in books.restores.checked.get(fact.process, ()):
-        yield f"{point.name} is to be restored, and was not read back"
+        yield f"{point.name} is chosen for a restore, but was not read back"
     if restore.source.name not in ("", point.name):
-        yield f"{point.name} is to be restored, and {restore.source.name} was named"
+        yield f"{point.name} is chosen for a restore, but {restore.source.name} was requested"
 
 
 def _has(books: Books, made: Manifest, point: Point) -> bool:
@@ -122,7 +125,7 @@ def older_ones_are_allowed(books: Books, fact: Stored) -> Iterator[str]:
         return
     ours = origin_of(record.framework_id) if record.served else ""
     if ours not in ("", origin_in(point.name)):
-        yield f"{point.name} is to be restored, which is another framework's"
+        yield f"{point.name} is chosen for a restore, but is another framework's backup"
     newer = [
         one.name
         for name, one in books.restores.counting.items()
@@ -130,15 +133,15 @@ def older_ones_are_allowed(books: Books, fact: Stored) -> Iterator[str]:
         if not one.survivor or one.revision > point.revision
     ]
     if newer:
-        yield f"{point.name} is to be restored, and {max(newer)} is newer"
+        yield f"{point.name} is chosen for a restore, but {max(newer)} is newer"
     if restore.refused and not restore.older:
-        yield f"{point.name} is to be restored in the place of {max(restore.refused)}"
+        yield f"{point.name} is chosen for a restore instead of {max(restore.refused)}"
 
 
 @oracle(Invariant.RESTORE, Stored)
 def the_living_are_set_back_when_asked(books: Books, fact: Stored) -> Iterator[str]:
-    """A living cluster is stopped for a backup only on the operator's word to this scheduler, once
-    that backup was read back, and another one counts with all that was acknowledged before."""
+    """A restore stops a running cluster only after a request to this scheduler.  The backup must
+    have been read back, and a verified undo backup must have all earlier acknowledged writes."""
     before, reseed = books.durable, fact.record.reseed
     if reseed is None or reseed.point is None or before is None:
         return
@@ -147,18 +150,21 @@ def the_living_are_set_back_when_asked(books: Books, fact: Stored) -> Iterator[s
     if before.reseed is not None and before.reseed.point == reseed.point:
         return
     if fact.process not in books.restores.asked_over_living:
-        yield f"the cluster is set back to {reseed.point.name}, and nobody ordered that"
+        yield f"the cluster is rolled back to {reseed.point.name} without a request"
         return
     if reseed.point.sha256 not in books.restores.checked.get(fact.process, ()):
-        yield f"the cluster is set back to {reseed.point.name}, which was not read back"
+        yield f"the cluster is rolled back to {reseed.point.name}, which was not read back"
     saved, newest = (
         books.restores.counting.get(reseed.before),
         books.restores.asked_over_living[fact.process],
     )
     if saved is None or saved.cluster_id != before.cluster_id:
-        yield f"the cluster is set back, and {reseed.before or 'no backup'} does not lead back"
+        yield f"the cluster is rolled back without a valid undo backup ({reseed.before or 'none'})"
     elif saved.revision < newest:
-        yield f"the cluster is set back from {newest}, and {saved.name} has {saved.revision}"
+        yield (
+            f"the cluster is rolled back from revision {newest}, "
+            f"but the undo backup {saved.name} has {saved.revision}"
+        )
 
 
 def _lost_quorum(record: Record) -> bool:
@@ -182,9 +188,9 @@ def nothing_begins_empty(books: Books, fact: Released) -> Iterator[str]:
     restore = record.restore
     if restore is None:
         if not record.served and books.settings.restore.source is not None:
-            yield f"{named} is launched empty, and the cluster is to begin from a backup"
+            yield f"{named} is launched empty, but the cluster must start from a backup"
     elif restore.stage is not RestoreStage.FETCHING or len(fact.command.tasks) != 1:
-        yield f"{named} is launched, and the restore on record is {restore.stage.value}"
+        yield f"{named} is launched, but the saved restore stage is {restore.stage.value}"
 
 
 @oracle(Invariant.RESTORE, Stored)
@@ -195,15 +201,15 @@ def attempts_to_restore_are_new(books: Books, fact: Stored) -> Iterator[str]:
         return
     names = [member.name for member in record.members]
     if len(names) != 1:
-        yield f"{restore.stage.value} with {len(names)} members"
+        yield f"a restore is {restore.stage.value} with {len(names)} members"
         return
     if restore.generation <= record.generation:
-        yield f"an attempt in generation {restore.generation}; {record.generation} is in force"
+        yield f"an attempt uses generation {restore.generation}, but {record.generation} is current"
     known = books.restores.attempts.get(restore.generation)
     if known is not None and known.member != names[0]:
-        yield f"{known.member} and {names[0]} are both of generation {restore.generation}"
+        yield f"{known.member} and {names[0]} both belong to generation {restore.generation}"
     if known is None and any(one >= restore.generation for one in books.restores.attempts):
-        yield f"generation {restore.generation} is not above all before"
+        yield f"generation {restore.generation} is not higher than all earlier ones"
 
 
 @oracle(Invariant.RESTORE, DataRestored)
@@ -214,19 +220,22 @@ def restores_are_on_record(books: Books, fact: DataRestored) -> Iterator[str]:
     if attempt is None:
         seed = books.seeds.get(fact.generation)
         if seed is None:
-            yield f"a snapshot is restored in generation {fact.generation}, which is not on record"
+            yield (
+                f"a snapshot is restored in generation {fact.generation}, "
+                "which is not in the record"
+            )
         elif seed.point is not None and seed.point.sha256 != fact.sha256:
-            yield f"another snapshot is restored than {seed.point.name}"
+            yield f"the restored snapshot is not {seed.point.name}"
         return
     restore = attempt.restore
     if restore.point is None or fact.sha256 != restore.point.sha256:
-        yield "another snapshot is restored than the one on record"
+        yield "the restored snapshot is not the one in the record"
     built, counting = books.log.built.get(fact.sha256), books.restores.counting
     moved = built is not None and built.backup in counting
     if not moved and not any(fact.sha256 == one.sha256 for one in counting.values()):
-        yield "what is restored is no backup that counts"
+        yield "the restored snapshot is not a verified backup"
     if fact.bump != restore.bump:
-        yield f"revisions are raised by {fact.bump}, and {restore.bump} is on record"
+        yield f"revisions are raised by {fact.bump}, but the record says {restore.bump}"
     if books.generation_of_token.get(fact.token, fact.generation) != fact.generation:
         yield f"{fact.token} was the token of another cluster"
 
@@ -239,15 +248,18 @@ def restored_clusters_are_new(books: Books, fact: EtcdStarted) -> Iterator[str]:
     if attempt is None or record is None or fact.generation <= record.generation:
         return
     if attempt.member != fact.member:
-        yield f"{fact.member} starts as restored, and {attempt.member} is to be"
+        yield f"{fact.member} starts as the restored member instead of {attempt.member}"
     if fact.generation not in books.restores.restored:
-        yield f"{fact.member} starts as restored, and nothing was"
+        yield f"{fact.member} starts as the restored member, but no snapshot was restored"
     if fact.cluster_id in ("", record.cluster_id) or fact.voters != 1:
-        yield f"{fact.member} starts as restored on data of cluster {fact.cluster_id or 'none'}"
+        yield (
+            f"the restored member {fact.member} starts on data of cluster "
+            f"{fact.cluster_id or 'none'}"
+        )
     lost = {member.name for member in record.lost_members}
     for one in books.running.values():
         if one.member in lost:
-            yield f"{fact.member} starts as restored while {one.member} runs"
+            yield f"the restored member {fact.member} starts while {one.member} is running"
 
 
 @oracle(Invariant.RESTORE, Committed)
@@ -258,7 +270,7 @@ def the_restored_serve_alone(books: Books, fact: Committed) -> Iterator[str]:
         return  # an attempt that nobody was told of
     newest = max(books.restores.restored.keys() & books.restores.attempts.keys(), default=0)
     if newest > generation:
-        yield f"{fact.token} commits, and generation {newest} was made from a backup"
+        yield f"{fact.token} still commits after generation {newest} was restored from a backup"
 
 
 # What comes of it
@@ -275,28 +287,30 @@ def restores_are_told(books: Books, fact: Stored) -> Iterator[str]:
     told = after.restores[-1] if after.restores else None
     point, made = restore.point, books.restores.restored.get(after.generation)
     if told is None or point is None or told.generation != after.generation:
-        yield f"generation {after.generation} is in force, and nothing tells of the restore"
+        yield f"generation {after.generation} is current, but the restore is not reported"
         return
     if (told.source, told.revision, told.bump) != (point.name, point.revision, restore.bump):
-        yield f"told to be from {told.source}, at {told.revision}, and it is not"
+        yield f"the restore is wrongly reported as {told.source} at revision {told.revision}"
     if made is None or told.revision > made.revision:
-        yield f"told to be at revision {told.revision}, and it is not"
+        yield f"the restored revision is wrongly reported as {told.revision}"
     if told.highest_revision < before.highest_revision:
-        yield f"told that {told.highest_revision} was seen, and {before.highest_revision} was"
+        yield (
+            f"the highest revision is reported as {told.highest_revision}, "
+            f"but was {before.highest_revision}"
+        )
     released = {member.name for member in before.lost_members if member.data_gone}
     for member in books.restores.lost:
         if member.data_gone or member.name in released:
             continue
         if member.tasks and not any(place.startswith(member.name + " ") for place in told.past):
-            yield f"nothing tells where the data of {member.name} lies"
+            yield f"the location of the data of {member.name} is not reported"
     if after.restore is not None or after.lost_members:
-        yield "the restore is over, and goes on"
+        yield "the restore has finished, but the record shows it in progress"
 
 
 @oracle(Invariant.RESTORE, Stored)
 def setting_back_is_told(books: Books, fact: Stored) -> Iterator[str]:
-    """The write that puts another cluster in the place of a living one says from what it was made,
-    and which backup leads back."""
+    """The save that completes a restore over a running cluster names its source and undo backup."""
     before, after = books.durable, fact.record
     if before is None or before.reseed is None or before.generation == after.generation:
         return
@@ -304,9 +318,9 @@ def setting_back_is_told(books: Books, fact: Stored) -> Iterator[str]:
     if reseed.point is None or not reseed.living:
         return
     if told is None or told.generation != after.generation:
-        yield f"generation {after.generation} is in force, and nothing tells that it was set back"
+        yield f"generation {after.generation} is current, but the rollback is not reported"
     elif (told.source, told.before) != (reseed.point.name, reseed.before):
-        yield f"told to be from {told.source}, and that {told.before} leads back, which is wrong"
+        yield f"the restore is wrongly reported as {told.source} with the undo backup {told.before}"
 
 
 @oracle(Invariant.RESTORE, Stored)
@@ -322,9 +336,9 @@ def failed_restores_change_nothing(books: Books, fact: Stored) -> Iterator[str]:
     for member in books.restores.lost:
         there = known.get(member.name)
         if there is None or not _as_it_was(there, member):
-            yield f"a restore was given up, and {member.name} is not what it was"
+            yield f"a restore was abandoned, but {member.name} has changed in the record"
     if not after.restore.failure:
-        yield "a restore was given up, and nobody knows why"
+        yield "a restore was abandoned without a reason"
 
 
 def _as_it_was(member: Member, lost: Member) -> bool:

@@ -42,7 +42,7 @@ def strays_are_ended(books: Books, fact: Stepped) -> Iterator[str]:
         asked = told.asked.get(task_id)
         late = asked is None or fact.now - asked > patience
         if late and (not model.record.served or report.health(model, fact.now)[0]):
-            yield f"{task_id} lives, is not on record and is not asked to end"
+            yield f"{task_id} is running and not in the record, but is not being killed"
 
 
 @oracle(Invariant.REPLACED, Released)
@@ -65,7 +65,7 @@ def members_are_spared(books: Books, fact: Released) -> Iterator[str]:
             others = told.serving_ids(books.settings) - {member.id}
             voters = sum(one.role is Role.VOTER for one in record.members)
             if not member.renewal or not has_quorum(len(others), voters):
-                yield f"{named} is to end, and {member.name} is a member"
+                yield f"{named} is being stopped, but {member.name} is a member"
 
 
 @oracle(Invariant.REPLACED, Released)
@@ -81,20 +81,20 @@ def shutdowns_follow_a_kill(books: Books, fact: Released) -> Iterator[str]:
     # A member's executor has the id of its task.
     asked = told.asked_first.get(fact.command.executor_id)
     if asked is None:
-        yield f"{fact.command.executor_id} is shut down, and was not asked to end before"
+        yield f"{fact.command.executor_id} is shut down without an earlier KILL"
     elif told.now - asked < settings.grace + settings.kill_again - 0.001:
         yield f"{fact.command.executor_id} is shut down {told.now - asked:.1f} s after the KILL"
 
 
 @oracle(Invariant.STRAYS, Settled)
 def no_stray_survives(_books: Books, fact: Settled) -> Iterator[str]:
-    """At rest, every task that really runs is one of the record."""
+    """At rest, every running task is in the record."""
     model = fact.model
     if model is None or model.store.rebuilding:
         return
     for task_id in sorted(fact.alive):
         if model.record.holder(task_id) is None:
-            yield f"{task_id} still runs and is not on record"
+            yield f"{task_id} still runs, but is not in the record"
 
 
 @oracle(Invariant.STRAYS, Settled)
@@ -102,7 +102,7 @@ def former_members_are_stopped(books: Books, fact: Settled) -> Iterator[str]:
     """At rest, a task that is kept for the data of a former member runs no etcd."""
     for leftover in fact.model.record.leftovers if fact.model is not None else ():
         if leftover.task.id in fact.alive and leftover.task.executor_id in books.running:
-            yield f"{leftover.name} is no member any more, and its etcd still runs"
+            yield f"{leftover.name} is no longer a member, but its etcd still runs"
 
 
 @oracle(Invariant.UPDATES, Stepped)
@@ -120,7 +120,7 @@ def acknowledges_what_it_took_in(_books: Books, fact: Stepped) -> Iterator[str]:
         return
     status = event.status
     if acknowledged != ([status.uuid] if status.uuid and fact.before.in_charge else []):
-        yield f"{status.state.value} of {status.task_id} is not acknowledged as it came"
+        yield f"{status.state.value} of {status.task_id} is not acknowledged as received"
     stray = step.model.record.owner(status.task_id) is None
     if stray and status.over:
         return  # a stray is forgotten when it is over
@@ -130,14 +130,14 @@ def acknowledges_what_it_took_in(_books: Books, fact: Stepped) -> Iterator[str]:
             return  # the first proof of death stands
     taken = step.model.tasks.get(status.task_id)
     if acknowledged and (taken is None or taken.state is not status.state):
-        yield f"{status.state.value} of {status.task_id} is acknowledged and not taken in"
+        yield f"{status.state.value} of {status.task_id} is acknowledged, but not processed"
 
 
 @oracle(Invariant.UPDATES, Settled)
 def updates_reach_their_agents(_books: Books, fact: Settled) -> Iterator[str]:
     """At rest, agents know what executors last said."""
     for executor in fact.unsaid:
-        yield f"the last word of {executor} never reached its agent"
+        yield f"the last update of {executor} never reached its agent"
 
 
 @oracle(Invariant.OFFERS, Stepped)
@@ -148,7 +148,10 @@ def offers_stand_when_used(books: Books, fact: Stepped) -> Iterator[str]:
         if isinstance(command, Launch | DestroyVolumes):
             for offer_id in command.offer_ids:
                 if offer_id not in offered:
-                    yield f"{offer_id} was rescinded, used, returned or is of an old subscription"
+                    yield (
+                        f"{offer_id} was rescinded, used or declined, or belongs to "
+                        "an old subscription"
+                    )
                 offered.discard(offer_id)
 
 
@@ -159,21 +162,21 @@ def offers_stand_when_used(books: Books, fact: Stepped) -> Iterator[str]:
 def one_etcd_per_executor(books: Books, fact: EtcdStarted) -> Iterator[str]:
     """An executor starts an etcd only when its earlier one is gone."""
     if fact.executor in books.running:
-        yield f"{fact.executor} starts a second etcd beside its first"
+        yield f"{fact.executor} starts a second etcd while the first is running"
 
 
 @oracle(Invariant.EXECUTOR, UpdateSent)
 def the_end_is_told_after_it(books: Books, fact: UpdateSent) -> Iterator[str]:
     """A terminal status is sent only when no etcd of this executor runs."""
     if fact.terminal and fact.executor in books.running:
-        yield f"{fact.executor} says {fact.state} while its etcd runs"
+        yield f"{fact.executor} reports {fact.state} while its etcd runs"
 
 
 @oracle(Invariant.EXECUTOR, UpdateSent)
 def running_means_serving(_books: Books, fact: UpdateSent) -> Iterator[str]:
-    """TASK_RUNNING is first said of a voter that knows a leader."""
+    """The first TASK_RUNNING is sent for a voter that knows a leader."""
     if fact.state == "TASK_RUNNING" and not fact.serving:
-        yield f"{fact.executor} says TASK_RUNNING of an etcd that never served"
+        yield f"{fact.executor} reports TASK_RUNNING for an etcd that never served"
 
 
 # Oracles on places: where members are put, by what is true of the agents.
@@ -196,7 +199,7 @@ def members_are_where_they_may_be(books: Books, fact: Stored) -> Iterator[str]:
             yield f"{member.name} on {agent.hostname} breaks {broken}"
         if (member.region, member.zone) != (agent.region, agent.zone):
             where = f"{agent.region}/{agent.zone}"
-            yield f"{member.name} is recorded in {member.region}/{member.zone}, and is in {where}"
+            yield f"{member.name} is recorded in {member.region}/{member.zone}, but is in {where}"
 
 
 def _truth(books: Books, member: Member) -> Agent:
@@ -232,8 +235,8 @@ def members_have_their_own_volumes(books: Books, fact: Obeyed) -> Iterator[str]:
 def nothing_is_left(_books: Books, fact: Uninstalled) -> Iterator[str]:
     """Once a cluster was uninstalled there is no record, no task, no volume and no reservation."""
     if fact.on_record:
-        yield "it is still on record"
+        yield "the record still exists"
     for task_id in sorted(fact.alive):
         yield f"{task_id} still runs"
     for agent in fact.reserved:
-        yield f"something is still reserved on {agent}"
+        yield f"resources are still reserved on {agent}"

@@ -43,8 +43,8 @@ def losses_are_admitted(books: Books, fact: Settled) -> Iterator[str]:
             if chosen is not None and 0 < write.index <= chosen.commit_index:
                 yield f"{key} is lost, at index {write.index}: the seed had {chosen.commit_index}"
             elif write.revision <= flip.told.revision:
-                said = f"only those above {flip.told.revision} were said to be"
-                yield f"{key} of revision {write.revision} is missing, and {said}"
+                said = f"losses were reported only above revision {flip.told.revision}"
+                yield f"{key} of revision {write.revision} is missing, but {said}"
 
 
 # Oracles on liveness: nothing spins, and once faults stop all ends well or a wait is named.
@@ -57,7 +57,7 @@ def it_does_not_spin(_books: Books, fact: Stepped) -> Iterator[str]:
     """A timer is asked for in the future, or it would fire at once, for ever."""
     wake_at = fact.step.wake_at
     if wake_at is not None and wake_at <= fact.now:
-        yield f"it wants to be woken at {wake_at:.3f}, and it is {fact.now:.3f}"
+        yield f"a timer is set for {wake_at:.3f}, but the time is already {fact.now:.3f}"
 
 
 @oracle(Invariant.LIVENESS, Settled)
@@ -65,7 +65,7 @@ def it_ends_well(_books: Books, fact: Settled) -> Iterator[str]:
     """Healthy, with N voters and nobody else on etcd's list; or lost, when all members ended; or
     what only people can give is waited for, and why() says so and names the lost."""
     if fact.model is None:
-        yield "no scheduler runs"
+        yield "no scheduler is running"
     elif problem := unfinished(fact, fact.model):
         yield f"{problem}; why() says: {why(fact.model, fact.now)}"
 
@@ -76,18 +76,18 @@ def unfinished(fact: Settled, model: Model) -> str:
     if model.phase == "healthy":
         listed, wanted = (fact.voters, fact.listed), record.target_size + _beside(record)
         if None not in listed and listed != (wanted, wanted):
-            return f"called healthy while etcd lists {fact.voters} voters, {fact.listed} members"
+            return f"reported healthy while etcd lists {fact.voters} voters, {fact.listed} members"
         return "" if _blocked_by_a_split(fact, model) else _still_moving(record)
     if Code.REBUILDING_RECORD in _codes(fact, model):
         # A quorum must confirm the member list from which the record is rebuilt.
-        return "the record is not rebuilt, and the cluster serves" if fact.commits else ""
+        return "the record is not rebuilt, although the cluster is serving" if fact.commits else ""
     if fact.namesake and Code.CLUSTER_EXISTED in _codes(fact, model):
         return ""  # only the operator knows whose data the other framework had
     if _blocked_by_volumes(fact, model) or _blocked_by_a_split(fact, model):
         return ""
     if record.moves_out and record.uninstalling:
         serves = fact.keys is not None or fact.lost_majority
-        return "" if serves else "the cluster has moved out, and does not serve"
+        return "" if serves else "the cluster has moved out, but is not serving"
     if model.phase == "restoring":
         # Only people can start a scheduler with a newer etcd.
         told = _codes(fact, model)
@@ -106,11 +106,11 @@ def unfinished(fact: Settled, model: Model) -> str:
         told = _codes(fact, model)
         if fact.lost_majority and not fact.operator and Code.OUTSIDERS_VOTE in told:
             return ""
-        return f"still {model.phase} and no member is lost"
+        return f"still {model.phase}, although no member is lost"
     if record.served and not fact.lost_majority:
-        return f"still {model.phase}, and a majority of the {fact.voters} voters is left"
+        return f"still {model.phase}, although a majority of the {fact.voters} voters is left"
     if record.served and len(lost) < len(members) and not _waits_for_people(fact, model):
-        return f"still {model.phase}, and a survivor's data could be a new cluster"
+        return f"still {model.phase}, although a survivor's data allows a reseed"
     if model.phase not in _waiting_phases(fact, model):
         return f"{model.phase} with {len(lost)} of {len(members)} members lost"
     sentence = why(model, fact.now)
@@ -149,7 +149,7 @@ def _still_moving(record: Record) -> str:
         return ""
     outside = len(outsiders(record))
     last_may_stay = record.move.stage is MoveStage.IN
-    return f"still {outside} members outside" if outside > last_may_stay else ""
+    return f"{outside} external members remain" if outside > last_may_stay else ""
 
 
 def _to_be_restored(fact: Settled, model: Model) -> str:
@@ -157,9 +157,9 @@ def _to_be_restored(fact: Settled, model: Model) -> str:
     wants it restored, and it was not given up, or there is a backup that is whole."""
     given_up = bool(of_the_failure(model))
     if model.settings.restore.automatic and not given_up:
-        return f"still {model.phase}, and it is to be restored unasked"
+        return f"still {model.phase}, although an automatic restore is due"
     if fact.restored_on_demand and fact.restorable:
-        return f"still {model.phase}, and a backup is there that people would have restored"
+        return f"still {model.phase}, although the operator has a backup to restore"
     return ""
 
 
@@ -203,18 +203,18 @@ AFTER = 30.0
 
 @oracle(Invariant.BACKUPS, BackupCounts)
 def only_the_sound_count(books: Books, fact: BackupCounts) -> Iterator[str]:
-    """What counts lies there whole, and holds all that had been published when it was begun."""
+    """A verified backup is stored intact, and has every revision published before it started."""
     made = fact.manifest
     if not fact.sound:
-        yield f"{made.name} counts, and what lies there is not what was sent"
+        yield f"{made.name} is accepted, but the stored file differs from the upload"
         return
     if fact.learner and not made.survivor:
-        yield f"{made.name} counts, and was taken of a learner"
+        yield f"{made.name} is accepted, but was taken from a learner"
     if fact.revision < made.revision:
-        yield f"{made.name} says it has revision {made.revision}, and has {fact.revision}"
+        yield f"{made.name} states revision {made.revision}, but has {fact.revision}"
     floor = books.backups.floor_of.get(made.name, 0)
     if not made.survivor and made.revision < floor:
-        yield f"{made.name} has revision {made.revision}, when {floor} had been published"
+        yield f"{made.name} has revision {made.revision}, but {floor} had been published"
 
 
 @oracle(Invariant.BACKUPS, BackupCounts)
@@ -222,12 +222,15 @@ def survivors_are_marked(books: Books, fact: BackupCounts) -> Iterator[str]:
     """A snapshot without quorum behind it says so, and no other one does."""
     kept = fact.manifest.name in books.backups.kept
     if kept is not fact.manifest.survivor:
-        yield f"{fact.manifest.name} is {'' if kept else 'not '}of a survivor, and says otherwise"
+        yield (
+            f"{fact.manifest.name} is {'' if kept else 'not '}a survivor's snapshot, "
+            "but says otherwise"
+        )
 
 
 @oracle(Invariant.BACKUPS, Released)
 def backups_are_of_voters(books: Books, fact: Released) -> Iterator[str]:
-    """Of a member on record that is a voter and has said that it has all that was published."""
+    """A backup is taken from a recorded voter that has reported every published revision."""
     order, record = backup_order(fact.command), books.record_of(fact.process)
     if order is None or isinstance(order, orders.BackupKept) or record is None:
         return
@@ -235,57 +238,57 @@ def backups_are_of_voters(books: Books, fact: Released) -> Iterator[str]:
         return  # repeated
     member = record.owner(order.task_id)
     if member is None:
-        yield f"{order.name} is asked of {order.task_id}, which is not on record"
+        yield f"{order.name} is requested from {order.task_id}, which is not in the record"
         return
     if member.role is not Role.VOTER:
-        yield f"{order.name} is asked of {member.name}, which is a {member.role.value}"
+        yield f"{order.name} is requested from {member.name}, which is a {member.role.value}"
     seen = books.to(fact.process).seen.get(member.name)
     has, floor = seen.health.revision if seen else -1, books.backups.floors.get(fact.process, 0)
     if has < floor:
-        yield f"{order.name} is asked of {member.name}, which has revision {has} of {floor}"
+        yield f"{order.name} is requested from {member.name}, which has revision {has} of {floor}"
 
 
 @oracle(Invariant.BACKUPS, Released)
 def one_backup_at_a_time(books: Books, fact: Released) -> Iterator[str]:
-    """None is begun before the one before counts or was given up."""
+    """No backup starts until the previous one is verified or abandoned."""
     under_way = books.backups.under_way.get(fact.process, "")
     order = backup_order(fact.command)
     other = order is not None and order.name != under_way
     if under_way and (other or isinstance(fact.command, PrepareUpload)):
-        yield f"another backup is begun while {under_way} is under way"
+        yield f"another backup starts while {under_way} is in progress"
 
 
 @oracle(Invariant.BACKUPS, BackupRemoved)
 def old_ones_go_after_newer_ones_count(books: Books, fact: BackupRemoved) -> Iterator[str]:
-    """Deleted is what is ours and older than an hour, once a newer one counts that is whole: never
-    the newest, nor the newest that a quorum stood behind."""
+    """Retention deletes only this framework's backups that are over an hour old, and only if a
+    newer one is verified and intact.  It keeps the newest backup that was taken with a quorum."""
     if fact.abandoned:
         if fact.counted:
-            yield f"{fact.name} is given up, and counts"
+            yield f"{fact.name} is abandoned after it was verified"
         return
     ours = origin_of(books.durable.framework_id if books.durable else "")
     if origin_in(fact.name) != ours:
-        yield f"{fact.name} is deleted, which is another framework's"
+        yield f"{fact.name} is deleted, but is another framework's backup"
         return
     # Names begin with the time to the second.
     newer = [one for one in fact.left if origin_in(one.name) == ours and one.name > fact.name]
     if not newer:
-        yield f"{fact.name} is deleted, and no newer one counts that is whole"
+        yield f"{fact.name} is deleted, but no newer backup is verified and intact"
     whole = fact.counted and fact.name not in books.backups.survivors
     if newer and whole and all(one.survivor for one in newer):
-        yield f"{fact.name} is deleted, and all newer ones are of survivors"
+        yield f"{fact.name} is deleted, but all newer backups are survivors' snapshots"
     if fact.age <= YOUNG:
-        yield f"{fact.name} is deleted, and is not an hour old"
+        yield f"{fact.name} is deleted, but is less than an hour old"
 
 
 @oracle(Invariant.BACKUPS, Settled)
 def backups_go_on(books: Books, fact: Settled) -> Iterator[str]:
-    """At rest, none is under way for ever, and the next one is due within an interval."""
+    """At rest, no backup is stuck, and the next one is due within an interval."""
     settings = books.settings.backups
     if settings is None or fact.model is None or fact.model.phase != "healthy":
         return
     view = fact.model.backups
     if view.run is not None and fact.now > view.run.ends_at + AFTER:
-        yield f"a backup of {view.run.member} is under way for ever"
+        yield f"a backup of {view.run.member} never finishes"
     if view.run is None and view.due_at > fact.now + settings.interval + AFTER:
         yield f"the next backup is {view.due_at - fact.now:.0f} s away"

@@ -22,8 +22,8 @@ IMPATIENT = 15.0
 
 @planted("only_the_hopeless_are_given_up", "served_is_for_ever", "members_leave_the_list_first")
 def bootstraps_again_when_all_are_dead() -> Cores:
-    """`new` whenever no member runs, as in the original: an empty cluster in the place of one that
-    had data."""
+    """The scheduler bootstraps whenever no member is running, as the original etcd-mesos did.  An
+    empty cluster replaces one that had data."""
 
     def never_served(context: Context) -> bool:
         return CONDITIONS["never_served"](context) or CONDITIONS["all_gone"](context)
@@ -52,7 +52,7 @@ def bootstraps_again_when_all_are_dead() -> Cores:
 
 @planted("served_is_for_ever")
 def forgets_that_it_served() -> Cores:
-    """A takeover reads who the members are, and not that they have served."""
+    """A new scheduler loads the members, but forgets that the cluster has served."""
 
     def take(context: Context) -> Context:
         return ACTIONS["take_record"](context).update_record(served=False)
@@ -62,7 +62,7 @@ def forgets_that_it_served() -> Cores:
 
 @planted("serving_is_noted")
 def does_not_note_that_it_serves() -> Cores:
-    """That a member was seen serving is not recorded."""
+    """The scheduler does not record that it has seen a member serving."""
 
     def take(context: Context) -> Context:
         done = ACTIONS["take_health"](context)
@@ -73,7 +73,7 @@ def does_not_note_that_it_serves() -> Cores:
 
 @planted("looks_around_before_a_bootstrap")
 def bootstraps_beside_a_namesake() -> Cores:
-    """Another framework's tasks are none of our business."""
+    """The scheduler ignores the tasks of another framework with the same name."""
 
     def take(context: Context) -> Context:
         event = context.event
@@ -88,7 +88,8 @@ def bootstraps_beside_a_namesake() -> Cores:
 
 @planted("looks_around_before_a_bootstrap")
 def what_is_shown_is_all_there_is() -> Cores:
-    """A master's ACLs hide all frameworks, and so there is no other cluster of this name."""
+    """The master's ACLs hide all frameworks, and the scheduler concludes that no other cluster has
+    its name."""
 
     def take(context: Context) -> Context:
         event, ours = context.event, context.model.record.framework_id
@@ -104,7 +105,7 @@ def what_is_shown_is_all_there_is() -> Cores:
 
 @planted("looks_around_before_a_bootstrap")
 def does_not_wait_for_agents() -> Cores:
-    """Agents that the master still expects back are not waited for."""
+    """The scheduler does not wait for agents that the master still expects to return."""
 
     def take(context: Context) -> Context:
         event = context.event
@@ -117,7 +118,7 @@ def does_not_wait_for_agents() -> Cores:
 
 @planted("only_the_hopeless_are_given_up")
 def gives_up_a_quorum() -> Cores:
-    """An attempt that takes longer than it should is given up, whoever has started."""
+    """A slow bootstrap is abandoned, no matter how many members have started."""
 
     def plan(context: Context) -> Context:
         model = context.model
@@ -133,7 +134,7 @@ def gives_up_a_quorum() -> Cores:
 
 @planted("only_the_hopeless_are_given_up", "kills_are_on_record")
 def one_dead_member_ends_the_attempt() -> Cores:
-    """A bootstrap is all or nothing, even when a quorum of it runs."""
+    """One dead member fails the bootstrap, even if a quorum is running."""
 
     def plan(context: Context) -> Context:
         model = context.model
@@ -155,13 +156,13 @@ NOT_SAVED = "the record was not saved"
 
 @planted("only_the_leader_acts")
 def acts_after_suspension() -> Cores:
-    """A session that is only suspended is nothing to stop for."""
+    """The scheduler keeps acting while its ZooKeeper session is suspended."""
     return scheduler_with(actions={"suspend_leadership": lambda context: context})
 
 
 @planted("only_the_leader_acts")
 def goes_on_without_its_session() -> Cores:
-    """Leadership is taken at the start, and for ever."""
+    """An elected scheduler stays active even after it loses its session."""
 
     def nothing(context: Context) -> Context:
         return context
@@ -171,7 +172,7 @@ def goes_on_without_its_session() -> Cores:
 
 @planted("only_the_leader_acts")
 def a_standby_takes_the_record_over() -> Cores:
-    """Whoever reads the record claims the next epoch, elected or not."""
+    """Every scheduler that reads the record claims the next epoch, even a standby."""
 
     def take(context: Context) -> Context:
         leads = evolve(context.model.leadership, held=True)
@@ -182,7 +183,7 @@ def a_standby_takes_the_record_over() -> Cores:
 
 @planted("the_failed_over_stay_away", "the_core_takes_everything_in")
 def kicks_the_other_off() -> Cores:
-    """ "Framework failed over" is taken for a connection that broke, and subscribed again after."""
+    """The scheduler treats "Framework failed over" as a broken connection, and subscribes again."""
 
     def give_up(context: Context) -> Context:
         done = ACTIONS["give_up_framework"](context)
@@ -194,8 +195,8 @@ def kicks_the_other_off() -> Cores:
 
 @planted("epochs_have_one_holder", "subscribes_after_takeover")
 def takes_an_unknown_epoch_for_its_own() -> Cores:
-    """The record of our epoch must be ours, even if our first save of it was never confirmed (a
-    bug that the simulation found)."""
+    """The scheduler assumes that it wrote any record with its epoch, even if its first save was
+    never confirmed (a bug that the simulation found)."""
 
     def take(context: Context) -> Context:
         store = evolve(context.model.store, doubtful=False)
@@ -206,7 +207,7 @@ def takes_an_unknown_epoch_for_its_own() -> Cores:
 
 @planted("changes_follow_a_write")
 def asks_again_without_a_fence() -> Cores:
-    """A change that is on record already needs no other write before it is asked for again."""
+    """The scheduler retries a saved membership change without writing the record again."""
 
     def around(step: ClusterStep) -> ClusterStep:
         def unfenced(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
@@ -226,7 +227,7 @@ def asks_again_without_a_fence() -> Cores:
 
 @planted("launches_are_on_record", "changes_are_on_record", "subscribes_after_takeover")
 def takes_an_unknown_write_for_done() -> Cores:
-    """A write whose answer was lost has most likely arrived: what was to follow it is let go."""
+    """The scheduler assumes that an unanswered save succeeded, and sends the step's commands."""
 
     def note(context: Context) -> Context:
         event = context.event
@@ -245,7 +246,7 @@ def takes_an_unknown_write_for_done() -> Cores:
 
 @planted("nothing_grows_beside_written_data", "it_ends_well")
 def replacements_found_a_cluster() -> Cores:
-    """A replacement is launched like the first members: as if there were no cluster to join."""
+    """A replacement is launched like an initial member, as if there were no cluster to join."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_membership"](context)

@@ -28,7 +28,8 @@ A_LITTLE = 3.0
 
 @planted("segments_hold_the_history")
 def renumbers_what_it_reads() -> Cores:
-    """A new watch begins one revision early, and the repeated one is taken for the next."""
+    """A new watch starts one revision early, and the repeated revision is stored as the next
+    one."""
 
     class Renumbering(Following):
         def __init__(self, start_watch: Any, *others: Any, **named: Any) -> None:
@@ -65,13 +66,14 @@ def _shifted(seconds: float) -> Cores:
 
 @planted("moments_are_exact")
 def rounds_moments_up() -> Cores:
-    """A moment is rounded up by some seconds, so the mistake that was to be undone is restored."""
+    """The restore time is rounded up by some seconds, so the unwanted write is restored too."""
     return _shifted(A_LITTLE)
 
 
 @planted("moments_are_exact")
 def rounds_moments_down() -> Cores:
-    """A moment is rounded down by some seconds, although the log has the writes in between."""
+    """The restore time is rounded down by some seconds, although the log has the writes in
+    between."""
     return _shifted(-A_LITTLE)
 
 
@@ -89,8 +91,8 @@ def reseeds_without_the_log() -> Cores:
 
 @planted("needed_segments_stay")
 def deletes_the_log_with_a_newer_backup() -> Cores:
-    """A backup's log is deleted when the next backup counts, together with the writes that were
-    stored while that one was taken."""
+    """A backup's log is deleted once the next backup is verified, including the writes that were
+    stored during that backup."""
 
     class Deleting(Following):
         def _open(self, command: OpenLog, log: ChangeLog) -> Event:
@@ -115,8 +117,7 @@ def stores_empty_segments_all_the_time() -> Cores:
 
 @planted("backups_are_not_endless")
 def every_log_is_too_long() -> Cores:
-    """The limit of a log's length is reached with its first segment, so each backup leads to the
-    next one."""
+    """The first segment already reaches the log's length limit, so each backup triggers another."""
     return replacing(real_cores(), follower, MOST_SEGMENTS=1)
 
 

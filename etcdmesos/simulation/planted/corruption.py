@@ -74,7 +74,7 @@ def never_confirms_a_difference() -> Cores:
 
 @planted("damage_is_not_backed_up")
 def backs_up_without_comparing() -> Cores:
-    """A backup waits for no comparison, so it has the damage that came after the last one."""
+    """A backup does not wait for a comparison, so it includes any damage since the last one."""
     return replacing(
         scheduler_with(), schedule, wait_for_comparison=lambda context, _: (context, False)
     )

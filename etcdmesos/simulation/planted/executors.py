@@ -27,7 +27,8 @@ def says_the_end_before_etcd_is_reaped() -> Cores:
 
 @planted("running_means_serving")
 def says_running_at_once() -> Cores:
-    """TASK_RUNNING is said when etcd's process runs, as in the original."""
+    """The executor reports TASK_RUNNING as soon as etcd's process starts, as the original
+    etcd-mesos did."""
 
     def serving(context: Context) -> bool:
         return context.model.etcd.process is Process.ALIVE
@@ -37,7 +38,7 @@ def says_running_at_once() -> Cores:
 
 @planted("one_etcd_per_executor", "the_core_takes_everything_in")
 def starts_a_second_etcd() -> Cores:
-    """An etcd that does not answer is replaced, and not ended first."""
+    """The executor starts a new etcd without stopping the unresponsive one."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_probe"](context)
@@ -55,7 +56,7 @@ def starts_a_second_etcd() -> Cores:
 
 @planted("data_belongs_to_one_member")
 def starts_again_without_its_data() -> Cores:
-    """Every start of etcd gets a fresh data directory: a member that forgets what it promised."""
+    """Every start of etcd gets an empty data directory, so the member forgets its votes and log."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_start"](context)
@@ -77,7 +78,7 @@ def _elsewhere(argument: str, run: int) -> str:
 
 @planted("members_keep_their_data", "data_belongs_to_one_member")
 def begins_without_the_data_that_is_there() -> Cores:
-    """A second task of a member begins like the first: empty, under the old name."""
+    """A member's second task starts like its first: without data, under the same name."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_preparation"](context)
@@ -91,7 +92,7 @@ def begins_without_the_data_that_is_there() -> Cores:
 
 @planted("it_ends_well")
 def never_restarts() -> Cores:
-    """An etcd that crashed is left lying, and its executor lives on."""
+    """The executor keeps running, but never restarts a crashed etcd."""
     return executor_with(
         {"plan_restart": lambda context: context}, {"restart_due": lambda _: False}
     )
@@ -99,7 +100,7 @@ def never_restarts() -> Cores:
 
 @planted("updates_reach_their_agents", "it_ends_well")
 def drops_updates_without_an_agent() -> Cores:
-    """Updates made while no agent is there are lost: pymesos keeps none either."""
+    """The executor drops status updates while its agent is down, as pymesos does."""
 
     def note(context: Context) -> Context:
         done = ACTIONS["note_disconnected"](context)
@@ -114,7 +115,7 @@ def drops_updates_without_an_agent() -> Cores:
 
 @planted("updates_reach_their_agents", "it_ends_well")
 def a_failed_update_is_not_repeated() -> Cores:
-    """An update is sent once, and its failure only logged."""
+    """A status update is sent only once, and a failure is only logged."""
 
     def take(context: Context) -> Context:
         done = ACTIONS["take_outcome"](context)
@@ -130,14 +131,14 @@ def a_failed_update_is_not_repeated() -> Cores:
 
 @planted("it_does_not_spin", "it_ends_well", "no_stray_survives")
 def stays_after_a_kill() -> Cores:
-    """After its last word the executor waits for the next task, for ever: a zombie that eats
-    offers (recorded by the original)."""
+    """After its final update, the executor keeps running and holds its resources (a known bug of
+    the original etcd-mesos)."""
     return executor_with(conditions={"last_word_heard": lambda _: False})
 
 
 @planted("the_deposed_order_nothing")
 def takes_orders_of_an_old_epoch() -> Cores:
-    """An order is an order: its epoch is noted, and not compared with the highest one seen."""
+    """The executor accepts a command without comparing its epoch with the highest one seen."""
 
     def take(context: Context) -> Context:
         seen = context.model.record.epoch

@@ -23,7 +23,7 @@ TOKEN = "etcd"  # noqa: S105 (etcd's word for the name of a cluster)
 
 @planted("launches_are_on_record")
 def launches_before_the_save() -> Cores:
-    """The launch goes out at once and the record is written a step later: the original persisted a
+    """A task is launched one step before the record is saved.  The original etcd-mesos saved a
     member only when its task was running."""
 
     def late(done: Step[Model, Record]) -> Step[Model, Record]:
@@ -35,7 +35,8 @@ def launches_before_the_save() -> Cores:
 
 @planted("launches_are_on_record")
 def gang_members_disagree() -> Cores:
-    """Tasks launched at once get different ideas of the cluster (recorded by the original)."""
+    """Tasks that are launched together get different cluster configurations (a known bug of the
+    original etcd-mesos)."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_bootstrap"](context)
@@ -60,7 +61,7 @@ def _short(data: bytes, known: int) -> bytes:
 
 @planted("launches_are_on_record", "the_deposed_are_not_obeyed")
 def reuses_a_task_id() -> Cores:
-    """Task ids are numbered anew for each gang."""
+    """The numbering of task IDs restarts with each bootstrap attempt."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_bootstrap"](context)
@@ -88,7 +89,7 @@ def reuses_a_task_id() -> Cores:
 
 @planted("names_are_used_once")
 def reuses_a_member_number() -> Cores:
-    """Giving an attempt up also takes back the numbers of its members."""
+    """The member numbers of an abandoned bootstrap are used again."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_bootstrap"](context)
@@ -100,7 +101,7 @@ def reuses_a_member_number() -> Cores:
 
 @planted("data_belongs_to_one_member", "nothing_grows_beside_written_data")
 def one_token_for_all_generations() -> Cores:
-    """The token is made of the cluster's name alone, so old members can join a new attempt."""
+    """The token depends only on the cluster's name, so old members can join a new attempt."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_bootstrap"](context)
@@ -123,7 +124,7 @@ def one_token_for_all_generations() -> Cores:
 
 @planted("epochs_have_one_holder", "subscribes_after_takeover")
 def epoch_is_not_raised() -> Cores:
-    """A takeover goes on under the old scheduler's epoch."""
+    """A new scheduler keeps the previous scheduler's epoch."""
 
     def take(context: Context) -> Context:
         done = ACTIONS["take_record"](context)
@@ -150,8 +151,8 @@ def subscribes_before_the_takeover() -> Cores:
 
 @planted("nothing_changes_without_links", "only_the_leader_acts", "kills_are_on_record")
 def acts_while_recovering() -> Cores:
-    """Members are replaced and tasks killed in every phase, also while it is not known yet how they
-    are."""
+    """The scheduler replaces members and kills tasks in every phase, even before it knows their
+    state."""
 
     def chart(definition: Definition) -> Definition:
         rows = tuple(
@@ -167,7 +168,7 @@ def acts_while_recovering() -> Cores:
 
 @planted("nothing_changes_without_links", "only_the_hopeless_are_given_up")
 def skips_the_reconciliation() -> Cores:
-    """Once subscribed it goes on, before anything was heard of the recorded tasks."""
+    """The scheduler acts as soon as it has subscribed, without reconciling its tasks."""
 
     def recovered(context: Context) -> bool:
         model = context.model
@@ -179,7 +180,7 @@ def skips_the_reconciliation() -> Cores:
 
 @planted("nothing_changes_without_links")
 def does_not_look_around() -> Cores:
-    """The master's state is not waited for."""
+    """The scheduler does not wait for the master's state."""
 
     def recovered(context: Context) -> bool:
         mesos = context.model.mesos
@@ -209,8 +210,8 @@ def does_not_look_around() -> Cores:
 
 @planted("kills_are_on_record", "nothing_changes_without_links")
 def kills_members_as_strays() -> Cores:
-    """Whoever is not a voter yet is taken for a stray: the original's pruner met members with an
-    empty name and killed them."""
+    """A member that is not a voter yet is killed as a stray task.  The original etcd-mesos did this
+    to members with an empty name."""
 
     def take(context: Context) -> Context:
         done = ACTIONS["take_task_update"](context)
@@ -233,7 +234,7 @@ def kills_members_as_strays() -> Cores:
     "kills_are_on_record",
 )
 def ignores_a_failed_save() -> Cores:
-    """A save that fails is only logged, as in the original."""
+    """A failed save is only logged, as in the original etcd-mesos."""
 
     def note(context: Context) -> Context:
         return context.update(store=StoreLink(loaded=True))
@@ -243,7 +244,7 @@ def ignores_a_failed_save() -> Cores:
 
 @planted("nothing_changes_without_links")
 def writes_before_it_has_read() -> Cores:
-    """The first scheduler has no record to read, so each begins by writing one."""
+    """Every scheduler writes a record before it reads one, as if it were the first."""
 
     def hasty(done: Step[Model, Record]) -> Step[Model, Record]:
         asked = any(isinstance(command, LoadRecord) for command in done.commands)
@@ -254,7 +255,7 @@ def writes_before_it_has_read() -> Cores:
 
 @planted("nothing_is_asked_at_the_end")
 def ends_before_it_is_done() -> Cores:
-    """The record's deletion is the last thing to do, so the scheduler ends when it asks for it."""
+    """The scheduler exits as soon as it has requested the deletion of the record."""
 
     def gone(done: Step[Model, Record]) -> Step[Model, Record]:
         over = any(isinstance(command, DeleteRecord) for command in done.commands)
@@ -268,14 +269,14 @@ def ends_before_it_is_done() -> Cores:
 
 @planted("it_ends_well", "healthy_is_seen")
 def never_asks_to_be_woken() -> Cores:
-    """The step names no moment at which it wants to go on."""
+    """The scheduler never sets a timer."""
 
     return letting_out(lambda done: evolve(done, wake_at=None))
 
 
 @planted("it_does_not_spin")
 def wants_to_be_woken_at_once() -> Cores:
-    """A moment that has passed is asked for again: a busy loop."""
+    """The scheduler sets a timer in the past, which causes a busy loop."""
 
     def around(step: ClusterStep) -> ClusterStep:
         def restless(model: Model, event: Event, now: float) -> Step[Model, Record]:
@@ -289,7 +290,7 @@ def wants_to_be_woken_at_once() -> Cores:
 
 @planted("it_ends_well")
 def never_subscribes_again() -> Cores:
-    """A lost subscription is waited for, and nobody asks for another one."""
+    """The scheduler never subscribes again after it loses its subscription."""
 
     def note(context: Context) -> Context:
         done = ACTIONS["note_disconnected"](context)
@@ -300,7 +301,7 @@ def never_subscribes_again() -> Cores:
 
 @planted("it_ends_well", "no_stray_survives")
 def never_loads_again() -> Cores:
-    """A record that could not be read once is not asked for again."""
+    """The scheduler does not retry a failed read of the record."""
 
     def note(context: Context) -> Context:
         done = ACTIONS["note_record_unavailable"](context)
@@ -311,7 +312,7 @@ def never_loads_again() -> Cores:
 
 @planted("it_ends_well")
 def reconciles_once() -> Cores:
-    """Mesos answers a reconciliation at most once; the question is not repeated."""
+    """The scheduler does not retry a reconciliation, although Mesos answers at most once."""
 
     def keep(context: Context) -> Context:
         mesos = context.model.mesos
@@ -324,7 +325,7 @@ def reconciles_once() -> Cores:
 
 @planted("it_ends_well")
 def an_unanswered_launch_is_waited_for() -> Cores:
-    """A bootstrap has no limit: what was never launched is waited for."""
+    """A bootstrap has no timeout, so the scheduler waits for tasks that were never launched."""
 
     def plan(context: Context) -> Context:
         if context.model.record.members:
@@ -336,8 +337,8 @@ def an_unanswered_launch_is_waited_for() -> Cores:
 
 @planted("it_ends_well")
 def waits_for_the_unreachable() -> Cores:
-    """An attempt that is given up is over only when each of its tasks is proven dead (the
-    original blocked for ever on members that were gone)."""
+    """An abandoned bootstrap finishes only when all its tasks are proven dead (the original
+    etcd-mesos waited forever for lost members)."""
 
     def plan(context: Context) -> Context:
         model = context.model

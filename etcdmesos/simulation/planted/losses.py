@@ -27,8 +27,8 @@ NEVER = 1e9
 
 @planted(KEPT)
 def trusts_an_old_record() -> Cores:
-    """A task that the record does not know is a stray, even if it was launched after the record was
-    saved: when ZooKeeper is restored from its backup, the members that serve are killed."""
+    """Every task that is not in the record counts as a stray, even if it is newer than the record.
+    After ZooKeeper is restored from a backup, serving members are killed."""
     real = rule_for(acts.StopTask)
 
     def stop(model: Model, act: acts.StopTask, now: float) -> Verdict:
@@ -39,16 +39,16 @@ def trusts_an_old_record() -> Cores:
 
 @planted(KEPT)
 def discards_a_seed_that_serves() -> Cores:
-    """A seed's time limit runs while no scheduler can watch it, and then the seed is discarded with
-    the writes that it has taken."""
+    """A seed member's timeout runs while no scheduler can observe it.  The member is then discarded
+    with the writes that it has accepted."""
     cores = gate_with({acts.DiscardSeed: lambda *_: Granted()}, stop_timers=lambda context: context)
     return evolve(cores, start=lambda settings: cores.start(evolve(settings, watch_gap=NEVER)))
 
 
 @planted(KEPT, MAJORITY)
 def forgets_where_the_data_is() -> Cores:
-    """A rebuilt record never learns the members' sandboxes, so after a power cut an older backup is
-    restored beside their data."""
+    """A rebuilt record never learns the members' sandboxes.  After a power cut, an older backup is
+    restored although their data exists."""
 
     def forget(step: Step[Model, Record]) -> Step[Model, Record]:
         record = step.model.record
@@ -68,7 +68,7 @@ def overlooks_a_newer_backup() -> Cores:
 
 @planted("it_ends_well")
 def keeps_empty_volumes() -> Cores:
-    """No volume is destroyed before a quorum serves, not even an empty one whose room the restore
+    """No volume is destroyed until a quorum serves, not even an empty one whose space the restore
     needs."""
     real = rule_for(acts.DestroyVolume)
 
@@ -82,8 +82,8 @@ def keeps_empty_volumes() -> Cores:
 
 @planted("awaited_clusters_are_not_replaced")
 def forgets_what_it_waited_for() -> Cores:
-    """The record does not say that a cluster is to be adopted, so a successor without -adopt
-    bootstraps an empty one."""
+    """The record omits a pending adoption, so a later scheduler without -adopt bootstraps an empty
+    cluster."""
 
     def forget(step: Step[Model, Record]) -> Step[Model, Record]:
         return (

@@ -24,7 +24,7 @@ from etcdmesos.simulation.planted.registry import (
 
 @planted("members_are_few_and_apart")
 def two_on_one_agent() -> Cores:
-    """-single-instance-per-slave is not looked at when places are chosen."""
+    """Placement ignores -single-instance-per-slave."""
 
     def plan(context: Context) -> Context:
         settings = context.model.settings
@@ -38,8 +38,8 @@ def two_on_one_agent() -> Cores:
 
 @planted("members_are_few_and_apart")
 def pending_members_do_not_count() -> Cores:
-    """Every member of a gang takes the first place, as if no other were pending (recorded by the
-    original: pending tasks did not count for uniqueness)."""
+    """Placement ignores pending members, so all initial members get the same agent (a known bug of
+    the original etcd-mesos)."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_bootstrap"](context)
@@ -63,7 +63,7 @@ def pending_members_do_not_count() -> Cores:
 
 @planted("members_are_few_and_apart")
 def one_member_too_many() -> Cores:
-    """One more than wanted is launched, to be on the safe side."""
+    """The scheduler launches one member more than the cluster size."""
 
     def plan(context: Context) -> Context:
         size = context.model.record.target_size
@@ -94,7 +94,7 @@ def keeps_offers_of_an_old_subscription() -> Cores:
 
 @planted("it_ends_well")
 def never_revives() -> Cores:
-    """Offers are suppressed once there is a gang, and never asked for again."""
+    """Offers are suppressed after the initial launch, and never revived."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_offers"](context)
@@ -105,7 +105,8 @@ def never_revives() -> Cores:
 
 @planted("it_ends_well")
 def refuses_offers_for_ever() -> Cores:
-    """A declined offer is refused for a week: the original refused the offers that it needed."""
+    """A declined offer is filtered for a week.  The original etcd-mesos also refused offers that it
+    needed."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_offers"](context)
@@ -121,8 +122,7 @@ def refuses_offers_for_ever() -> Cores:
 
 @planted("members_are_where_they_may_be")
 def constraints_are_for_gangs() -> Cores:
-    """A replacement goes wherever there is room: constraints were looked at when the cluster was
-    gathered."""
+    """Constraints apply only to the bootstrap, so a replacement goes to any agent with room."""
 
     def plan(context: Context) -> Context:
         settings = context.model.settings
@@ -136,7 +136,7 @@ def constraints_are_for_gangs() -> Cores:
 
 @planted("members_are_where_they_may_be")
 def zone_of_the_wrong_offer() -> Cores:
-    """What is recorded of an agent is taken from the first offer in hand, not from its own."""
+    """An agent's details are recorded from the first available offer instead of its own."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_bootstrap"](context)
@@ -160,8 +160,8 @@ def _nothing(context: Context) -> Context:
 
 @planted("machines_are_left_in_time")
 def what_is_rescinded_is_called_off() -> Cores:
-    """Mesos takes an inverse offer back, as the schedule was posted again: the member that joins
-    for it is removed, and the machine goes down all the same."""
+    """The scheduler cancels a replacement when Mesos rescinds the inverse offer.  The schedule was
+    only posted again, so the machine still goes down."""
 
     def plan(context: Context) -> Context:
         rescinded = isinstance(context.event, InverseOfferRescinded)
@@ -176,8 +176,8 @@ def what_is_rescinded_is_called_off() -> Cores:
 
 @planted("machines_are_left_in_time")
 def leaves_only_when_asked() -> Cores:
-    """Without an inverse offer, which Mesos does not make for a deactivated agent, the member goes
-    down with its machine."""
+    """The scheduler moves a member only after an inverse offer.  Mesos sends none for a deactivated
+    agent, so the member goes down with its machine."""
 
     def plan(context: Context) -> Context:
         view, told = context.model.maintenance, evolve(context.model.maintenance, schedule=())
@@ -193,7 +193,7 @@ def leaves_only_when_asked() -> Cores:
 
 @planted("the_serving_stay", "only_the_failed_are_removed")
 def removes_before_another_one_serves() -> Cores:
-    """Who is to be replaced leaves first, as the dead do."""
+    """A healthy member is removed before its replacement serves, as if it were dead."""
 
     def plan(context: Context) -> Context:
         record = context.model.record
@@ -208,7 +208,7 @@ def removes_before_another_one_serves() -> Cores:
 
 @planted("members_are_spared")
 def restarts_whoever_is_to() -> Cores:
-    """A member that is to be restarted ends at once, however the others are."""
+    """A member is restarted at once, whether or not the others are healthy."""
 
     def plan(context: Context) -> Context:
         context = ACTIONS["plan_membership"](context)
@@ -224,13 +224,13 @@ def restarts_whoever_is_to() -> Cores:
 
 @planted("the_drained_serve_on")
 def ends_when_its_agent_is_drained() -> Cores:
-    """A KILL is a KILL, whoever sends it."""
+    """The executor obeys every KILL, even one from a draining agent."""
     return executor_with(conditions={"agent_drained": lambda _: False})
 
 
 @planted("drains_are_heard")
 def does_not_hear_of_a_drain() -> Cores:
-    """Of what an executor says with its status, only what was known before is read."""
+    """The scheduler ignores the drain notice in an executor's status update."""
 
     def take(context: Context) -> Context:
         done = ACTIONS["take_task_update"](context)
@@ -244,13 +244,14 @@ def does_not_hear_of_a_drain() -> Cores:
 
 @planted("the_way_back_leads_back")
 def launches_by_the_flags_on_the_way_back() -> Cores:
-    """Members that end while a rollout is undone get what the flags say."""
+    """Members that exit while a rollout is being undone restart with the settings from the
+    flags."""
     return _by_the_flags(lambda rollout: not rollout.stopped)
 
 
 @planted("the_way_back_leads_back")
 def gives_the_next_one_what_was_given_up() -> Cores:
-    """Members that end after a rollout was undone get what it brought."""
+    """Members that exit after a rollout was undone restart with that rollout's settings."""
     return _by_the_flags(lambda rollout: bool(rollout.stopped))
 
 
@@ -273,7 +274,7 @@ def _by_the_flags(when: Callable[[Rollout], bool]) -> Cores:
 
 @planted("the_way_back_has_an_end")
 def takes_an_undone_rollout_for_a_stopped_one() -> Cores:
-    """No further member is changed, and those that were changed stay so."""
+    """Undoing a rollout only stops it, so the changed members keep the new settings."""
 
     def take(context: Context) -> Context:
         done = ACTIONS["take_rollout"](context)

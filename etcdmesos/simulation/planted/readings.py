@@ -45,7 +45,7 @@ def _reading(*states: TaskState) -> Callable[[ClusterStep], ClusterStep]:
     "acknowledges_what_it_took_in",
 )
 def unreachable_is_dead() -> Cores:
-    """TASK_UNREACHABLE counts as an end: the field's most expensive mistake on Mesos."""
+    """TASK_UNREACHABLE is treated as a terminal state, a costly mistake in Mesos frameworks."""
     return scheduler_with(around=_reading(TaskState.UNREACHABLE))
 
 
@@ -55,14 +55,14 @@ def unreachable_is_dead() -> Cores:
     "acknowledges_what_it_took_in",
 )
 def unknown_is_dead() -> Cores:
-    """A reconciled TASK_UNKNOWN counts as an end."""
+    """TASK_UNKNOWN from a reconciliation is treated as a terminal state."""
     return scheduler_with(around=_reading(TaskState.UNKNOWN))
 
 
 @planted("reseeds_only_when_quorum_is_gone", "serving_is_seen")
 def a_refusal_is_silence() -> Cores:
-    """Who refuses to say how it is counts as silent, for the scheduler and for executors: a cluster
-    whose owner switched etcd's users on is taken down, again and again."""
+    """The scheduler and the executors treat a rejected status request as no response.  They
+    repeatedly take down a cluster that has authentication enabled."""
 
     def without_words(event: Event) -> Event:
         if isinstance(event, e.CommandFailed) and lacks_access(event.reason):
@@ -81,7 +81,7 @@ def a_refusal_is_silence() -> Cores:
 
 @planted("acknowledges_what_it_took_in")
 def acknowledges_before_taking_in() -> Cores:
-    """While it recovers, updates are acknowledged and left for later."""
+    """A recovering scheduler acknowledges updates before it processes them."""
 
     def take(context: Context) -> Context:
         event = context.event
@@ -95,7 +95,7 @@ def acknowledges_before_taking_in() -> Cores:
 
 @planted("acknowledges_what_it_took_in")
 def never_acknowledges_an_end() -> Cores:
-    """Of a task that is dead nothing more is said, not even an acknowledgement."""
+    """The scheduler never acknowledges a terminal status update."""
 
     def take(context: Context) -> Context:
         event = context.event
@@ -112,7 +112,8 @@ def never_acknowledges_an_end() -> Cores:
 
 @planted("strays_are_ended", "no_stray_survives")
 def never_kills_strays() -> Cores:
-    """Only tasks of members are killed: executors outlive everything, as the original's did."""
+    """Only the tasks of members are killed, so stray executors run forever, as in the original
+    etcd-mesos."""
 
     def plan(context: Context) -> Context:
         tasks = context.model.tasks
@@ -130,7 +131,7 @@ def leftovers_keep_serving() -> Cores:
 
 @planted("strays_are_ended", "no_stray_survives", "it_ends_well")
 def asks_once_to_end() -> Cores:
-    """One KILL, and no SHUTDOWN when it is lost or ignored."""
+    """The scheduler sends one KILL, and no SHUTDOWN if the KILL is lost or ignored."""
 
     def plan(context: Context) -> Context:
         asked = {i: evolve(kill, again_at=1e12) for i, kill in context.model.kills.items()}
@@ -141,7 +142,7 @@ def asks_once_to_end() -> Cores:
 
 @planted("healthy_is_seen")
 def a_quorum_is_healthy() -> Cores:
-    """Healthy as soon as a quorum serves, whatever the size."""
+    """The cluster is reported healthy as soon as a quorum serves, even if members are missing."""
 
     def all_well(context: Context) -> bool:
         return assess(context.model, context.now).serving
@@ -153,7 +154,7 @@ def a_quorum_is_healthy() -> Cores:
 
 @planted("healthy_is_seen", "serving_is_seen")
 def a_leader_is_progress() -> Cores:
-    """A member that names a leader proves that raft makes progress."""
+    """The scheduler assumes that Raft makes progress whenever a member reports a leader."""
 
     def take(context: Context) -> Context:
         event = context.event
@@ -170,7 +171,7 @@ def a_leader_is_progress() -> Cores:
 
 @planted("serving_is_seen", "healthy_is_seen")
 def one_answers_for_all() -> Cores:
-    """One endpoint answers for all members, as in the original's health check."""
+    """One endpoint's health counts for all members, as in the original etcd-mesos."""
 
     def take(context: Context) -> Context:
         event = context.event
@@ -187,7 +188,7 @@ def one_answers_for_all() -> Cores:
 
 @planted("healthy_is_seen", "serving_is_seen", "it_ends_well")
 def health_never_ages() -> Cores:
-    """A member's last good word counts for ever: probes that fail change nothing."""
+    """A member's last successful probe never expires, so failed probes have no effect."""
 
     def take(context: Context) -> Context:
         done = ACTIONS["take_outcome"](context)
@@ -205,7 +206,7 @@ def health_never_ages() -> Cores:
 
 @planted("it_ends_well")
 def a_failed_probe_is_the_last() -> Cores:
-    """What was once found failing is never asked again."""
+    """A member is never probed again after one failed probe."""
 
     def plan(context: Context) -> Context:
         failing = {n: v for n, v in context.model.views.items() if v.failing_since is not None}
@@ -217,8 +218,8 @@ def a_failed_probe_is_the_last() -> Cores:
 
 @planted("healthy_is_seen", "serving_is_seen", "it_ends_well")
 def only_a_refusal_is_silence() -> Cores:
-    """A member is unwell once its connection is refused or breaks.  A machine that vanishes without
-    a word does neither."""
+    """A probe fails only if the connection is refused or reset, so a machine that stops responding
+    is not noticed."""
 
     def around(step: ClusterStep) -> ClusterStep:
         def read(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
@@ -244,14 +245,14 @@ class _StatusAsNobody(EtcdClient):
 
 @planted("it_ends_well", "healthy_is_seen", "serving_is_seen")
 def asks_as_nobody_how_members_are() -> Cores:
-    """Status refuses who is no user, and the peer URL, asked instead, who has no certificate: where
-    both are on, no member is ever seen serving."""
+    """Probes carry no credentials.  Status requires a user and the peer URL requires a certificate,
+    so with authentication and TLS no member is ever seen serving."""
     return evolve(real_cores(), etcd_client=_StatusAsNobody)
 
 
 @planted("it_ends_well")
 def certifies_the_healthy_alone() -> Cores:
-    """Keys are signed only while all is well: whoever is to replace a member waits for ever."""
+    """Certificates are signed only while the cluster is healthy, so a replacement waits forever."""
 
     def take(context: Context) -> Context:
         if context.model.phase not in ("bootstrapping", "healthy"):

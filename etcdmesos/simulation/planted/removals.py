@@ -33,7 +33,7 @@ LONG_AGO = -1e6
 
 @planted("only_the_failed_are_removed", "removals_leave_a_quorum")
 def takes_a_failed_probe_for_death() -> Cores:
-    """One probe that fails, and the member is replaced: the network's hiccup costs a voter."""
+    """A member is replaced after one failed probe, so a brief network fault costs a voter."""
 
     def plan(context: Context) -> Context:
         views = {
@@ -60,8 +60,8 @@ def unreachable_is_replaced_at_once() -> Cores:
 
 @planted("the_serving_stay", "only_the_failed_are_removed")
 def out_of_sight_is_out_of_the_cluster() -> Cores:
-    """Who is out of reach of Mesos for -member-timeout is replaced, and nobody asks whether it
-    serves: a master's restart costs all members but a few."""
+    """A member that Mesos cannot reach for -member-timeout is replaced even if it is serving.  A
+    master restart then removes most members."""
     return planned_by(_removing_the_unreachable(after=None))
 
 
@@ -90,7 +90,7 @@ def _removing_the_unreachable(after: float | None) -> Callable[[Context], Contex
 
 @planted("removals_leave_a_quorum", "only_the_failed_are_removed")
 def removes_without_counting_the_rest() -> Cores:
-    """Whoever is out of reach for long enough is removed, whatever remains."""
+    """A member that is unreachable for long enough is removed, even if no quorum remains."""
 
     def plan(context: Context) -> Context:
         model = context.model
@@ -125,7 +125,8 @@ def _removing(context: Context, member: Member, serving: tuple[str, ...]) -> Con
 
 @planted("removals_leave_a_quorum", "only_the_failed_are_removed")
 def removes_the_live_with_the_dead() -> Cores:
-    """The dead one's place in the sorted list is taken for its place in ours: a live voter goes."""
+    """The dead member's index in the sorted list is applied to another list, so a healthy voter is
+    removed."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_membership"](context)
@@ -148,7 +149,7 @@ def removes_the_live_with_the_dead() -> Cores:
 
 @planted("it_ends_well", "removals_leave_a_quorum")
 def counts_the_quorum_from_the_target_size() -> Cores:
-    """What remains is compared with -cluster-size, not with the configuration in force."""
+    """The quorum is calculated from -cluster-size instead of the current membership."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_membership"](context)
@@ -223,7 +224,7 @@ def _without(context: Context, members: Collection[Member]) -> Record:
 
 @planted("the_unstarted_come_first")
 def removes_beside_the_unstarted() -> Cores:
-    """A dead voter goes at once, also while a learner has yet to start."""
+    """A dead voter is removed at once, even while a learner has not started."""
 
     def plan(context: Context) -> Context:
         joining, listing = learner(context.model.record), context.model.membership.listing
@@ -243,7 +244,7 @@ def removes_beside_the_unstarted() -> Cores:
 
 @planted("the_last_outsider_stays")
 def takes_the_last_outsider_unasked() -> Cores:
-    """A cluster that is taken in is taken in to the end at once."""
+    """An adoption removes the last external member without the operator's confirmation."""
 
     def plan(context: Context) -> Context:
         context = ACTIONS["plan_move"](context)
@@ -260,8 +261,7 @@ def takes_the_last_outsider_unasked() -> Cores:
 
 @planted("nothing_is_left")
 def reservations_stay() -> Cores:
-    """Volumes are destroyed, and nobody thinks of the cpus and memory that were reserved with
-    them."""
+    """Volumes are destroyed, but their CPUs and memory stay reserved."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_volumes"](context)
@@ -275,7 +275,7 @@ def reservations_stay() -> Cores:
 
 @planted("volumes_of_members_stay")
 def volumes_end_with_their_tasks() -> Cores:
-    """Who has ended needs no volume any more: it is destroyed as soon as it is offered."""
+    """The volume of a member that has exited is destroyed as soon as it is offered."""
 
     def plan(context: Context) -> Context:
         model = context.model
@@ -289,7 +289,7 @@ def volumes_end_with_their_tasks() -> Cores:
 
 @planted("members_have_their_own_volumes")
 def takes_the_volume_that_is_there() -> Cores:
-    """A new member is launched on the volume that an earlier one left there, to save making one."""
+    """A new member reuses the volume of a former member."""
 
     def plan(context: Context) -> Context:
         offers = context.model.offers

@@ -39,13 +39,14 @@ WATCHING = ("healthy", "degraded", "reconfiguring")
 
 @planted("it_ends_well")
 def leaves_data_where_it_is() -> Cores:
-    """When all have ended the cluster is lost, though everything lies on the agents' disks."""
+    """The cluster is declared lost when all members have exited, although their data is still on
+    the agents."""
     return scheduler_with(actions={"plan_restarts": lambda context: context})
 
 
 @planted("learners_have_caught_up")
 def promotes_at_once() -> Cores:
-    """A learner that was launched is made a voter: it will catch up as one."""
+    """A learner is promoted as soon as it is launched, before it has caught up."""
 
     def plan(context: Context) -> Context:
         model = context.model
@@ -75,7 +76,8 @@ def promotes_at_once() -> Cores:
 
 @planted("changes_follow_a_reading")
 def asks_again_without_looking() -> Cores:
-    """An addition that nobody answered is asked for again, with the list as it was: two ghosts."""
+    """An unanswered addition is retried without reading the member list, which leaves two unstarted
+    entries."""
 
     def take(context: Context) -> Context:
         done = ACTIONS["take_outcome"](context)
@@ -90,7 +92,7 @@ def asks_again_without_looking() -> Cores:
 
 @planted("it_ends_well")
 def ignores_ghosts() -> Cores:
-    """Entries of the list that were never started are somebody else's business."""
+    """The scheduler ignores unstarted entries in the member list."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_membership"](context)
@@ -103,7 +105,7 @@ def ignores_ghosts() -> Cores:
 
 @planted("it_ends_well", "strays_are_ended", "no_stray_survives")
 def never_gives_a_learner_up() -> Cores:
-    """A learner that died while it joined is waited for."""
+    """The scheduler waits forever for a learner that died while joining."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_membership"](context)
@@ -121,7 +123,7 @@ def never_gives_a_learner_up() -> Cores:
 
 @planted("strays_are_ended", "no_stray_survives")
 def forgets_the_task_of_the_removed() -> Cores:
-    """When an agent comes back with the task of a member that was replaced, nobody ends it."""
+    """When an agent returns with the task of a replaced member, the scheduler does not kill it."""
 
     def forgetting(action: str) -> Callable[[Context], Context]:
         def forget(context: Context) -> Context:
@@ -137,7 +139,7 @@ def forgets_the_task_of_the_removed() -> Cores:
 
 @planted("the_removed_stay_out")
 def lets_the_returned_in_again() -> Cores:
-    """A task of a removed member that comes back, healthy by all signs, is welcome again."""
+    """A removed member is accepted again if its task returns and looks healthy."""
 
     def around(step: ClusterStep) -> ClusterStep:
         removed: dict[str, Member] = {}
@@ -176,7 +178,7 @@ def _welcoming(done: CoreStep[Model, Record], back: Member) -> CoreStep[Model, R
 
 @planted("learners_start_when_listed")
 def launches_before_it_is_listed() -> Cores:
-    """The learner's task is launched along with the addition: whatever becomes of that."""
+    """A learner's task is launched before etcd has confirmed the addition."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_membership"](context)
@@ -231,7 +233,7 @@ def reuses_the_name_of_the_removed() -> Cores:
 
 @planted("changes_are_on_record")
 def asks_before_it_is_on_record() -> Cores:
-    """A change is asked for first and recorded with its outcome, as the original did it."""
+    """A membership change is requested before it is saved, as in the original etcd-mesos."""
 
     def late(done: CoreStep[Model, Record]) -> CoreStep[Model, Record]:
         changes = AddLearner | PromoteLearner | RemoveMember
@@ -243,7 +245,7 @@ def asks_before_it_is_on_record() -> Cores:
 
 @planted("members_are_spared", "kills_are_on_record")
 def kills_who_lost_the_quorum() -> Cores:
-    """A member that knows no leader is restarted: its task is killed."""
+    """The scheduler kills the task of any member that has no leader."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_kills"](context)
@@ -303,7 +305,7 @@ def _accepting(
 
 @planted("one_change_is_under_way", "changes_follow_a_reading", "changes_are_on_record")
 def does_not_wait_for_the_outcome() -> Cores:
-    """The next step is taken on the list as it was, while the last request is under way."""
+    """The scheduler acts on the old member list while its last request is still in progress."""
 
     def plan(context: Context) -> Context:
         model = context.model

@@ -36,7 +36,7 @@ PLANS = ("watch_quorum", "plan_reseed")
 
 @planted("reseeds_wait_for_data")
 def reseeds_though_data_may_return() -> Cores:
-    """The dead leave no quorum: a survivor becomes the seed at once, and what they had is lost."""
+    """The scheduler reseeds as soon as a majority has exited, although their data may return."""
 
     def watch(context: Context) -> Context:
         truth = context.model.record
@@ -109,19 +109,19 @@ def _stage(context: Context) -> ReseedStage | None:
 
 @planted("reseeds_only_when_quorum_is_gone", "reseeds_wait_for_data")
 def does_not_wait_for_the_time_out() -> Cores:
-    """A lost quorum is reseeded at once, proven or not."""
+    """The scheduler reseeds as soon as quorum is lost, whether or not that is proven safe."""
     return _believing(lambda model, _: {"settings": evolve(model.settings, reseed_timeout=0.0)})
 
 
 @planted("reseeds_only_when_quorum_is_gone")
 def reseeds_unasked() -> Cores:
-    """-auto-reseed=false is not looked at."""
+    """The scheduler ignores -auto-reseed=false."""
     return _believing(lambda model, _: {"settings": evolve(model.settings, auto_reseed=True)})
 
 
 @planted("reseeds_only_when_quorum_is_gone")
 def the_clock_survives_progress() -> Cores:
-    """The time since quorum was first lost counts, however often it was back meanwhile."""
+    """The reseed timeout is not reset when quorum returns."""
 
     def watch(context: Context) -> Context:
         known = context.model.quorum_watch
@@ -137,7 +137,7 @@ def the_clock_survives_progress() -> Cores:
 
 @planted("reseeds_only_when_quorum_is_gone")
 def the_clock_survives_a_reconnection() -> Cores:
-    """Time in which this scheduler had no master, or no record, counts as watched."""
+    """The reseed timeout keeps running while the scheduler has no master or no record."""
 
     def stop(context: Context) -> Context:
         watch = context.model.quorum_watch
@@ -148,8 +148,8 @@ def the_clock_survives_a_reconnection() -> Cores:
 
 @planted("reseeds_only_when_quorum_is_gone")
 def the_clock_runs_while_nobody_is_in_reach() -> Cores:
-    """After a cut that hid all members for the time-out, the first one to be back is reseeded at
-    once, though the others may be back a moment later."""
+    """The reseed timeout runs while all members are unreachable.  The first member to return
+    becomes the seed at once, although the others may follow shortly."""
 
     def watch(context: Context) -> Context:
         done = ACTIONS["watch_quorum"](context)
@@ -161,8 +161,8 @@ def the_clock_runs_while_nobody_is_in_reach() -> Cores:
 
 @planted("reseeds_only_when_quorum_is_gone")
 def takes_failed_probes_for_a_lost_quorum() -> Cores:
-    """Whoever does not answer the scheduler is not well, whatever its executor says: a scheduler
-    that is alone cut off reseeds a healthy cluster, as the original's livelock count did."""
+    """The scheduler trusts its failed probes over the executors' reports.  If only the scheduler is
+    cut off, it reseeds a healthy cluster, as the original etcd-mesos did."""
 
     def lie(model: Model, _: float) -> Mapping[str, Any]:
         tasks = dict(model.tasks)
@@ -179,7 +179,7 @@ def takes_failed_probes_for_a_lost_quorum() -> Cores:
 
 @planted("reseeds_only_when_quorum_is_gone")
 def holds_though_a_survivor_knows_a_leader() -> Cores:
-    """Once begun, an attempt goes on, whatever survivors say of a leader."""
+    """A reseed continues even if a survivor reports a leader."""
 
     def lie(model: Model, _: float) -> Mapping[str, Any]:
         reseed = model.record.reseed
@@ -199,7 +199,7 @@ def holds_though_a_survivor_knows_a_leader() -> Cores:
 
 @planted("others_are_dead_or_held", "the_proven_serve_alone", "reseeds_only_when_quorum_is_gone")
 def counts_the_unreachable_as_dead() -> Cores:
-    """A member that is out of reach cannot serve: the field's most expensive mistake."""
+    """A reseed assumes that an unreachable member cannot be serving."""
 
     def lie(model: Model, _: float) -> Mapping[str, Any]:
         gone = {
@@ -213,19 +213,19 @@ def counts_the_unreachable_as_dead() -> Cores:
 
 @planted("others_are_dead_or_held", "reseeds_only_when_quorum_is_gone")
 def forgets_the_change_in_flight() -> Cores:
-    """Only the recorded voters count, though a removal in flight may have shrunk the quorum."""
+    """Only the recorded voters count, although a removal in progress may have shrunk the quorum."""
     return _believing_of_the_record(lambda _model, _now: {"change": None})
 
 
 @planted("others_are_dead_or_held", "reseeds_only_when_quorum_is_gone")
 def forgets_voters_added_by_hand() -> Cores:
-    """The quorum is that of our own members, as if the target size could not be exceeded."""
+    """The quorum calculation ignores voters that were added by hand."""
     return _believing_of_the_record(lambda _model, _now: {"foreign_voters": ()})
 
 
 @planted("nothing_is_seeded_beside_outsiders")
 def forgets_voters_outside() -> Cores:
-    """Only members that have a task here count."""
+    """The quorum calculation ignores external members."""
 
     def lie(model: Model, _: float) -> Mapping[str, Any]:
         return {"members": tuple(m for m in model.record.members if m.outside is None)}
@@ -238,7 +238,7 @@ def forgets_voters_outside() -> Cores:
 
 @planted("orders_are_on_record")
 def holds_while_it_measures() -> Cores:
-    """Survivors are stopped right away: nothing says so on record yet."""
+    """Survivors are stopped before the hold is saved in the record."""
 
     def change(before: Context, done: Context) -> Context:
         if _stage(before) is not ReseedStage.MEASURING or _stage(done) is not ReseedStage.MEASURING:
@@ -261,7 +261,7 @@ def holds_while_it_measures() -> Cores:
 
 @planted("orders_are_on_record")
 def two_seeds() -> Cores:
-    """Every held survivor is ordered to seed."""
+    """Every held survivor gets the seed command."""
 
     def change(before: Context, done: Context) -> Context:
         reseed = before.model.record.reseed
@@ -289,7 +289,7 @@ def two_seeds() -> Cores:
 
 @planted("orders_are_on_record")
 def releases_others_before_the_seed_serves() -> Cores:
-    """The rest is let go as soon as the seed has its order."""
+    """The other survivors are released as soon as the seed command is sent."""
 
     def change(before: Context, done: Context) -> Context:
         reseed, record = before.model.record.reseed, before.model.record
@@ -319,7 +319,7 @@ def releases_others_before_the_seed_serves() -> Cores:
 
 @planted("the_best_is_the_seed", "losses_are_admitted")
 def takes_the_first_survivor() -> Cores:
-    """How far each survivor's log goes is not compared."""
+    """The first survivor becomes the seed member, without a comparison of the survivors' logs."""
 
     def lie(model: Model, _: float) -> Mapping[str, Any]:
         reports = {
@@ -345,7 +345,7 @@ def reuses_the_generation() -> Cores:
 
 @planted("announced_when_verified")
 def announces_before_it_is_verified() -> Cores:
-    """A seed that answers is the cluster: whether it commits anything is not waited for."""
+    """A seed member is announced as soon as it responds, before it has committed anything."""
 
     def lie(model: Model, now: float) -> Mapping[str, Any]:
         reseed = model.record.reseed
@@ -358,7 +358,7 @@ def announces_before_it_is_verified() -> Cores:
 
 @planted("reseeds_are_told")
 def does_not_tell_of_it() -> Cores:
-    """Nothing is kept of a reseed that succeeded, nor of what may be missing."""
+    """The record omits a successful reseed and the writes that may be missing."""
 
     def change(before: Context, done: Context) -> Context:
         told = before.model.record.reseeds
@@ -384,7 +384,7 @@ def _letting_out(change: Callable[[ExecutorModel, Command], Command]) -> Cores:
 
 @planted("only_copies_are_forced")
 def measures_the_data_itself() -> Cores:
-    """--force-new-cluster is run on the member's own data, to save the room for a copy."""
+    """--force-new-cluster is run on the member's own data instead of a copy."""
 
     def change(_: ExecutorModel, command: Command) -> Command:
         if isinstance(command, RunCopy):
@@ -396,7 +396,7 @@ def measures_the_data_itself() -> Cores:
 
 @planted("only_copies_are_forced")
 def seeds_with_force() -> Cores:
-    """The seed is started with --force-new-cluster, as the original did it."""
+    """The seed member starts with --force-new-cluster, as in the original etcd-mesos."""
 
     def change(model: ExecutorModel, command: Command) -> Command:
         if isinstance(command, StartEtcd) and model.record.seeded:
@@ -408,7 +408,7 @@ def seeds_with_force() -> Cores:
 
 @planted("what_is_set_aside_is_kept")
 def clears_away_what_was_set_aside() -> Cores:
-    """When a seed failed, what was set aside is removed instead of put back."""
+    """After a seed member fails, the data that was set aside is deleted instead of restored."""
 
     def change(_: ExecutorModel, command: Command) -> Command:
         if isinstance(command, PutBack):
@@ -420,7 +420,7 @@ def clears_away_what_was_set_aside() -> Cores:
 
 @planted("the_held_stay_down")
 def starts_what_is_held() -> Cores:
-    """An executor that holds its member starts it again when it is asked to do nothing."""
+    """An executor restarts a held member without a command to release it."""
 
     def may_run(context: ExecutorDraft) -> bool:
         return EXECUTOR_GUARDS["may_run"](context) or context.model.phase == "held"

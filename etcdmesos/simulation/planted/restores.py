@@ -58,7 +58,7 @@ def _given_up(restore: Restore | None) -> bool:
 
 @planted("only_the_lost_are_restored")
 def restores_though_members_live() -> Cores:
-    """The operator's word is enough: whether anybody lives who has more is not looked at."""
+    """A requested restore starts without checking for running members that have newer data."""
 
     def act(context: Context) -> Context:
         event, model = context.event, context.model
@@ -72,8 +72,8 @@ def restores_though_members_live() -> Cores:
 
 @planted("the_living_are_set_back_when_asked")
 def takes_the_last_backup_for_a_new_one() -> Cores:
-    """There is a backup already, so none is taken before the living cluster is set back: what was
-    written since is in none."""
+    """No undo backup is taken before a restore over the running cluster if an older backup exists.
+    The writes since that backup are lost."""
 
     def act(context: Context) -> Context:
         order, last = context.model.restore_prepared(), context.model.backups.last
@@ -86,8 +86,8 @@ def takes_the_last_backup_for_a_new_one() -> Cores:
 
 @planted("only_the_lost_are_restored")
 def forgets_how_they_ended() -> Cores:
-    """The members of the lost cluster are put away as the older record had them, before the last
-    of them ended."""
+    """A restore saves the lost members from an older record, in which the last of them had not
+    exited yet."""
 
     def change(_: Context, done: Context) -> Context:
         alive = tuple(
@@ -101,7 +101,7 @@ def forgets_how_they_ended() -> Cores:
 
 @planted("only_what_was_read_back_is_restored")
 def restores_what_nobody_read_back() -> Cores:
-    """What is listed has been verified once, so it is not read again."""
+    """A backup is not verified again before it is restored."""
 
     def act(context: Context) -> Context:
         model, restore = context.model, context.model.record.restore
@@ -119,7 +119,7 @@ def restores_what_nobody_read_back() -> Cores:
 
 @planted("older_ones_are_allowed")
 def takes_the_one_before_unasked() -> Cores:
-    """When the newest is damaged, the one before is better than nothing: nobody is asked."""
+    """If the newest backup is damaged, the previous one is restored without permission."""
 
     def act(context: Context) -> Context:
         restore = context.model.record.restore
@@ -134,7 +134,7 @@ def takes_the_one_before_unasked() -> Cores:
 
 @planted("attempts_to_restore_are_new")
 def keeps_the_generation_of_the_lost() -> Cores:
-    """The cluster is the same as before, so its generation and token are."""
+    """A restored cluster keeps the generation and token of the lost cluster."""
 
     def act(context: Context) -> Context:
         record = context.model.record
@@ -153,7 +153,7 @@ def keeps_the_generation_of_the_lost() -> Cores:
 
 @planted("orders_are_on_record")
 def seeds_before_it_is_on_record() -> Cores:
-    """As soon as the backup is fetched its restoring is ordered, and written down afterwards."""
+    """The restore command is sent as soon as the backup is fetched, before that step is saved."""
 
     def change(before: Context, done: Context) -> Context:
         was, now, model = before.model.record.restore, done.model.record.restore, done.model
@@ -173,7 +173,7 @@ def seeds_before_it_is_on_record() -> Cores:
 
 @planted("revisions_never_go_back")
 def does_not_raise_revisions() -> Cores:
-    """Revisions go on where the backup ended, although the tool can raise them."""
+    """Revisions continue from the backup's revision, although the restore tool can raise them."""
 
     def change(_: Context, done: Context) -> Context:
         restore = done.model.record.restore
@@ -184,7 +184,7 @@ def does_not_raise_revisions() -> Cores:
 
 @planted("restores_are_told")
 def does_not_tell_what_is_missing() -> Cores:
-    """Nothing is kept of a restore that succeeded, nor of what may be missing since."""
+    """The record omits a successful restore and the writes that may be missing."""
 
     def change(before: Context, done: Context) -> Context:
         told = before.model.record.restores
@@ -195,7 +195,8 @@ def does_not_tell_what_is_missing() -> Cores:
 
 @planted("failed_restores_change_nothing")
 def forgets_who_was_lost() -> Cores:
-    """When a backup turns out to be bad, nobody remembers whose data may lie where."""
+    """When a backup turns out to be damaged, the scheduler forgets where the lost members' data
+    is."""
 
     def change(_: Context, done: Context) -> Context:
         given_up = _given_up(done.model.record.restore)
@@ -206,13 +207,13 @@ def forgets_who_was_lost() -> Cores:
 
 @planted("restores_are_wanted", "it_ends_well")
 def restores_again_and_again() -> Cores:
-    """What was given up is begun anew, as the cluster is lost still: for ever."""
+    """An abandoned restore is retried forever, because the cluster is still lost."""
     return _believing({"restore": None}, "restore_if_lost", at=_given_up)
 
 
 @planted("nothing_begins_empty")
 def begins_empty_when_nothing_comes_of_it() -> Cores:
-    """A new cluster whose backup turns out to be bad starts without it."""
+    """A new cluster starts empty if its backup turns out to be damaged."""
     return _believing({"restore": None}, "plan_bootstrap", "plan_offers", at=_given_up)
 
 
@@ -225,7 +226,7 @@ LONG_AGO = 1e6
 
 @planted("backups_are_of_voters", "only_the_sound_count")
 def backs_up_whoever_came_last() -> Cores:
-    """The newest member is the least busy one, so it is asked: a learner, or one that is behind."""
+    """Backups are taken from the newest member, even if it is a learner or lags behind."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_backups"](context)
@@ -241,8 +242,8 @@ def backs_up_whoever_came_last() -> Cores:
 
 @planted("one_backup_at_a_time")
 def forgets_the_one_under_way() -> Cores:
-    """An executor that has said nothing for five seconds is taken for one without a backup: the
-    next is begun, and the first one goes on."""
+    """If an executor is silent for five seconds, the next backup starts while the first is still in
+    progress."""
 
     def plan(context: Context) -> Context:
         view = context.model.backups
@@ -270,7 +271,7 @@ def _as_read(context: Context, catalogue: Catalogue) -> Context:
 
 @planted("old_ones_go_after_newer_ones_count")
 def makes_room_for_the_next_one() -> Cores:
-    """The newest one is deleted as soon as the next is sent, and not once that one counts."""
+    """The newest backup is deleted as soon as the next one is uploaded, before it is verified."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_backups"](context)
@@ -287,7 +288,7 @@ def makes_room_for_the_next_one() -> Cores:
 
 @planted("old_ones_go_after_newer_ones_count")
 def an_hour_is_a_second() -> Cores:
-    """Milliseconds are taken for seconds: nothing is young."""
+    """Retention confuses milliseconds with seconds, so it treats recent backups as old."""
 
     def plan(context: Context) -> Context:
         catalogue = context.model.backups.catalogue
@@ -300,7 +301,7 @@ def an_hour_is_a_second() -> Cores:
 
 @planted("old_ones_go_after_newer_ones_count")
 def everything_there_is_ours() -> Cores:
-    """Retention goes by the cluster's name alone: another framework's backups go, too."""
+    """Retention checks only the cluster's name, so it also deletes another framework's backups."""
 
     def plan(context: Context) -> Context:
         done = ACTIONS["plan_backups"](context)
@@ -318,8 +319,7 @@ def everything_there_is_ours() -> Cores:
 
 @planted("it_ends_well", "healthy_is_seen")
 def heals_after_a_good_backup() -> Cores:
-    """Membership is left alone while backups fail, to be on the safe side: a target that is gone
-    for good keeps a cluster from healing."""
+    """No member is replaced while backups fail, so a lost backup target blocks all repairs."""
 
     def plan(context: Context) -> Context:
         if context.model.backups.failures:
@@ -331,7 +331,7 @@ def heals_after_a_good_backup() -> Cores:
 
 @planted("backups_go_on")
 def gives_backups_up() -> Cores:
-    """After the first failure, the wait doubles without an end."""
+    """After a backup fails, the retry delay doubles without a limit."""
 
     def plan(context: Context) -> Context:
         before = context.model.backups.failures

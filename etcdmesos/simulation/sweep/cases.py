@@ -73,13 +73,15 @@ def parse(text: str) -> Case:
     """The case that prints as `text`, with any fault.  Raises BadUsage."""
     parts = text.split("/")
     if len(parts) != 4 or not parts[1].isdecimal():
-        raise BadUsage(f"{text!r} is no case: write one like reseed/4/MasterAway/long")
+        raise BadUsage(f"{text!r} is not a valid case: use the form reseed/4/MasterAway/long")
     operation, save, fault, length = parts
     for word, known in ((operation, OPERATIONS), (fault, registered()), (length, LENGTHS)):
         if word not in known:
             raise BadUsage(f"{word!r} must be one of {', '.join(known)}")
     if not 1 <= int(save) <= saves(operation):
-        raise BadUsage(f"{operation} has the saves 1 to {saves(operation)}, not {save}")
+        raise BadUsage(
+            f"the save number for {operation} must be from 1 to {saves(operation)}, not {save}"
+        )
     return Case(operation, int(save), fault, length)
 
 
@@ -101,7 +103,7 @@ def saves(name: str) -> int:
     seen = _begin(world, operation)
     world.clock.run_while(lambda: not (seen and _done(world, operation)), world.clock.now + WITHIN)
     if not _done(world, operation):
-        raise ImpossibleWorld(f"{name} does not finish although nothing fails")
+        raise ImpossibleWorld(f"{name} does not finish even without faults")
     return len(seen)
 
 

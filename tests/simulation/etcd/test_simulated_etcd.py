@@ -246,7 +246,7 @@ def test_impossible_worlds_are_refused() -> None:
     process = world.start(0)
     world.until(lambda: process.ready)
     process.raft.commit += 1000
-    with pytest.raises(ImpossibleWorld, match="has not"):
+    with pytest.raises(ImpossibleWorld, match="does not have"):
         world.etcd.check()
 
 

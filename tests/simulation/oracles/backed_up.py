@@ -86,12 +86,12 @@ CASES = {
     "only_the_sound_count": (
         (*BEGUN, order(), counts()),
         (*BEGUN, order(), counts(sound=False)),
-        "what lies there is not what was sent",
+        "is accepted, but the stored file differs from the upload",
     ),
     "survivors_are_marked": (
         (*BEGUN, order(), counts(), order(13, kept=KEPT), counts(hour=13, survivor=True)),
         (*BEGUN, order(kept=KEPT), counts()),
-        "is of a survivor, and says otherwise",
+        "is a survivor's snapshot, but says otherwise",
     ),
     "backups_are_of_voters": (
         (*BEGUN, order()),
@@ -101,7 +101,7 @@ CASES = {
     "one_backup_at_a_time": (
         (*BEGUN, order(), order(), ABANDONED, order(13), order(13)),
         (*BEGUN, order(), order(13)),
-        "is under way",
+        "is in progress",
     ),
     "old_ones_go_after_newer_ones_count": (
         (
@@ -111,7 +111,7 @@ CASES = {
             removed(13, abandoned=True, counted=False),
         ),
         (ON_RECORD, removed(left=())),
-        "no newer one counts that is whole",
+        "is deleted, but no newer backup is verified and intact",
     ),
     "backups_go_on": (
         (settled(due_at=60.0),),
@@ -122,34 +122,38 @@ CASES = {
 """By oracle: a trace that it accepts, one that it refuses, and what it says of that."""
 
 REFUSED = (
-    ("only_the_sound_count", (*BEGUN, order(), counts(revision=0)), "and has 0"),
+    ("only_the_sound_count", (*BEGUN, order(), counts(revision=0)), "states revision 1, but has 0"),
     (
         "only_the_sound_count",
         (make.stored(evolve(SERVED, highest_revision=5)), make.released(OPEN), order(), counts()),
-        "when 5 had been published",
+        "has revision 1, but 5 had been published",
     ),
     (
         "backups_are_of_voters",
         (make.stored(evolve(SERVED, highest_revision=5)), *BEGUN[1:], order()),
         "has revision 1 of 5",
     ),
-    ("backups_are_of_voters", (*BEGUN, order(number=9)), "which is not on record"),
-    ("one_backup_at_a_time", (*BEGUN, order(), make.released(OPEN)), "another backup is begun"),
+    ("backups_are_of_voters", (*BEGUN, order(number=9)), "which is not in the record"),
+    ("one_backup_at_a_time", (*BEGUN, order(), make.released(OPEN)), "another backup starts while"),
     (
         "old_ones_go_after_newer_ones_count",
         (ON_RECORD, removed(origin=OTHERS)),
         "another framework's",
     ),
-    ("old_ones_go_after_newer_ones_count", (ON_RECORD, removed(age=60.0)), "not an hour old"),
+    (
+        "old_ones_go_after_newer_ones_count",
+        (ON_RECORD, removed(age=60.0)),
+        "is deleted, but is less than an hour old",
+    ),
     (
         "old_ones_go_after_newer_ones_count",
         (ON_RECORD, removed(left=(manifest(survivor=True),))),
-        "all newer ones are of survivors",
+        "is deleted, but all newer backups are survivors' snapshots",
     ),
     (
         "old_ones_go_after_newer_ones_count",
         (ON_RECORD, removed(abandoned=True)),
-        "is given up, and counts",
+        "is abandoned after it was verified",
     ),
 )
 """More that is refused: oracle, trace, what it says."""

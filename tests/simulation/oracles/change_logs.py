@@ -37,12 +37,12 @@ CASES = {
     "moments_are_exact": (
         (*WROTE, evolve(FIRST, asked_time=60.0, stated_time=15.0, delivered_at={"l": 70.0})),
         (*WROTE, evolve(FIRST, asked_time=60.0, stated_time=60.0, delivered_at={"l": 70.0})),
-        "is said to be of 60.000, and lacks l",
+        "the snapshot's stated time is 60.000, but it lacks l, acknowledged at 20.000",
     ),
     "restores_reach_the_end_of_the_log": (
         (evolve(FIRST, logged={2: "k"}),),
         (evolve(FIRST, logged={2: "k", 3: "l"}),),
-        "is restored up to 2, and its log has l",
+        "b1 is restored up to 2, but its log has l",
     ),
     "closed_logs_are_complete": (
         (
@@ -53,7 +53,7 @@ CASES = {
             evolve(FIRST, closed=True),
         ),
         (*WROTE, evolve(FIRST, closed=True)),
-        "is said to be closed at 2, and acknowledged l",
+        "the cluster is marked as closed at 2, but acknowledged l",
     ),
     "needed_segments_stay": (
         (f.SegmentsRemoved(folder="b1.log", lost=()),),

@@ -46,7 +46,7 @@ CASES = {
     KEPT: (
         (*SERVES, at_rest("c1", "k")),
         (*SERVES, *replaced(COPY)),
-        "cluster c2 began without 1 of 1 acknowledged writes (k)",
+        "cluster c2 started without 1 of 1 acknowledged writes (k)",
     ),
     "intact_majorities_are_kept": (
         (*SERVES, began("c3", "k"), ACCEPTED, BESIDE_A_MAJORITY),
@@ -56,12 +56,12 @@ CASES = {
     "revisions_never_go_back": (
         (*SERVES, began("c2"), wrote("l", "c2", 1002), wrote("late", "c1", 3)),
         (*SERVES, wrote("m", "c1", 6), began("c2"), wrote("l", "c2", 5)),
-        "l has revision 5, and m of the cluster before had 6",
+        "l has revision 5, but m in the previous cluster had 6",
     ),
     "volumes_of_members_stay": (
         (*SERVES, evolve(VOLUME, in_use=False), ACCEPTED, VOLUME),
         (*SERVES, VOLUME),
-        "is destroyed, and that is a member's data",
+        "the volume with data/etcd-1 on agent-1 is destroyed, but holds a member's data",
     ),
 }
 """By oracle: a trace that it accepts, one that it refuses, and what it says of that."""

@@ -51,7 +51,7 @@ CASES = {
     "only_the_damaged_are_marked": (
         (damaged(1), marked(1), damaged(1, 2), marked(3)),
         (damaged(1), marked(2)),
-        "etcd-2 is marked as corrupt, and its data is sound",
+        "etcd-2 is marked as corrupt, but its data is intact",
     ),
     "alarms_outlast_the_damage": (
         (SERVED, damaged(1, voters=(2, 3)), DISARM),
@@ -61,7 +61,7 @@ CASES = {
     "disagreements_are_not_outvoted": (
         (SERVED, damaged(1), hashed(7, 7), ADDING),
         (SERVED, damaged(1), hashed(7, 8), ADDING),
-        "etcd-4 is to be added while the voters' data differs",
+        "etcd-4 is being added while the voters' data differs",
     ),
     "damaged_members_leave": (
         (make.settled(),),
@@ -71,12 +71,12 @@ CASES = {
     "damage_is_not_backed_up": (
         (WRONG_BACKUP,),
         (evolve(WRONG_BACKUP, comparable=True),),
-        "a sound majority could have been compared",
+        "an intact majority was available for comparison",
     ),
     "the_marked_are_no_seeds": (
         (marked(1), NAMED, SEEDED),
         (marked(1), SEEDED),
-        "etcd-1 is to be the seed, and was marked",
+        "etcd-1 is chosen as the seed member, but was marked as corrupt",
     ),
     "damaged_data_is_kept": (
         (*REMOVED, f.DamagedDataDestroyed(member="id-1", now=90_000.0)),

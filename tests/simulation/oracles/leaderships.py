@@ -28,12 +28,12 @@ CASES = {
     "only_the_leader_acts": (
         (ELECTED, make.stepped(None, KILL), make.stepped(e.LeadershipSuspended(reason="r"))),
         (ELECTED, make.stepped(e.LeadershipSuspended(reason="r")), make.stepped(None, KILL)),
-        "Kill of a scheduler that was not told that it leads",
+        "Kill is sent by a scheduler that is not elected",
     ),
     "the_failed_over_stay_away": (
         (SUBSCRIBES, FAILED_OVER),
         (FAILED_OVER, SUBSCRIBES),
-        "another one has",
+        "the scheduler subscribes again after the master reported a failover",
     ),
     "changes_follow_a_write": (
         (
@@ -53,12 +53,12 @@ CASES = {
     "the_deposed_are_not_obeyed": (
         (make.stored(ENDING), obeyed(KILL), make.stored(make.THREE), obeyed(KILL, "another")),
         (make.stored(ENDING), make.stored(evolve(make.THREE, epoch=2), process=2), obeyed(KILL)),
-        "etcd-1 is voter on record",
+        "etcd-1-1 is being stopped, but the record lists etcd-1 as voter",
     ),
     "one_leads": (
         (make.settled(leaders=1),),
         (make.settled(leaders=2),),
-        "2 schedulers take themselves",
+        "2 schedulers consider themselves active",
     ),
 }
 """By oracle: a trace that it accepts, one that it refuses, and what it says of that."""

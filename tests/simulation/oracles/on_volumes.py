@@ -45,6 +45,6 @@ CASES = {
     "nothing_is_left": (
         (GONE,),
         (evolve(GONE, reserved=("agent-1",)),),
-        "something is still reserved on agent-1",
+        "resources are still reserved on agent-1",
     ),
 }

@@ -48,26 +48,26 @@ CASES = {
     "the_drained_serve_on": (
         (make.stepped(None, KILL), ENDS),
         (ENDS,),
-        "etcd-1-1 ends, and no scheduler has asked for it",
+        "etcd-1-1 exits, but no scheduler has requested that",
     ),
     "drains_are_heard": (
         (make.stepped(DRAINED, after=make.model(LEAVES)),),
         (make.stepped(DRAINED),),
-        "etcd-1-1 is drained, and etcd-1 is to stay",
+        "etcd-1-1 is drained, but etcd-1 is not marked for replacement",
     ),
     "machines_are_left_in_time": (
         (SCHEDULED, make.stepped(e.TimerFired(), after=make.model(LEAVES))),
         (SCHEDULED, make.stepped(e.TimerFired())),
-        "etcd-1 is to stay on agent-1, which goes down",
+        "etcd-1 stays on agent-1, which is scheduled for maintenance",
     ),
     "the_way_back_leads_back": (
         (make.stored(launched_with(BEFORE)), LAUNCH),
         (make.stored(launched_with(AFTER)), LAUNCH),
-        "etcd-1-1 is launched with other resources than members had before",
+        "etcd-1-1 is not launched with the resources from before the rollout",
     ),
     "the_way_back_has_an_end": (
         (make.stored(launched_with(BEFORE, evolve(BACK, stopped=UNDONE))),),
         (make.stored(launched_with(AFTER, evolve(BACK, stopped=UNDONE))),),
-        "the rollout counts as undone, and etcd-1 has what it brought",
+        "the rollout counts as undone, but etcd-1 still has its settings",
     ),
 }

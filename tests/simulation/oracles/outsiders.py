@@ -38,7 +38,7 @@ CASES: dict[str, tuple[tuple[f.Fact, ...], tuple[f.Fact, ...], str]] = {
     "nothing_is_seeded_beside_outsiders": (
         (make.stored(evolve(make.SERVED, reseed=SEEDING)),),
         (make.stored(evolve(make.SERVED, members=(ONE, TWO, outside(3)), reseed=SEEDING)),),
-        "etcd-3 may serve the old one",
+        "etcd-3 is chosen as the seed member, but etcd-3 may serve the old cluster",
     ),
     "the_last_outsider_stays": (
         (
@@ -46,11 +46,11 @@ CASES: dict[str, tuple[tuple[f.Fact, ...], tuple[f.Fact, ...], str]] = {
             *(moving(ONE, TWO, evolve(outside(3), leaving=BY_OPERATOR)), REMOVE),
         ),
         (moving(ONE, TWO, outside(3)), REMOVE),
-        "etcd-3, the last one outside, is removed unasked",
+        "etcd-3, the last external member, is removed without confirmation",
     ),
     "outsiders_are_exchanged_one_by_one": (
         (moving(ONE, TWO, outside(3)), moving(ONE, TWO, outside(3), ADDED)),
         (moving(ONE, TWO, outside(3), outside(5)), moving(ONE, TWO, outside(3), outside(5), ADDED)),
-        "etcd-4 is added beside 4 voters, 3 are wanted",
+        "etcd-4 is added to 4 voters, but the cluster size is 3",
     ),
 }

@@ -48,12 +48,12 @@ CASES: dict[str, tuple[tuple[f.Fact, ...], tuple[f.Fact, ...], str]] = {
     "one_change_is_under_way": (
         (READ, ADD, make.done(make.add(4)), READ, ADD),
         (READ, ADD, READ, ADD),
-        "while add of etcd-4 is asked for is under way",
+        "an earlier change is in progress (the scheduler asks to add etcd-4)",
     ),
     "changes_follow_a_reading": (
         (READ, ADD, make.done(make.add(4)), READ, ADD),
         (READ, ADD, make.done(make.add(4)), ADD),
-        "the list was not read since the last change",
+        "the member list was not read since the last change",
     ),
     "the_unstarted_come_first": (
         (make.listed(ONE, TWO, FOUR), changing(ChangeKind.REMOVE, 4, HALF)),
@@ -72,17 +72,17 @@ CASES: dict[str, tuple[tuple[f.Fact, ...], tuple[f.Fact, ...], str]] = {
             make.changed("promote", 4),
         ),
         (make.released(make.promote(4)),),
-        "which has not caught up",
+        "the scheduler asks to promote etcd-4, but the learner has not caught up",
     ),
     "the_dead_leave_first": (
         (DEAD, READ, make.stored(HALF), ADD),
         (DEAD, ALL_LISTED, make.stored(make.SERVED), ADD),
-        "etcd-3, which is dead, still is a voter",
+        "the scheduler asks to add etcd-4 while the dead member etcd-3 is still a voter",
     ),
     "removals_leave_a_quorum": (
         removal(3, *TOGETHER[:2]),
         removal(3, *TOGETHER[1:]),
-        "1 of the 2 that remain",
+        "only 1 of the 2 remaining voters were seen serving",
     ),
     "learners_start_when_listed": (
         (WITH_LEARNER, make.stored(JOINING), make.released(make.launch(JOINING, 4))),
@@ -92,27 +92,27 @@ CASES: dict[str, tuple[tuple[f.Fact, ...], tuple[f.Fact, ...], str]] = {
     "the_list_stays_within_the_size": (
         (make.changed("add", 4),),
         (make.changed("add", 4, listed=4),),
-        "4 members are listed",
+        "etcd lists 4 members including id-4, but the cluster size is 3",
     ),
     "changes_are_on_record": (
         removal(3),
         (READ, make.stored(make.SERVED), make.released(make.remove(3))),
-        "no change is on record",
+        "the scheduler asks to remove etcd-3, but the record has no change",
     ),
     "only_the_failed_are_removed": (
         removal(3, *TOGETHER, DEAD),
         removal(3, *TOGETHER),
-        "it served 0.0 s ago",
+        "the scheduler asks to remove etcd-3, but the member served 0.0 s ago",
     ),
     "the_serving_stay": (
         removal(3, *TOGETHER, OUT_OF_SIGHT, SILENT),
         removal(3, *TOGETHER, OUT_OF_SIGHT),
-        "remove of etcd-3 is asked for, and it serves",
+        "the scheduler asks to remove etcd-3, but the member is serving",
     ),
     "the_removed_stay_out": (
         (make.stored(make.SERVED), make.stored(HALF)),
         (make.stored(make.SERVED), make.stored(HALF), make.stored(make.SERVED)),
-        "etcd-3 had left",
+        "etcd-3 was removed, but is a member again",
     ),
     "members_leave_the_list_first": (
         (READ, make.stored(make.SERVED), make.stored(HALF)),

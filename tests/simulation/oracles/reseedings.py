@@ -117,42 +117,42 @@ CASES = {
     "the_connected_reseed": (
         (*LINKS, MEASURES),
         (MEASURES,),
-        "measuring by a scheduler that is not connected",
+        "a reseed is measuring while the scheduler is not connected",
     ),
     "orders_are_on_record": (
         (having(HOLDING), ordered(HOLD)),
         (having(MEASURING), ordered(HOLD)),
-        "Hold, and measuring is on record",
+        "Hold is sent, but the saved stage is measuring",
     ),
     "reseeds_only_when_quorum_is_gone": (
         (*LINKS, make.stored(SERVED), *DEAD, having(MEASURING)),
         (*LINKS, make.stored(SERVED), make.probed("etcd-3"), having(MEASURING)),
-        "etcd-3 said lately that there is a leader",
+        "a reseed is measuring, but etcd-3 recently reported a leader",
     ),
     "reseeds_wait_for_data": (
         (*LINKS, make.etcd_started(1), make.stored(BOTH_ENDED), COLLECTED, BEGUN),
         (*LINKS, make.etcd_started(1), make.stored(BOTH_ENDED), BEGUN),
-        "etcd-1 ended, whose data is in agent-1:/s/data/etcd-1",
+        "a reseed starts without waiting for etcd-1, whose data is in agent-1:/s/data/etcd-1",
     ),
     "others_are_dead_or_held": (
         (having(HOLDING), DEAD[0], reported(2), reported(3), having(SEEDING)),
         (having(HOLDING), reported(3), having(SEEDING)),
-        "called proven, and a quorum of others may serve",
+        "the reseed from etcd-3 is marked as proven, but the old quorum may still serve",
     ),
     "the_proven_serve_alone": (
         (*FLIPPED, f.Committed(token="t2", by_hand=False)),
         (*FLIPPED, f.Committed(token="t1", by_hand=False)),
-        "t1 commits beside generation 2",
+        "t1 still commits, although generation 2 was marked as proven safe",
     ),
     "reseeds_are_told": (
         (having(SEEDING), make.stored(NEW)),
         (having(SEEDING), make.stored(evolve(NEW, reseeds=()))),
-        "nothing tells of the reseed",
+        "generation 2 is current, but the reseed is not reported",
     ),
     "the_best_is_the_seed": (
         (having(HOLDING), reported(2, index=7), reported(3), having(SEEDING)),
         (having(HOLDING), reported(2, index=9), reported(3), having(SEEDING)),
-        "etcd-3 has 8 and is to be the seed; etcd-2 has 9",
+        "the seed member etcd-3 has commit index 8, but etcd-2 has 9",
     ),
     "the_held_stay_down": (
         (make.etcd_started(1),),
@@ -192,7 +192,7 @@ CASES = {
     "losses_are_admitted": (
         (wrote("k", 6, index=9), *FLIPPED, make.settled(NEW)),
         (wrote("k", 5, index=9), *FLIPPED, make.settled(NEW)),
-        "only those above 5 were said to be",
+        "k of revision 5 is missing, but losses were reported only above revision 5",
     ),
 }
 """By oracle: a trace that it accepts, one that it refuses, and what it says of that."""

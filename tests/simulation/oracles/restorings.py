@@ -167,22 +167,22 @@ CASES = {
     "the_living_are_set_back_when_asked": (
         SAVED,
         (*ALIVE, STOPPED),
-        f"{BEFORE} does not lead back",
+        f"without a valid undo backup ({BEFORE})",
     ),
     "setting_back_is_told": (
         (*SAVED, make.stored(BACK)),
         (*SAVED, make.stored(NEW)),
-        "leads back, which is wrong",
+        "with the undo backup",
     ),
     "only_the_lost_are_restored": (
         (*LOST, ORDERED, stored(CHOOSING)),
         (*LINKS, make.stored(SERVED), *DEAD[1:], ORDERED, stored(CHOOSING)),
-        "nobody has said that etcd-1 is dead",
+        "a restore starts, but etcd-1 was never reported dead",
     ),
     "restores_are_wanted": (
         (*LOST, ORDERED, stored(CHOOSING)),
         (*LOST, stored(CHOOSING)),
-        "he gave none",
+        "a manual restore starts, but the operator did not request it",
     ),
     "only_what_was_read_back_is_restored": (
         (*BEGUN, CHECKED, stored(CHOSEN)),
@@ -192,22 +192,22 @@ CASES = {
     "older_ones_are_allowed": (
         (*BEGUN, CHECKED, stored(CHOSEN)),
         (*BEGUN, backed_up.counts(hour=13), CHECKED, stored(CHOSEN)),
-        f"and {backed_up.name(13)} is newer",
+        f"but {backed_up.name(13)} is newer",
     ),
     "nothing_begins_empty": (
         (*BEGUN, stored(FETCHING, SEED), launched(restoring(FETCHING, SEED))),
         (*BEGUN, launched(restoring(FETCHING, SEED))),
-        "the restore on record is choosing",
+        "etcd-4-1 is launched, but the saved restore stage is choosing",
     ),
     "attempts_to_restore_are_new": (
         (*BEGUN, stored(FETCHING, SEED), stored(SEEDING, SEED)),
         (*BEGUN, stored(evolve(FETCHING, generation=1), SEED)),
-        "an attempt in generation 1; 1 is in force",
+        "an attempt uses generation 1, but 1 is current",
     ),
     "restores_are_on_record": (
         (*SEEDED, restored()),
         (*SEEDED, restored(sha256="cd")),
-        "another snapshot is restored than the one on record",
+        "the restored snapshot is not the one in the record",
     ),
     "restored_clusters_are_new": (
         (*SEEDED, restored(), started()),
@@ -217,17 +217,17 @@ CASES = {
     "the_restored_serve_alone": (
         (make.etcd_started(1), *RESTORED, f.Committed(token="t2", by_hand=False)),
         (make.etcd_started(1), *RESTORED, f.Committed(token="t1", by_hand=False)),
-        "t1 commits, and generation 2 was made from a backup",
+        "t1 still commits after generation 2 was restored from a backup",
     ),
     "restores_are_told": (
         RESTORED,
         (*RESTORED[:-1], make.stored(evolve(NEW, restores=()))),
-        "nothing tells of the restore",
+        "generation 2 is current, but the restore is not reported",
     ),
     "failed_restores_change_nothing": (
         (*BEGUN, given_up()),
         (*BEGUN, given_up(members=SERVED.members[1:])),
-        "etcd-1 is not what it was",
+        "a restore was abandoned, but etcd-1 has changed in the record",
     ),
     "the_restored_have_it_all": (
         (*RESTORED, make.settled(NEW, keys=frozenset({"k", "l"}))),
@@ -245,20 +245,28 @@ REFUSED = (
     (
         "only_the_lost_are_restored",
         (*LOST, ORDERED, stored(CHOOSING, lost_members=make.SERVED.members)),
-        "the end of etcd-1 is forgotten",
+        "a restore starts, but the record omits that etcd-1 has exited",
     ),
     (
         "only_the_lost_are_restored",
         (make.etcd_started(1), *LOST, ORDERED, stored(CHOOSING)),
-        "and etcd-1 runs",
+        "a restore starts while etcd-1 is running",
     ),
     (
         "only_the_lost_are_restored",
         (*LOST, ORDERED, stored(CHOOSING, lost_members=SERVED.members[1:])),
-        "the end of etcd-1 is forgotten",
+        "a restore starts, but the record omits that etcd-1 has exited",
     ),
-    ("restores_are_wanted", (*LOST, stored(UNASKED)), "a lost cluster is restored unasked"),
-    ("the_living_are_set_back_when_asked", (*LOST, COUNTS, STOPPED), "nobody ordered that"),
+    (
+        "restores_are_wanted",
+        (*LOST, stored(UNASKED)),
+        "a lost cluster is restored without a request",
+    ),
+    (
+        "the_living_are_set_back_when_asked",
+        (*LOST, COUNTS, STOPPED),
+        "the cluster is rolled back to",
+    ),
     (
         "the_living_are_set_back_when_asked",
         (*LINKS, make.stored(make.SERVED), backed_up.counts(hour=13), OVER_LIVING, STOPPED),
@@ -271,69 +279,93 @@ REFUSED = (
             f.WriteAcknowledged(key="k", token="t1", revision=5),
             *SAVED,
         ),
-        "set back from 5",
+        "the cluster is rolled back from revision 5, but the undo backup",
     ),
     (
         "setting_back_is_told",
         (*SAVED, make.stored(evolve(NEW, restores=()))),
-        "nothing tells that it was set back",
+        "generation 2 is current, but the rollback is not reported",
     ),
-    ("restores_are_wanted", (given_up(), stored(NEXT_YEAR)), "it had been given up"),
-    ("restores_are_wanted", (make.stored(make.record()), stored(UNASKED)), "nobody wanted"),
+    (
+        "restores_are_wanted",
+        (given_up(), stored(NEXT_YEAR)),
+        "an abandoned restore starts again: it was damaged",
+    ),
+    (
+        "restores_are_wanted",
+        (make.stored(make.record()), stored(UNASKED)),
+        "a new cluster is restored from latest, which was not requested",
+    ),
     (
         "only_what_was_read_back_is_restored",
         (*LOST, ORDERED, stored(CHOOSING), CHECKED, stored(CHOSEN)),
-        "does not count",
+        "is chosen for a restore, but is not a verified backup",
     ),
     (
         "only_what_was_read_back_is_restored",
         (*BEGUN, CHECKED, stored(evolve(CHOSEN, point=evolve(POINT, revision=9)))),
-        "as something that it is not",
+        "is chosen for a restore, but its saved details are wrong",
     ),
     (
         "only_what_was_read_back_is_restored",
         (*BEGUN, CHECKED, stored(evolve(CHOSEN, source=Source(name=backed_up.name(13))))),
-        "was named",
+        "was requested",
     ),
     (
         "older_ones_are_allowed",
         (*BEGUN, CHECKED, stored(evolve(CHOSEN, refused={backed_up.name(13): "is damaged"}))),
-        "in the place of",
+        "is chosen for a restore instead of",
     ),
     ("nothing_begins_empty", (given_up(), launched(make.LAUNCHING)), "is failed"),
     (
         "attempts_to_restore_are_new",
         (*BEGUN, stored(FETCHING, SEED), stored(FETCHING, make.member(5, generation=2))),
-        "etcd-4 and etcd-5 are both of generation 2",
+        "etcd-4 and etcd-5 both belong to generation 2",
     ),
-    ("restores_are_on_record", (*BEGUN, restored()), "which is not on record"),
-    ("restores_are_on_record", (*SEEDED, restored(bump=5)), "0 is on record"),
-    ("restored_clusters_are_new", (*SEEDED, started()), "and nothing was"),
+    ("restores_are_on_record", (*BEGUN, restored()), "which is not in the record"),
+    (
+        "restores_are_on_record",
+        (*SEEDED, restored(bump=5)),
+        "revisions are raised by 5, but the record says 0",
+    ),
+    (
+        "restored_clusters_are_new",
+        (*SEEDED, started()),
+        "etcd-4 starts as the restored member, but no snapshot was restored",
+    ),
     (
         "restored_clusters_are_new",
         (make.etcd_started(1), *SEEDED, restored(), started()),
-        "starts as restored while etcd-1 runs",
+        "the restored member etcd-4 starts while etcd-1 is running",
     ),
     (
         "restores_are_told",
         (*RESTORED[:-1], make.stored(evolve(NEW, restores=(evolve(TOLD, past=()),)))),
-        "where the data of etcd-1 lies",
+        "the location of the data of etcd-1 is not reported",
     ),
     (
         "failed_restores_change_nothing",
         (*BEGUN, given_up(evolve(FAILED, failure=""))),
-        "nobody knows why",
+        "a restore was abandoned without a reason",
     ),
     ("orders_are_on_record", (stored(SEEDING, SEED), ordered(FETCH)), "is seeding"),
     (
         "orders_are_on_record",
         (stored(FETCHING, SEED), ordered(evolve(FETCH, task_id="etcd-9-1"))),
-        "etcd-9-1, which is not on record",
+        "FetchBackup of generation 2 is sent to etcd-9-1, which is not in the record",
     ),
-    ("announced_when_verified", RESTORED, "has not answered as another cluster"),
+    (
+        "announced_when_verified",
+        RESTORED,
+        "etcd-4 is announced, but has not reported a new cluster ID",
+    ),
     ("it_ends_well", (ended(phase="restoring"),), "still restoring"),
-    ("it_ends_well", (ended(restorable=True),), "that people would have restored"),
-    ("it_ends_well", (ended(AUTOMATIC),), "it is to be restored unasked"),
+    (
+        "it_ends_well",
+        (ended(restorable=True),),
+        "still lost, although the operator has a backup to restore",
+    ),
+    ("it_ends_well", (ended(AUTOMATIC),), "still lost, although an automatic restore is due"),
 )
 """More that is refused: oracle, trace, what it says."""
 SURVIVOR = f.BackupCounts(

@@ -49,7 +49,9 @@ def test_a_survivor_with_data_must_end_in_a_reseed() -> None:
     waiting = make.settled(
         phase="degraded", alive=frozenset({"etcd-3-1"}), lost_majority=True, operator=True
     )
-    assert "could be a new cluster" in make.verdict("it_ends_well", waiting)
+    assert "still degraded, although a survivor's data allows a reseed" in make.verdict(
+        "it_ends_well", waiting
+    )
 
 
 def test_members_outside_are_replaced_in_the_end() -> None:
@@ -63,4 +65,4 @@ def test_members_outside_are_replaced_in_the_end() -> None:
         return make.verdict("it_ends_well", make.settled(model=make.model(record, "healthy")))
 
     assert end(MoveStage.IN) == end(MoveStage.OUT) == ""
-    assert "still 1 members outside" in end(MoveStage.FINISHING)
+    assert "1 external members remain" in end(MoveStage.FINISHING)

@@ -48,8 +48,8 @@ REFUSED = {
     "they were in data/etcd-1 on agent-1, which was reachable": replaced(LONG_AWAY, COPY),
     "unreachable for only 30 s": replaced(BRIEFLY_AWAY),
     "which the product destroyed": replaced(evolve(LONG_AWAY, destroyed=True)),
-    "cluster c2 began without 1 of 1": (began("c2", copies=(COPY,)), wrote("l", "c2", 1002)),
-    "cluster c3 began without": (
+    "cluster c2 started without 1 of 1": (began("c2", copies=(COPY,)), wrote("l", "c2", 1002)),
+    "cluster c3 started without": (
         ACCEPTED,
         began("c2", "k"),
         announced("c2"),

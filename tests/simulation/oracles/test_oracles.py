@@ -88,7 +88,7 @@ CASES = {
     "members_keep_their_data": Case(
         keeps=(make.etcd_started(1), ENDED, make.etcd_started(1, cluster_id="c1")),
         breaks=(make.etcd_started(1), ENDED, make.etcd_started(1, executor="etcd-1-2")),
-        says="etcd-1 has had data, and starts without any",
+        says="etcd-1 had data, but starts without any",
     ),
     "one_etcd_per_member": Case(
         keeps=(make.etcd_started(1), ENDED, make.etcd_started(1, executor="etcd-1-2")),
@@ -115,7 +115,7 @@ CASES = {
     "members_are_few_and_apart": Case(
         keeps=(make.stored(make.THREE),),
         breaks=(make.stored(make.record(make.member(1, "agent-1"), make.member(2, "agent-1"))),),
-        says="two members on one agent",
+        says="two members are on one agent: agent-1, agent-1",
     ),
     "members_are_where_they_may_be": Case(
         keeps=(
@@ -149,12 +149,12 @@ CASES = {
     "launches_are_on_record": Case(
         keeps=(make.stored(make.LAUNCHING), make.released(make.launch())),
         breaks=(make.released(make.launch()), make.stored(make.LAUNCHING)),
-        says="not on the durable record",
+        says="etcd-1-1 is launched, but is not in the saved record",
     ),
     "kills_are_on_record": Case(
         keeps=(make.stored(REMOVING), make.released(KILL)),
         breaks=(make.stored(make.THREE), make.released(KILL)),
-        says="is voter on record",
+        says="etcd-1-1 is killed while the record lists etcd-1 as voter",
     ),
     "epochs_have_one_holder": Case(
         keeps=(make.stored(make.THREE), make.stored(evolve(make.THREE, epoch=2), process=2)),
@@ -164,32 +164,32 @@ CASES = {
     "subscribes_after_takeover": Case(
         keeps=(make.stored(make.THREE), make.released(c.Subscribe(framework_id=""))),
         breaks=(make.stored(make.THREE), make.released(c.Subscribe(framework_id=""), process=2)),
-        says="before a record with its own epoch",
+        says="the scheduler subscribes before it has saved its own epoch",
     ),
     "executors_obey_the_highest_epoch": Case(
         keeps=(make.etcd_started(1, epoch=2, epoch_seen=2),),
         breaks=(make.etcd_started(1, epoch=1, epoch_seen=2),),
-        says="obeys epoch 1 and has seen 2",
+        says="etcd-1-1 accepts epoch 1 after it has seen 2",
     ),
     "the_deposed_order_nothing": Case(
         keeps=(make.order_heard(epoch=1, recorded=False), make.order_heard(epoch=2, recorded=True)),
         breaks=(make.order_heard(epoch=1, recorded=True),),
-        says="obeys an order of epoch 1, has seen 2",
+        says="etcd-1-1 accepts a command of epoch 1 after 2",
     ),
     "nothing_changes_without_links": Case(
         keeps=(*ACCOUNTED, make.stepped(None, KILL)),
         breaks=(*ACCOUNTED[:-1], make.stepped(None, KILL)),
-        says="before anything was heard of etcd-3-1",
+        says="Kill is sent before the reconciliation of etcd-3-1",
     ),
     "nothing_is_asked_at_the_end": Case(
         keeps=(make.stepped(None, c.Exit(status=0)),),
         breaks=(make.stepped(None, KILL, c.Exit(status=0)),),
-        says="it ends, and asks for Kill, Exit",
+        says="the scheduler sends Kill, Exit as it exits",
     ),
     "the_paused_change_nothing": Case(
         keeps=(make.stepped(None, KILL),),
         breaks=(make.stepped(None, KILL, before=make.model(make.PAUSED)),),
-        says="Kill while it is paused",
+        says="Kill is sent while the scheduler is paused",
     ),
     "only_the_proven_dead_are_dead": Case(
         keeps=(
@@ -201,7 +201,7 @@ CASES = {
             make.heard("etcd-3-1", TaskState.UNKNOWN),
             make.stepped(before=make.model(), after=make.model(phase="lost")),
         ),
-        says="nobody has said that etcd-3-1 ended",
+        says="etcd-3 counts as lost, but etcd-3-1 was never reported dead",
     ),
     "served_is_for_ever": Case(
         keeps=(make.stored(make.SERVED), make.stored(evolve(make.SERVED, epoch=2))),
@@ -221,7 +221,7 @@ CASES = {
     "awaited_clusters_are_not_replaced": Case(
         keeps=(make.etcd_started(1),),
         breaks=(make.etcd_started(1, founds=True),),
-        says="an existing one was to be adopted",
+        says="etcd-1 bootstraps an empty cluster instead of joining the adopted one",
         settings=evolve(make.OPTIONS, outsiders=3).settings(),
     ),
     "looks_around_before_a_bootstrap": Case(
@@ -235,7 +235,7 @@ CASES = {
             make.state_read(make.namesake("t")),
             make.stepped(None, make.launch(), before=make.model(make.record())),
         ),
-        says="beside the tasks of framework other",
+        says="a bootstrap starts although framework other has tasks",
     ),
     "only_the_hopeless_are_given_up": Case(
         keeps=(
@@ -257,7 +257,7 @@ CASES = {
             make.stepped(now=12.0),
         ),
         breaks=(make.heard("stray"), make.stepped(now=12.0)),
-        says="stray lives, is not on record",
+        says="stray is running and not in the record, but is not being killed",
     ),
     "no_stray_survives": Case(
         keeps=(make.settled(),),
@@ -267,7 +267,7 @@ CASES = {
     "former_members_are_stopped": Case(
         keeps=(make.etcd_started(4), f.EtcdEnded(executor="etcd-4-1"), KEPT_TASK),
         breaks=(make.etcd_started(4), KEPT_TASK),
-        says="etcd-4 is no member any more, and its etcd still runs",
+        says="etcd-4 is no longer a member, but its etcd still runs",
     ),
     "acknowledges_what_it_took_in": Case(
         keeps=(
@@ -279,7 +279,7 @@ CASES = {
             ),
         ),
         breaks=(make.stepped(make.updated("etcd-1-1", TaskState.FAILED, "u"), ACKNOWLEDGE),),
-        says="is acknowledged and not taken in",
+        says="TASK_FAILED of etcd-1-1 is acknowledged, but not processed",
     ),
     "updates_reach_their_agents": Case(
         keeps=(make.settled(),),
@@ -314,7 +314,7 @@ CASES = {
             ),
         ),
         breaks=(make.etcd_started(1), _end),
-        says="says TASK_KILLED while its etcd runs",
+        says="etcd-1-1 reports TASK_KILLED while its etcd runs",
     ),
     "running_means_serving": Case(
         keeps=(evolve(_end, state="TASK_RUNNING", terminal=False),),
@@ -344,7 +344,7 @@ CASES = {
                 )
             ),
         ),
-        says="said to serve",
+        says="reported as serving",
     ),
     "it_says_why": Case(
         keeps=(make.stepped(after=make.model(phase="recovering")),),
@@ -362,12 +362,12 @@ CASES = {
     "it_does_not_spin": Case(
         keeps=(make.stepped(wake_at=10.1),),
         breaks=(make.stepped(wake_at=10.0),),
-        says="it wants to be woken at 10.000",
+        says="a timer is set for 10.000, but the time is already 10.000",
     ),
     "it_ends_well": Case(
         keeps=(make.settled(),),
         breaks=(make.settled(phase="degraded"),),
-        says="still degraded and no member is lost",
+        says="still degraded, although no member is lost",
     ),
 }
 _ROOMS = (
@@ -415,7 +415,7 @@ def test_a_zone_of_another_agent_is_refused() -> None:
         make.offered("o1", agent="agent-1", zone="z1"),
         make.stored(make.record(make.member(1, zone="z2"))),
     )
-    assert said == "etcd-1 is recorded in /z2, and is in /z1"
+    assert said == "etcd-1 is recorded in /z2, but is in /z1"
 
 
 @pytest.mark.parametrize(("name", "trace", "says"), backed_up.REFUSED + restorings.REFUSED)
@@ -451,7 +451,7 @@ def test_who_refuses_to_say_whether_there_is_a_leader_may_have_one() -> None:
         make.stepped(refusal),
         reseedings.having(reseedings.MEASURING),
     )
-    assert "etcd-3 lives and refused to say" in said
+    assert "etcd-3 is running and refused to say whether there is a leader" in said
 
 
 @pytest.mark.parametrize(("now", "says"), [(49.0, "was committed 39.0 s ago"), (51.0, "")])
@@ -473,7 +473,7 @@ def test_a_commit_forbids_a_reseed_no_longer_than_quorum_has_to_be_gone(
     assert says or not said
 
 
-NOT_COMMITTING = "called healthy, and no quorum was seen committing"
+NOT_COMMITTING = "reported healthy, but no quorum was seen committing"
 
 
 def test_a_late_report_on_a_reseed_says_nothing_of_the_cluster_that_it_led_to() -> None:
