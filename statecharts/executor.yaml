@@ -1,167 +1,168 @@
-# The life of one executor and its member.  This file is the source: names resolve to Python
-# callables of etcdmesos.executor when it loads, and executor.md (picture and table) is made from it.
+# The life cycle of one executor and its member.  The names of conditions and actions resolve to
+# functions in etcdmesos.executor.  `make statecharts` generates executor.md from this file.
 name: executor
 about: >
-  One etcd member on one agent, from LAUNCH to its last status update.  Every event first updates
-  what is known.  Then automatic transitions find the state that fits.  Then what the state lists
-  under `reconcile` works out, from everything known, what to ask of the agent and of etcd.
+  This chart describes one etcd member on one agent, from LAUNCH to its final status update.  Every event
+  first updates the model, which holds everything that the executor knows.  Automatic transitions then
+  move to the state that matches the model.  Finally, the state's `reconcile` actions decide which
+  commands to send to the agent and to etcd.
 
 initial: waiting
 
 states:
-  waiting: No task has come yet.
-  preparing: Finding out whether etcd can be started here, and taking over the data of a member that ran before.
-  starting: etcd is starting, or has not joined as a voter with a leader yet.
-  running: etcd has served as a voter since it was started.
-  restarting: etcd has crashed and will be started again on its data after a pause.
-  retired: The member was removed or its log is gone, so etcd is not restarted; the data is kept for the scheduler.
-  holding: etcd is being stopped for a reseed, or the data of a failed seed is being put aside.
-  held: etcd is stopped, and stays so until the scheduler orders something else.
-  measuring: Held; etcd runs on a copy of the data to make a snapshot, a backup is being fetched, or the snapshot is being extended.
-  seeding: Held; the chosen snapshot is being restored in the place of the data.
-  stopping: etcd is being ended.
-  reporting: etcd has ended; the last status update is not acknowledged yet.
-  ended: The agent knows how the task ended; the executor exits.
+  waiting: The executor has not received a task yet.
+  preparing: The executor checks that etcd can start on this agent.  If the member has run before, the executor takes over its data.
+  starting: etcd is starting, is not a voter yet, or has no leader yet.
+  running: etcd has started and has served as a voter.
+  restarting: etcd has crashed and will restart with its data after a delay.
+  retired: The member was removed or its log is missing, so etcd is not restarted.  The data is kept until the scheduler releases it.
+  holding: The executor is stopping etcd for a reseed, or moving the data of a failed seed aside.
+  held: etcd stays stopped until the scheduler sends another command.
+  measuring: The member is held.  The executor is taking a snapshot from a copy of the data, fetching a backup, or extending the snapshot.
+  seeding: The member is held.  The executor is replacing its data with the chosen snapshot.
+  stopping: The executor is stopping etcd.
+  reporting: etcd has exited.  The agent has not acknowledged the final status update yet.
+  ended: The agent has the task's final status, and the executor exits.
 
 final: [ended]
 
 events:
-  timer_fired: The moment a plan asked for has come, or the executor just started.
-  subscribed: The agent accepted our subscription.
+  timer_fired: A timer has expired, or the executor has just started.
+  subscribed: The agent accepted the subscription.
   disconnected: The subscription to the agent was lost.
-  task_launched: The agent hands us a task.
-  kill_asked: A task is to be killed.
+  task_launched: The agent has sent a task to the executor.
+  kill_asked: The agent asks the executor to kill a task.
   shutdown_asked: The agent or a signal asks the executor to exit.
   update_acknowledged: The agent has stored a status update.
-  update_refused: The agent refused a status update for good.
+  update_refused: The agent has permanently rejected a status update.
   message_received: The scheduler sent a message.
-  key_made: The member has a private key.
-  etcd_prepared: etcd can be started here.
-  data_missing: The data that the member was to be restarted on is gone.
-  etcd_started: etcd's process runs.
-  etcd_exited: etcd's process has ended and was reaped.
+  key_made: The member's private key was generated.
+  etcd_prepared: etcd is ready to start on this agent.
+  data_missing: The data that the member needs for its restart is missing.
+  etcd_started: The etcd process has started.
+  etcd_exited: The etcd process has exited and was reaped.
   member_probed: etcd answered a health check.
-  snapshot_saved: A snapshot lies in the sandbox.
-  snapshot_extended: The snapshot plus revisions of the change log was written as another snapshot.
-  kept_removed: Something kept in the sandbox was deleted to make room.
-  log_read: It was read how far the stopped member's log goes.
-  seed_restored: The snapshot was restored in the place of the data.
-  backup_moved: A part of a backup was sent.
-  backup_sent: The whole backup was sent to its target.
-  log_searched: Whether etcd 3.7 could go on from the log.
+  snapshot_saved: A snapshot was saved in the sandbox.
+  snapshot_extended: Revisions from the change log were applied to the snapshot, and the result was saved as a new snapshot.
+  kept_removed: Old snapshots or data were deleted from the sandbox to free space.
+  log_read: The executor has read the last position in the stopped member's log.
+  seed_restored: The member's data was replaced with the snapshot.
+  backup_moved: Part of a backup was uploaded.
+  backup_sent: The whole backup was uploaded to its target.
+  log_searched: The executor has checked whether etcd 3.7 can start from the member's log.
   copy_read: The cluster id and the revision were read from the data directory.
   save_failed: The record was not saved.
-  command_done: A command was carried out.
-  command_failed: A command was certainly not carried out.
-  command_unknown: A command may or may not have been carried out.
+  command_done: A command succeeded.
+  command_failed: A command failed and did not take effect.
+  command_unknown: The outcome of a command is unknown.
 
 transitions:
-  # Facts are noted in every phase but the last.
-  - {trigger: timer_fired, source: &living [waiting, preparing, starting, running, restarting, retired, holding, held, measuring, seeding, stopping, reporting], why: the plan is worked out again after every event}
-  - {trigger: subscribed, source: *living, before: take_subscription, why: updates can be sent}
-  - {trigger: disconnected, source: *living, before: note_disconnected, why: the plan subscribes again}
-  - {trigger: update_acknowledged, source: *living, before: take_acknowledgement, why: it need not be sent again}
-  - {trigger: update_refused, source: *living, before: drop_refused, why: the agent would refuse it again}
-  - {trigger: message_received, source: *living, before: take_message, why: an order's epoch counts in every phase}
-  - {trigger: command_done, source: *living, before: take_outcome, why: a command under way has ended}
-  - {trigger: command_unknown, source: *living, before: take_outcome, why: the next plan looks again}
+  # Observations update the model in every phase except `ended`.
+  - {trigger: timer_fired, source: &living [waiting, preparing, starting, running, restarting, retired, holding, held, measuring, seeding, stopping, reporting], why: the plan is recomputed after every event}
+  - {trigger: subscribed, source: *living, before: take_subscription, why: status updates can now be sent}
+  - {trigger: disconnected, source: *living, before: note_disconnected, why: the executor will subscribe again}
+  - {trigger: update_acknowledged, source: *living, before: take_acknowledgement, why: the update does not need to be resent}
+  - {trigger: update_refused, source: *living, before: drop_refused, why: the agent would also reject a retry}
+  - {trigger: message_received, source: *living, before: take_message, why: the scheduler's epoch is tracked in every phase}
+  - {trigger: command_done, source: *living, before: take_outcome, why: the command is no longer in progress}
+  - {trigger: command_unknown, source: *living, before: take_outcome, why: the next plan checks whether the command is still needed}
 
-  - {trigger: backup_moved, source: *living, before: take_backup_progress, why: the scheduler has to know how far it is}
-  - {trigger: backup_sent, source: *living, before: take_backup_sent, why: the scheduler has to verify it}
+  - {trigger: backup_moved, source: *living, before: take_backup_progress, why: the scheduler tracks the progress of the upload}
+  - {trigger: backup_sent, source: *living, before: take_backup_sent, why: the scheduler must verify the upload}
 
-  - {trigger: log_searched, source: *living, before: take_log_search, why: the scheduler asked for it}
+  - {trigger: log_searched, source: *living, before: take_log_search, why: the scheduler is waiting for the result}
 
-  - {trigger: copy_read, source: *living, before: report_copy, why: the scheduler asked for it}
+  - {trigger: copy_read, source: *living, before: report_copy, why: the scheduler is waiting for the result}
 
-  - {trigger: key_made, source: *living, before: take_key, why: the scheduler can sign for it}
+  - {trigger: key_made, source: *living, before: take_key, why: the scheduler can now sign a certificate for the key}
 
   # From LAUNCH to serving.
-  - {trigger: task_launched, source: waiting, dest: preparing, conditions: task_understood, before: take_task, why: this is the member to run}
-  - {trigger: task_launched, source: waiting, dest: reporting, before: refuse_task, why: what it says cannot be run}
-  - {trigger: task_launched, source: [preparing, starting, running, restarting, retired, holding, held, measuring, seeding, stopping, reporting], before: refuse_second_task, why: one executor runs one member; the first must not suffer for it}
+  - {trigger: task_launched, source: waiting, dest: preparing, conditions: task_understood, before: take_task, why: the task describes the member to run}
+  - {trigger: task_launched, source: waiting, dest: reporting, before: refuse_task, why: the task is invalid}
+  - {trigger: task_launched, source: [preparing, starting, running, restarting, retired, holding, held, measuring, seeding, stopping, reporting], before: refuse_second_task, why: "an executor runs only one member, and a second task must not disturb it"}
   - {trigger: etcd_prepared, source: preparing, dest: starting, before: take_preparation, why: etcd can be started}
   - {trigger: command_failed, source: preparing, dest: reporting, conditions: preparation_failed, before: fail_preparation, why: etcd was never started}
-  - {trigger: data_missing, source: preparing, dest: reporting, before: fail_data_missing, why: "started without it, it would have forgotten its votes"}
-  - {trigger: etcd_started, source: [starting, holding, stopping], before: note_started, why: the process can be watched and signalled}
-  - {trigger: member_probed, source: *living, before: take_health, why: an answer about an earlier process is told apart by its run}
+  - {trigger: data_missing, source: preparing, dest: reporting, before: fail_data_missing, why: a member that starts without its data would forget its votes}
+  - {trigger: etcd_started, source: [starting, holding, stopping], before: note_started, why: the process can now be monitored and signalled}
+  - {trigger: member_probed, source: *living, before: take_health, why: the run number identifies late responses from an earlier process}
 
-  # Crashes.  An executor that holds data never ends its task by itself.
-  - {trigger: etcd_exited, source: [starting, running], dest: retired, conditions: said_removed, before: note_removed, why: a removed member never comes back}
-  - {trigger: etcd_exited, source: holding, conditions: said_removed, before: note_removed, why: it is not restarted after the hold}
-  - {trigger: etcd_exited, source: [starting, running, holding], dest: reporting, conditions: [data_gone, nothing_to_keep], before: fail_data_gone, why: without its log it would have forgotten its votes}
-  - {trigger: etcd_exited, source: [starting, running], dest: retired, conditions: data_gone, before: note_data_gone, why: what a reseed left may be the last copy}
-  - {trigger: etcd_exited, source: holding, conditions: data_gone, before: note_data_gone, why: what a reseed left may be the last copy}
-  - {trigger: etcd_exited, source: [starting, running], dest: reporting, conditions: [restarts_used_up, nothing_to_keep], before: fail_crashes, why: etcd has never come far enough to write data}
-  - {trigger: etcd_exited, source: [starting, running], dest: restarting, before: schedule_restart, why: "the data is still there; an unasked exit 0 is a failure, too"}
-  - {trigger: command_failed, source: starting, dest: reporting, conditions: [start_failed, restarts_used_up, nothing_to_keep], before: fail_crashes, why: etcd has never come far enough to write data}
-  - {trigger: command_failed, source: starting, dest: restarting, conditions: start_failed, before: schedule_restart, why: what kept it from starting may pass}
-  - {trigger: command_failed, source: seeding, dest: holding, conditions: restore_failed, before: fail_seed, why: the member's own data is put back}
-  - {trigger: command_failed, source: *living, before: take_outcome, why: the next plan looks again}
+  # Crashes.  An executor that holds data never terminates its task on its own.
+  - {trigger: etcd_exited, source: [starting, running], dest: retired, conditions: said_removed, before: note_removed, why: a removed member can never rejoin}
+  - {trigger: etcd_exited, source: holding, conditions: said_removed, before: note_removed, why: a removed member is not restarted when the hold ends}
+  - {trigger: etcd_exited, source: [starting, running, holding], dest: reporting, conditions: [data_gone, nothing_to_keep], before: fail_data_gone, why: a member that starts without its log would forget its votes}
+  - {trigger: etcd_exited, source: [starting, running], dest: retired, conditions: data_gone, before: note_data_gone, why: files left by a reseed may be the last copy of the data}
+  - {trigger: etcd_exited, source: holding, conditions: data_gone, before: note_data_gone, why: files left by a reseed may be the last copy of the data}
+  - {trigger: etcd_exited, source: [starting, running], dest: reporting, conditions: [restarts_used_up, nothing_to_keep], before: fail_crashes, why: etcd never ran long enough to write data}
+  - {trigger: etcd_exited, source: [starting, running], dest: restarting, before: schedule_restart, why: "the data still exists, and any unexpected exit counts as a crash, even with status 0"}
+  - {trigger: command_failed, source: starting, dest: reporting, conditions: [start_failed, restarts_used_up, nothing_to_keep], before: fail_crashes, why: etcd never ran long enough to write data}
+  - {trigger: command_failed, source: starting, dest: restarting, conditions: start_failed, before: schedule_restart, why: the failure may be temporary}
+  - {trigger: command_failed, source: seeding, dest: holding, conditions: restore_failed, before: fail_seed, why: the member's original data is moved back}
+  - {trigger: command_failed, source: *living, before: take_outcome, why: the next plan checks whether the command is still needed}
 
-  # Orders of a reseed: what they want is in the record and the model, and the phase follows.
-  - {trigger: snapshot_saved, source: [starting, running, restarting, retired, holding, held, measuring, seeding, stopping], before: take_saved, why: the scheduler chooses the seed by it}
-  - {trigger: snapshot_extended, source: [measuring, stopping], before: take_extended, why: it has writes that the member missed}
-  - {trigger: kept_removed, source: *living, before: take_removed, why: it is not there any more}
-  - {trigger: etcd_exited, source: holding, before: note_exit, why: it has ended as asked}
-  - {trigger: log_read, source: [holding, stopping], before: take_log, why: it says how far the member's data goes}
-  - {trigger: seed_restored, source: seeding, dest: holding, conditions: seed_unwanted, before: note_restored, why: another order came in the meantime}
-  - {trigger: seed_restored, source: seeding, dest: starting, before: take_seed, why: "it is another cluster's only member now"}
-  - {trigger: seed_restored, source: stopping, before: note_restored, why: it was ordered before the task was to end}
+  # Reseed commands update the record and the model.  Automatic transitions then change the phase.
+  - {trigger: snapshot_saved, source: [starting, running, restarting, retired, holding, held, measuring, seeding, stopping], before: take_saved, why: the scheduler compares snapshots to choose the seed member}
+  - {trigger: snapshot_extended, source: [measuring, stopping], before: take_extended, why: the new snapshot contains writes that the member missed}
+  - {trigger: kept_removed, source: *living, before: take_removed, why: the deleted files are no longer available}
+  - {trigger: etcd_exited, source: holding, before: note_exit, why: etcd has stopped as requested}
+  - {trigger: log_read, source: [holding, stopping], before: take_log, why: the position shows how recent the member's data is}
+  - {trigger: seed_restored, source: seeding, dest: holding, conditions: seed_unwanted, before: note_restored, why: the scheduler sent a different command during the restore}
+  - {trigger: seed_restored, source: seeding, dest: starting, before: take_seed, why: the member is now the only member of a new cluster}
+  - {trigger: seed_restored, source: stopping, before: note_restored, why: the restore started before the task was asked to stop}
 
-  # The end.
-  - {trigger: kill_asked, source: [preparing, starting, running, restarting, retired, holding, held, measuring, seeding], conditions: [our_task, agent_drained], before: note_drain, why: "another member takes its place first, and then the scheduler ends it"}
-  - {trigger: kill_asked, source: [preparing, starting, running, restarting, retired, holding, held, measuring, seeding], dest: stopping, conditions: our_task, before: stop_for_kill, why: the scheduler wants it so}
-  - {trigger: kill_asked, source: stopping, conditions: our_task, before: hasten_kill, why: a second kill may leave less time}
-  - {trigger: kill_asked, source: [preparing, starting, running, restarting, retired, holding, held, measuring, seeding, stopping], before: unknown_kill, why: only our own task is ours to kill}
-  - {trigger: shutdown_asked, source: [waiting, preparing, starting, running, restarting, retired, holding, held, measuring, seeding], dest: stopping, before: stop_for_shutdown, why: whoever asks kills us soon}
-  - {trigger: shutdown_asked, source: stopping, before: hasten_shutdown, why: the agent's grace period counts from now}
-  - {trigger: etcd_exited, source: stopping, before: [note_exit, add_how_it_ended], why: it has ended as asked}
-  - {trigger: save_failed, source: *living, before: save_failed, why: what is not durable was not ordered}
+  # Shutdown.
+  - {trigger: kill_asked, source: [preparing, starting, running, restarting, retired, holding, held, measuring, seeding], conditions: [our_task, agent_drained], before: note_drain, why: "the scheduler replaces the member first, and then stops it"}
+  - {trigger: kill_asked, source: [preparing, starting, running, restarting, retired, holding, held, measuring, seeding], dest: stopping, conditions: our_task, before: stop_for_kill, why: the scheduler requested it}
+  - {trigger: kill_asked, source: stopping, conditions: our_task, before: hasten_kill, why: a second kill may shorten the grace period}
+  - {trigger: kill_asked, source: [preparing, starting, running, restarting, retired, holding, held, measuring, seeding, stopping], before: unknown_kill, why: the executor kills only its own task}
+  - {trigger: shutdown_asked, source: [waiting, preparing, starting, running, restarting, retired, holding, held, measuring, seeding], dest: stopping, before: stop_for_shutdown, why: the executor will be killed soon if it does not exit}
+  - {trigger: shutdown_asked, source: stopping, before: hasten_shutdown, why: the agent's grace period starts now}
+  - {trigger: etcd_exited, source: stopping, before: [note_exit, add_how_it_ended], why: etcd has stopped as requested}
+  - {trigger: save_failed, source: *living, before: save_failed, why: a command takes effect only after it is saved}
 
 automatic:
-  - {source: [starting, running, restarting, retired], dest: holding, conditions: must_not_run, before: begin_holding, why: the record says so already}
-  - {source: starting, dest: retired, conditions: must_stay_down, why: a hold has ended}
-  - {source: starting, dest: running, conditions: serving, before: note_serving, why: a voter that knows a leader serves}
-  - {source: restarting, dest: starting, conditions: restart_due, why: the pause is over}
-  - {source: holding, dest: starting, conditions: may_run, before: let_run, why: "released, or the hold could not be saved"}
-  - {source: holding, dest: held, conditions: held_fast, why: "etcd is stopped, and it is known how far its log goes"}
-  - {source: held, dest: starting, conditions: may_run, before: let_run, why: released}
-  - {source: held, dest: measuring, conditions: copy_ordered, why: "the member could not be asked while it ran, a backup is to be restored, or the change log has more"}
+  - {source: [starting, running, restarting, retired], dest: holding, conditions: must_not_run, before: begin_holding, why: the hold is already saved in the record}
+  - {source: starting, dest: retired, conditions: must_stay_down, why: "the hold has ended, but etcd must not restart"}
+  - {source: starting, dest: running, conditions: serving, before: note_serving, why: a voter that has a leader is serving}
+  - {source: restarting, dest: starting, conditions: restart_due, why: the restart delay has passed}
+  - {source: holding, dest: starting, conditions: may_run, before: let_run, why: "the scheduler released the member, or the hold could not be saved"}
+  - {source: holding, dest: held, conditions: held_fast, why: "etcd has stopped, and its last log position is known"}
+  - {source: held, dest: starting, conditions: may_run, before: let_run, why: the scheduler released the member}
+  - {source: held, dest: measuring, conditions: copy_ordered, why: "the member provided no snapshot while it was running, a backup is being restored, or the change log has newer revisions"}
   - {source: held, dest: seeding, conditions: seed_ordered, why: the new cluster starts from this member}
-  - {source: measuring, dest: held, conditions: copy_over, why: "the copy is gone, its snapshot stays"}
-  - {source: [waiting, preparing, starting, running, restarting, retired, holding, held, measuring, seeding], dest: stopping, conditions: agent_given_up, before: stop_without_agent, why: the agent will not take this executor back}
-  - {source: stopping, dest: ended, conditions: [etcd_gone, nothing_to_report], why: there was no task}
-  - {source: stopping, dest: reporting, conditions: etcd_gone, why: it is certain now how etcd ended}
-  - {source: reporting, dest: ended, conditions: last_word_heard, why: the agent knows how it ended}
+  - {source: measuring, dest: held, conditions: copy_over, why: "the temporary copy is deleted, and its snapshot is kept"}
+  - {source: [waiting, preparing, starting, running, restarting, retired, holding, held, measuring, seeding], dest: stopping, conditions: agent_given_up, before: stop_without_agent, why: the agent will not let this executor reconnect}
+  - {source: stopping, dest: ended, conditions: [etcd_gone, nothing_to_report], why: there is no task to report on}
+  - {source: stopping, dest: reporting, conditions: etcd_gone, why: etcd's exit status is now known}
+  - {source: reporting, dest: ended, conditions: last_word_heard, why: the agent has the task's final status}
 
 reconcile:
-  # What may be asked of the agent and of etcd, phase by phase.
-  - {source: waiting, actions: [keep_subscribed, plan_sending], why: the task comes over the subscription}
-  - {source: preparing, actions: [plan_certificate, plan_preparation, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: nothing was said of the task yet}
-  - {source: starting, actions: [plan_certificate, plan_start, plan_probe, plan_snapshot, plan_removal, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: STARTING is said when etcd may have been started}
-  - {source: running, actions: [plan_certificate, plan_probe, plan_snapshot, plan_removal, plan_report, plan_backup, plan_log_check, plan_tool, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: watch it and say how it is}
-  - {source: restarting, actions: [plan_certificate, plan_restart, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: wait until the pause is over}
+  # The actions that may send commands to the agent and to etcd in each phase.
+  - {source: waiting, actions: [keep_subscribed, plan_sending], why: the task arrives through the subscription}
+  - {source: preparing, actions: [plan_certificate, plan_preparation, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: prepare to start etcd before reporting any task status}
+  - {source: starting, actions: [plan_certificate, plan_start, plan_probe, plan_snapshot, plan_removal, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: report TASK_STARTING as soon as etcd may be running}
+  - {source: running, actions: [plan_certificate, plan_probe, plan_snapshot, plan_removal, plan_report, plan_backup, plan_log_check, plan_tool, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: monitor etcd and report its health}
+  - {source: restarting, actions: [plan_certificate, plan_restart, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: wait for the restart delay to pass}
   - {source: retired, actions: [plan_certificate, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: only the scheduler releases the data}
   - {source: holding, actions: [plan_certificate, plan_hold, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: "etcd is stopped first, then its data is examined"}
-  - {source: held, actions: [plan_certificate, plan_removal, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: only an order changes anything}
-  - {source: measuring, actions: [plan_certificate, plan_copy, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: one copy is run}
-  - {source: seeding, actions: [plan_certificate, plan_restore, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: one snapshot is restored}
-  - {source: stopping, actions: [plan_backup, plan_cancel, plan_stop, plan_copy_report, keep_subscribed, plan_sending], why: "gently first, then by force"}
-  - {source: reporting, actions: [plan_last_word, plan_copy_report, keep_subscribed, plan_sending], why: the last update is sent until it is acknowledged}
+  - {source: held, actions: [plan_certificate, plan_removal, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: wait for the scheduler's next command}
+  - {source: measuring, actions: [plan_certificate, plan_copy, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: work on one copy at a time}
+  - {source: seeding, actions: [plan_certificate, plan_restore, plan_report, plan_backup, plan_answer, plan_backup_report, plan_copy_report, keep_subscribed, plan_sending], why: restore the chosen snapshot}
+  - {source: stopping, actions: [plan_backup, plan_cancel, plan_stop, plan_copy_report, keep_subscribed, plan_sending], why: "stop etcd gracefully, and kill it if it does not exit"}
+  - {source: reporting, actions: [plan_last_word, plan_copy_report, keep_subscribed, plan_sending], why: resend the final status update until it is acknowledged}
   - {source: ended, actions: leave, why: nothing is left to do}
 
 ignored:
-  - {trigger: kill_asked, source: waiting, why: the agent answers a KILL before LAUNCH itself}
-  - {trigger: [kill_asked, shutdown_asked], source: reporting, why: "etcd has ended already, and its end is being reported"}
-  - {trigger: [etcd_prepared, data_missing], source: [stopping, reporting], why: it was asked for before the task was to end}
-  - {trigger: snapshot_saved, source: reporting, why: "etcd has ended already, and its end is being reported"}
-  - {trigger: [timer_fired, subscribed, disconnected, task_launched, kill_asked, shutdown_asked, update_acknowledged, update_refused, message_received, key_made, kept_removed, etcd_prepared, data_missing, member_probed, backup_moved, backup_sent, log_searched, copy_read, snapshot_saved, save_failed, command_done, command_failed, command_unknown], source: ended, why: everything is said}
+  - {trigger: kill_asked, source: waiting, why: the agent itself handles a KILL that arrives before LAUNCH}
+  - {trigger: [kill_asked, shutdown_asked], source: reporting, why: "etcd has already exited, and the final status is being reported"}
+  - {trigger: [etcd_prepared, data_missing], source: [stopping, reporting], why: the preparation started before the task was asked to stop}
+  - {trigger: snapshot_saved, source: reporting, why: "etcd has already exited, and the final status is being reported"}
+  - {trigger: [timer_fired, subscribed, disconnected, task_launched, kill_asked, shutdown_asked, update_acknowledged, update_refused, message_received, key_made, kept_removed, etcd_prepared, data_missing, member_probed, backup_moved, backup_sent, log_searched, copy_read, snapshot_saved, save_failed, command_done, command_failed, command_unknown], source: ended, why: there is nothing left to report}
 
 impossible:
-  - {trigger: [etcd_prepared, data_missing], source: elsewhere, why: "it is asked for once, while preparing"}
-  - {trigger: etcd_started, source: elsewhere, why: a start is asked for while starting and ends before anything else is done about it}
-  - {trigger: etcd_exited, source: elsewhere, why: no etcd of ours runs}
-  - {trigger: snapshot_saved, source: elsewhere, why: no etcd has run yet}
-  - {trigger: snapshot_extended, source: elsewhere, why: it is waited for while measuring}
-  - {trigger: log_read, source: elsewhere, why: it is waited for while holding}
-  - {trigger: seed_restored, source: elsewhere, why: it is waited for while seeding}
+  - {trigger: [etcd_prepared, data_missing], source: elsewhere, why: "the preparation runs only once, in the preparing state"}
+  - {trigger: etcd_started, source: elsewhere, why: "etcd is launched only while starting, and the executor waits for the result"}
+  - {trigger: etcd_exited, source: elsewhere, why: etcd is not running}
+  - {trigger: snapshot_saved, source: elsewhere, why: etcd has not run yet}
+  - {trigger: snapshot_extended, source: elsewhere, why: the executor waits for this result while measuring}
+  - {trigger: log_read, source: elsewhere, why: the executor waits for this result while holding}
+  - {trigger: seed_restored, source: elsewhere, why: the executor waits for this result while seeding}

@@ -49,7 +49,7 @@ def test_the_chart_of_a_member_has_every_step_and_event() -> None:
 @pytest.mark.parametrize("machine", [MEMBER, *(machine for machine, _, _ in STAGED)])
 def test_a_chart_loads_with_its_actions(machine: Machine[Any]) -> None:
     """Names of conditions and actions resolve, and each has a sentence where it is defined."""
-    with pytest.raises(IllegalEvent, match=r"knows no nonsense|has no state none"):
+    with pytest.raises(IllegalEvent, match=r"does not handle nonsense|has no state none"):
         machine.fire(NONE, "nonsense", None)
     for word in (*machine.conditions.values(), *machine.actions.values()):
         assert (word.__doc__ or "").strip()
@@ -84,7 +84,7 @@ def test_the_life_of_a_learner() -> None:
         (Step.VOTER, Role.VOTER),
         (Step.VOTER, Role.VOTER),
     ]
-    with pytest.raises(IllegalEvent, match="begins without data once"):
+    with pytest.raises(IllegalEvent, match="starts without data only once"):
         advance(learner, "launched")
 
 
