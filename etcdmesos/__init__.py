@@ -1,12 +1,12 @@
 """etcd-mesos: runs an etcd cluster on Mesos and keeps it alive.
 
-For programs of your own there are
+You can use these modules in your own programs:
 
     etcdmesos.discovery       finds a cluster, and follows it when its members move
-    etcdmesos.statemachine    controllers as state machines that bear crashes
-    etcdmesos.simulation      years of failures for the scheduler, in minutes
+    etcdmesos.statemachine    controllers as state machines that survive crashes
+    etcdmesos.simulation      simulates years of failures for the scheduler, in minutes
 
-docs/library.md has their public names.  Nothing of them is imported here, so that the executor,
+docs/library.md lists their public names.  None of them is imported here, so that the executor,
 which must stay small and start quickly, pays only for what it uses.
 """
 

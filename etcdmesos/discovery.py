@@ -1,18 +1,18 @@
-"""Finds a cluster, for applications: its members, its endpoints, a client, and what changes.
+"""Lets applications find a cluster's members and endpoints, connect to it, and watch for changes.
 
     from etcdmesos import discovery
 
     cluster = discovery.discover("zk://zk1:2181,zk2:2181/mesos", "mycluster")
     cluster.endpoints                      # ("10.0.0.1:31001", "10.0.0.2:31001", …)
-    client = discovery.connect(cluster)    # an etcd3.Etcd3Client that goes from one to the other
+    client = discovery.connect(cluster)    # an etcd3.Etcd3Client that fails over between endpoints
     client.put("key", "value")
 
     for cluster in discovery.watch("zk://zk1:2181,zk2:2181/mesos", "mycluster"):
-        ...                                # first as it is, then after each change
+        ...                                # once at the start, then after each change
 
-Endpoints are the started voters of the present cluster: after a reseed those of the new one, as
-soon as its scheduler announces it.  Who wants to do several of these, or to stop a watch from
-another thread, makes a `Discovery`.
+Endpoints are the started voters of the current cluster.  After a reseed, they change as soon as
+the scheduler announces the new cluster.  To make several calls, or to stop a watch from another
+thread, create a `Discovery`.
 """
 
 from __future__ import annotations
@@ -51,20 +51,20 @@ __all__ = [
 log = logging.getLogger(__name__)
 
 _LOOK_AGAIN = 0.5
-"""Seconds between two looks for a cluster that was not found; the master has pauses of its own."""
+"""Seconds between lookups while the cluster is not found.  Master queries have their own delay."""
 _ARGUMENTS = {
     CREDENTIAL_FLAGS: "credentials=discovery.Credentials(principal=…, secret=…)",
     "-admin-urls": "admin_urls",
     "-master=": "master=",
     "-mesos-ca-file": "mesos_ca_file",
 }
-"""What a program gives where the proxy is given a flag."""
+"""The library argument that corresponds to each flag of the proxy."""
 
 
 class Discovery:
     """Looks for one cluster at one Mesos master.  A context manager.
 
-    One thread at a time may ask; `close` is for any.
+    Use it from one thread at a time.  Any thread may call `close`.
     """
 
     def __init__(
@@ -87,18 +87,18 @@ class Discovery:
     ) -> None:
         """`master` is `host:port`, `https://host:port` or `zk://host:port,host:port/mesos`.
 
-        The framework is called `etcd-<cluster_name>` unless it is given.  `admin_urls` are the
-        schedulers' (`http://host:23400`), if the master does not know them, also as one string with
-        commas between them.  `credentials` are for masters that ask who reads their state.
+        `framework_name` defaults to `etcd-<cluster_name>`.  If the master does not know the
+        schedulers' URLs (`http://host:23400`), pass them in `admin_urls`, as a sequence or a
+        comma-separated string.  Pass `credentials` if the master requires authentication for reads.
 
-        The files are for members with TLS: their authority's certificate, and one of our own with
-        its key, as `etcd-mesos-ctl client-cert` makes them.  With a `mesos_ca_file` masters are
-        asked over HTTPS, and with a `zk_ca_file` ZooKeeper over TLS; the files beside each are for
-        those who want a certificate of ours.  Raises BadUsage.
+        If the members use TLS, pass the `ca_file`, `cert_file` and `key_file` that
+        `etcd-mesos-ctl client-cert` creates.  `mesos_ca_file` enables HTTPS to the masters, and
+        `zk_ca_file` enables TLS to ZooKeeper.  Add the matching certificate and key files if those
+        servers require a client certificate.  Raises BadUsage.
         """
         self._session: ZooKeeperSession | None = None
         self._zookeeper: ZooKeeperMaster | None = None
-        # One string is a sequence, too: of letters, each of which would be asked as a host.
+        # A string is also a sequence, and each of its characters would be treated as a host.
         urls = admin_urls.split(",") if isinstance(admin_urls, str) else admin_urls
         wanted = Wanted(
             cluster_name=cluster_name,
@@ -111,7 +111,7 @@ class Discovery:
         zookeeper = (zk_ca_file, zk_cert_file, zk_key_file)
         tls = ZooKeeperTls(*zookeeper) if _who(*zookeeper) else None
         who = _who(ca_file, cert_file, key_file, name)
-        # Last, as nobody could close its session if anything after it were refused.
+        # This comes last, because a later error would leak its ZooKeeper session.
         self._finder = ClusterFinder(
             wanted,
             self._detector(master, secure=mesos is not None, tls=tls),
@@ -141,9 +141,9 @@ class Discovery:
             raise
 
     def cluster(self, wait_seconds: float = 30.0) -> Cluster:
-        """The cluster as it is now.
+        """Return the current cluster.
 
-        Waits up to `wait_seconds` for there to be one; a look that has begun is brought to its end.
+        Waits up to `wait_seconds` for the cluster, but always finishes a lookup in progress.
         Raises NotFound, which says what is missing.
         """
         deadline = time.monotonic() + wait_seconds
@@ -156,9 +156,9 @@ class Discovery:
                     raise
 
     def changes(self, every_seconds: float = 2.0) -> Iterator[Cluster]:
-        """The cluster, and again whenever it has become another, until `close`.
+        """Yield the cluster now and after each change, until `close` is called.
 
-        Looks `every_seconds`.  What is missing meanwhile is logged, at INFO.
+        Polls at intervals of `every_seconds`.  Failed lookups are logged at INFO level.
         """
         said: Cluster | None = None
         missing = set[str]()
@@ -177,7 +177,7 @@ class Discovery:
             self._closed.wait(every_seconds)
 
     def close(self) -> None:
-        """Look no more; a watch ends.  Takes a few seconds at most."""
+        """Stop all lookups and watches.  Takes a few seconds at most."""
         self._closed.set()
         self._finder.close()
         if self._zookeeper is not None:
@@ -195,7 +195,7 @@ class Discovery:
 def discover(
     master: str, cluster_name: str = "default", *, wait_seconds: float = 30.0, **options: Any
 ) -> Cluster:
-    """The cluster of that name; `options` are `Discovery`'s.  Raises NotFound and BadUsage."""
+    """Find the named cluster.  `options` go to `Discovery`.  Raises NotFound and BadUsage."""
     with Discovery(master, cluster_name, **options) as discovery:
         return discovery.cluster(wait_seconds)
 
@@ -203,9 +203,9 @@ def discover(
 def watch(
     master: str, cluster_name: str = "default", *, every_seconds: float = 2.0, **options: Any
 ) -> Generator[Cluster]:
-    """The cluster of that name, and again after each change, for as long as it is asked.
+    """Yield the named cluster now and after each change.
 
-    `options` are `Discovery`'s.  Raises BadUsage.
+    `options` go to `Discovery`.  Raises BadUsage.
     """
     with Discovery(master, cluster_name, **options) as discovery:
         yield from discovery.changes(every_seconds)
@@ -221,14 +221,14 @@ def connect(
     cert_file: str = "",
     key_file: str = "",
 ) -> Etcd3Client:
-    """A client of python-etcd3 for all of the cluster's endpoints, by IPv4.
+    """Return a python-etcd3 client for all of the cluster's endpoints, over IPv4.
 
-    It goes on to the next when one is gone; a cluster that has changed since wants another client.
-    One with a `user` logs in again whenever etcd wants that.
-    `timeout_seconds` is for each request, the files are as in `Discovery`.  Raises EtcdMesosError
-    when no host name is known, and what python-etcd3 raises when the user is refused.
+    The client fails over between endpoints.  Create a new client when the cluster changes.
+    With `user`, the client logs in again whenever etcd requires it.  `timeout_seconds` applies to
+    each request, and the files are the same as for `Discovery`.  Raises EtcdMesosError if no host
+    name resolves, and python-etcd3's exception if authentication fails.
     """
-    # Not at the top: gRPC takes long to import, and who only wants endpoints needs none.
+    # Imported here, because gRPC is slow to import and is not needed to list endpoints.
     from etcdmesos.adapters.etcd.client import client_of
 
     who = _who(ca_file, cert_file, key_file, cluster.server_name)
@@ -242,10 +242,10 @@ def _list_for_user(url: str, seconds: float, who: Who) -> MemberList:
 
 
 def _who(authority: str, certificate: str, key: str, server_name: str = "") -> Who | None:
-    """Who these files make us; None without any.  Raises BadUsage."""
+    """The TLS identity in these files, or None if no file is set.  Raises BadUsage."""
     if not authority:
         if certificate or key:
-            raise BadUsage(f"{certificate or key}: give the authority's certificate, too")
+            raise BadUsage(f"{certificate or key}: the CA certificate is also required")
         return None
     return of_files(authority, certificate, key, server_name)
 

@@ -1,45 +1,45 @@
-"""Every error this package raises on purpose, sorted by who has to act on it."""
+"""The exceptions for all expected errors, grouped by who has to act on them."""
 
 from __future__ import annotations
 
 
 class EtcdMesosError(Exception):
-    """Base of the errors below; its text is one line for the person who reads it."""
+    """Base class of the errors below.  The message is one line, written for the user."""
 
     @property
     def certain(self) -> bool:
-        """Whether it is certain that nothing was changed; not so where an answer was lost."""
+        """Whether it is certain that nothing was changed.  False if a response was lost."""
         return True
 
 
 class BadUsage(EtcdMesosError):
-    """A flag, an address or a file that the user gave is wrong.  Daemons exit with status 2."""
+    """The user supplied an invalid flag, address or file.  Daemons exit with status 2."""
 
     def __init__(self, text: str) -> None:
-        """What `text` quotes of the user's may have many lines; here they become one."""
+        """Join `text` into one line, because it may quote several lines of user input."""
         super().__init__(" ".join(text.split()))
 
 
 class Unavailable(EtcdMesosError):
-    """Something that this machine should have is missing for now: a name server, a route, room on a
-    disk.  Daemons exit with status 1, so that their supervisor starts them again."""
+    """A resource such as a name server, a route or disk space is temporarily unavailable.
+    Daemons exit with status 1, so that their supervisor restarts them."""
 
 
 class BadChart(EtcdMesosError):
-    """A statechart that must not run: the text names the file, the row and the mistake.  Daemons
+    """A state chart is invalid.  The message names the file, the row and the mistake.  Daemons
     exit with status 2."""
 
 
 class IllegalEvent(EtcdMesosError):
-    """An event that the chart calls impossible in this phase: a bug in whoever sent it."""
+    """The chart declares this event impossible in this phase, so the sender has a bug."""
 
 
 class InvariantBroken(EtcdMesosError):
-    """The core was about to break one of its own invariants; nothing of the step was let out."""
+    """A step would have violated an invariant.  Nothing from that step was saved or sent."""
 
 
 class StoreError(EtcdMesosError):
-    """Base of what a record store raises."""
+    """Base class of the errors that a record store raises."""
 
 
 class StoreUnavailable(StoreError):
@@ -47,21 +47,20 @@ class StoreUnavailable(StoreError):
 
 
 class StoreForbidden(StoreUnavailable):
-    """The store does not allow it to this process, and may allow it to another one."""
+    """The store denied access to this process.  Another process may have access."""
 
 
 class RecordUnreadable(StoreError):
-    """Something is stored that is no record we can read.  It is not the same as no record."""
+    """The stored data is not a valid record.  This must not be treated as a missing record."""
 
 
 class RecordTooNew(RecordUnreadable):
-    """A newer version wrote what is stored: there is nothing wrong with it, but we cannot read
-    it."""
+    """A newer version wrote the record.  It is valid, but this version cannot read it."""
 
 
 class SaveConflict(StoreError):
-    """The stored record is not the one last read: somebody else wrote.  Nothing was written."""
+    """Another process changed the record after it was last read.  Nothing was written."""
 
 
 class SaveUnknown(StoreError):
-    """The answer to a save was lost: it may have been written or not.  Read again."""
+    """The response to a save was lost.  Read the record again to see whether it was written."""

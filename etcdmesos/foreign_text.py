@@ -26,7 +26,7 @@ def decoded(saved: bytes) -> str:
     encoding = next((name for mark, name in _MARKS if saved.startswith(mark)), "utf-8")
     text = saved.decode(encoding)
     if "\0" in text:
-        raise ValueError("UTF-16 without its mark")
+        raise ValueError("UTF-16 without a byte order mark")
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 

@@ -40,7 +40,7 @@ def present(module: str) -> str:
 
 
 def _warn(old: str, new: str) -> None:
-    warnings.warn(f"{old} is {new} now", DeprecationWarning, stacklevel=3)
+    warnings.warn(f"{old} was renamed to {new}", DeprecationWarning, stacklevel=3)
 
 
 class _Finder:
@@ -185,7 +185,7 @@ class _Unused:
         self._value: Enum = next(iter(Enum("Unused", {name: value})))  # type: ignore[call-overload]
 
     def __get__(self, instance: object | None, owner: type) -> Enum:
-        warnings.warn(f"nothing is {self._place}", DeprecationWarning, stacklevel=2)
+        warnings.warn(f"{self._place} is no longer used", DeprecationWarning, stacklevel=2)
         return self._value
 
 

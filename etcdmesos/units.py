@@ -37,23 +37,25 @@ _PART = re.compile(r"\s*([0-9]*\.?[0-9]+)\s*([A-Za-zµ]+)")
 
 
 def seconds(text: str, bare: str = "s") -> float:
-    """How many seconds `text` says; a number alone is in the unit `bare`.  Raises ValueError."""
-    # A capital M would be months to many.
+    """Parse `text` as seconds.  A plain number is in the unit `bare`.  Raises ValueError."""
+    # Reject a capital M, which many people read as months.
     found = None if re.search(r"[0-9]\s*M\s*($|[0-9])", text) else _value(text, SECONDS, bare)
     if found is None:
         raise ValueError(
-            f"'{text:.80}' is not a time: give {_many(SECONDS, bare)}, or a unit as in 30s, 5m, "
-            "1h30m or 7d"
+            f"'{text:.80}' is not a time: use a number of {_many(SECONDS, bare)}, or add a unit "
+            "as in 30s, 5m, 1h30m or 7d"
         )
     return found
 
 
 def size(text: str, bare: str) -> float:
-    """How many bytes `text` says; a number alone is in the unit `bare`.  Raises ValueError."""
+    """Parse `text` as bytes.  A plain number is in the unit `bare`.  Raises ValueError."""
     found = _value(text, BYTES, bare)
     if found is None:
         unit = {"b": "bytes", "mib": "MiB"}[bare]
-        raise ValueError(f"'{text:.80}' is not a size: give {unit}, or a unit as in 256MB or 1GiB")
+        raise ValueError(
+            f"'{text:.80}' is not a size: use a number of {unit}, or add a unit as in 256MB or 1GiB"
+        )
     return found
 
 

@@ -1,7 +1,7 @@
 name: proxy
 about: >
-  Clients connect to the front, which is etcd's own gRPC proxy or gateway.  The proxy runs one front
-  end and keeps it pointed at the current cluster.
+  Clients connect to the front, which is one of etcd's own proxies.  The proxy runs one front
+  and keeps it pointed at the current cluster.
 initial: waiting
 
 invariants:

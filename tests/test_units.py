@@ -38,7 +38,9 @@ def test_a_number_alone_is_in_the_units_of_its_flag() -> None:
 )
 def test_what_is_no_time(text: str) -> None:
     """A capital M might be months; nothing is guessed."""
-    with pytest.raises(ValueError, match="is not a time: give seconds, or a unit as in 30s"):
+    with pytest.raises(
+        ValueError, match="is not a time: use a number of seconds, or add a unit as in 30s"
+    ):
         units.seconds(text)
 
 

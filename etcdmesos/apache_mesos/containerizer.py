@@ -35,7 +35,9 @@ def main() -> None:
         if not os.read(int(asked["MESOS_CONTAINERIZER_PIPE_READ"]), 1):
             sys.exit(1)
     if unknown := {name for name, value in info.items() if value} - KNOWN:
-        sys.exit(f"Apache Mesos without its own containerizer can't do {', '.join(unknown)}")
+        sys.exit(
+            f"Apache Mesos without its own containerizer does not support {', '.join(unknown)}"
+        )
     status_file = None
     if runtime := asked.get("MESOS_CONTAINERIZER_RUNTIME_DIRECTORY"):
         status_file = os.open(f"{runtime}/status", os.O_WRONLY | os.O_CREAT, 0o600)
@@ -107,7 +109,7 @@ def enter(root: str, sandbox: str = "") -> None:
 
     def done(status: int) -> None:
         if status:
-            raise OSError(ctypes.get_errno(), f"no root of its own: {root}")
+            raise OSError(ctypes.get_errno(), f"cannot change the root directory to {root}")
 
     done(libc.unshare(CLONE_NEWNS))
     done(libc.mount(None, b"/", None, MS_REC | MS_PRIVATE, None))

@@ -67,7 +67,7 @@ class Detector:
         page = replaced & -mmap.PAGESIZE
         protection = mmap.PROT_READ | mmap.PROT_WRITE | mmap.PROT_EXEC
         if ctypes.CDLL(None).mprotect(c_void_p(page), 2 * mmap.PAGESIZE, protection) != 0:
-            sys.exit("this kernel lets no program change itself: use the embedded Mesos")
+            sys.exit("this kernel forbids self-modifying code: use the embedded Mesos")
         ctypes.memmove(replaced, jump, len(jump))
 
     def _started(self, detector: int, _master_beside: int) -> None:

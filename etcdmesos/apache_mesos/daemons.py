@@ -93,7 +93,7 @@ class Daemon:
         deadline = time.monotonic() + PATIENCE
         while not self._answers():
             if not self.running or time.monotonic() > deadline:
-                last = (self.log().splitlines() or ["no word of it"])[-1]
+                last = (self.log().splitlines() or ["its log is empty"])[-1]
                 raise OSError(f"the Mesos {self.role} at {self.address} does not answer: {last}")
             time.sleep(_POLL)
 

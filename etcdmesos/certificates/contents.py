@@ -49,9 +49,11 @@ class Contents:
 
 
 def of_application(name: str, now: float, lifetime: float, *, as_user: bool = False) -> Contents:
-    """For a client of etcd; it serves nowhere.  Raises BadUsage for what can't be its name."""
+    """The contents of a client-only certificate.  Raises BadUsage for an invalid name."""
     if not name.isprintable() or not 0 < len(name.strip()) <= LONGEST_NAME or "/" in name:
-        raise BadUsage(f"'{name:.80}' cannot be in a certificate: use 1 to {LONGEST_NAME} letters")
+        raise BadUsage(
+            f"'{name:.80}' is not a valid certificate name: use 1 to {LONGEST_NAME} letters"
+        )
     return Contents(
         since=now - CLOCKS_APART,
         until=now + lifetime,
@@ -185,11 +187,11 @@ def _blocks(saved: bytes) -> list[tuple[str, str]]:
 
 
 def _instead(saved: bytes) -> str:
-    """What there is, for who wonders why that is none."""
+    """Describe what the file contains instead, for an error message."""
     if labels := ", ".join(dict.fromkeys(label for label, _ in _blocks(saved))):
-        return f", but: {labels.lower()}"
+        return f" (found: {labels.lower()})"
     if saved.startswith(_ASN1_SEQUENCE):
-        return ", but binary data (DER or PKCS #12): convert it with openssl"
+        return ", only binary data (DER or PKCS #12): convert it with openssl"
     return ""
 
 

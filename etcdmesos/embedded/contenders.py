@@ -75,7 +75,7 @@ class _Contender:
             if late or await asyncio.to_thread(any, map(_listens, others.values())):
                 raise OSError(
                     f"Mesos masters are registered in ZooKeeper at {self._path} already "
-                    f"({', '.join(sorted(others))}): give these ones a path of their own"
+                    f"({', '.join(sorted(others))}): use a different path"
                 )
             await asyncio.sleep(_LOOK_AGAIN_SECONDS)
 

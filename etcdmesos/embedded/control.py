@@ -58,7 +58,7 @@ class ControlServer:
     def _handler(self, action: Action) -> Callable[[Request], Awaitable[Response]]:
         async def handle(request: Request) -> Response:
             if request.method != "POST":
-                return answer(405, "control calls are POST\n", {"allow": "POST"})
+                return answer(405, "control calls must use POST\n", {"allow": "POST"})
             try:
                 body = await request.body()
                 return answer_json(request, await action(calls.parse(body) if body else {}))

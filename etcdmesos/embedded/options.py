@@ -70,7 +70,9 @@ class Options:
         if self.zk:
             servers_and_path(self.zk)
         elif self.masters > 1:
-            raise ValueError(f"{self.masters} masters need zk=zk://host:port/mesos to contend")
+            raise ValueError(
+                f"{self.masters} masters need zk=zk://host:port/mesos to elect a leader"
+            )
         last_port = self.first_port + self.agents * PORTS_PER_AGENT - 1
         if self.first_port < 1 or last_port > 65535:
             raise ValueError(f"agents would offer ports {self.first_port} to {last_port}")

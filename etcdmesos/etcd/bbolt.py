@@ -39,7 +39,7 @@ _PAGE_SIZES = frozenset(2**n for n in range(10, 17))
 
 
 class NotReadable(EtcdMesosError):
-    """The file is no snapshot of etcd, or it is damaged."""
+    """The file is not an etcd snapshot, or it is damaged."""
 
 
 def damaged(what: str) -> NotReadable:
@@ -62,7 +62,7 @@ def read_meta(page: bytes) -> Meta:
     fields = page[PAGE.size : META_BYTES].ljust(META.size, b"\0")
     magic, version, page_size, _, root, _, _, pages, transaction, checksum = META.unpack(fields)
     if magic != MAGIC:
-        raise NotReadable("the file is no snapshot of etcd")
+        raise NotReadable("the file is not an etcd snapshot")
     if version != VERSION:
         raise NotReadable(f"the file has an unknown format, version {version}")
     if checksum != _checksum(fields) or page_size not in _PAGE_SIZES:

@@ -127,12 +127,12 @@ def _unhealthy_because(model: Model) -> str:
     if model.outage is not None:
         return model.outage.reason
     if etcd.process is not Process.ALIVE:
-        return model.remark or "etcd is being started again"
+        return model.remark or "etcd is restarting"
     if etcd.health is None:
         return "etcd has not answered yet"
     if etcd.health.learner:
         return "etcd is a learner"
-    return "etcd does not answer" if etcd.health.leader else "etcd knows no leader"
+    return "etcd does not answer" if etcd.health.leader else "etcd has no leader"
 
 
 def plan_last_word(context: Context) -> Context:

@@ -45,7 +45,7 @@ def take_backup_order(context: Context, order: Backup | CancelBackup) -> Context
         task_id=task.id, epoch=order.epoch, name=order.name, sending=Sending.UNDER_WAY
     )
     begun = evolve(known, order=order, report=report, answer_due=True)
-    return context.update(backing_up=begun, remark=f"ordered: backup {order.name}")
+    return context.update(backing_up=begun, remark=f"received a request for backup {order.name}")
 
 
 def take_backup_progress(context: Context) -> Context:
@@ -60,7 +60,7 @@ def take_backup_sent(context: Context) -> Context:
     known = context.model.backing_up
     if known.order is not None and known.order.name == event.name:
         known = evolve(known, order=None)
-    context = context.update(backing_up=known, remark=f"sent backup {event.name}")
+    context = context.update(backing_up=known, remark=f"uploaded backup {event.name}")
     return _reported(
         context,
         event.name,
@@ -138,8 +138,8 @@ def _obstacle(model: Model) -> str:
             sending and sending.name == order.name
         ):
             return "this member does not have that snapshot"
-        return "the task is ending" if model.phase == LEAVING else ""
-    return "" if model.phase == SERVING else "etcd does not serve here"
+        return "the task is stopping" if model.phase == LEAVING else ""
+    return "" if model.phase == SERVING else "this member is not serving"
 
 
 def plan_backup_report(context: Context) -> Context:

@@ -81,13 +81,13 @@ def installed(context: Context, reason: str) -> Context:
     order = known.order
     context = context.with_certificate(order=None)
     if reason or order is None:
-        # The one before is good for long, unless the authority itself has expired.
+        # The previous certificate stays valid for a long time, unless the CA has expired.
         pause = ASK_AGAIN_MOST if known.installed else known.ask_again
         return context.with_certificate(ask_at=context.now + pause).update(
             remark=f"a certificate cannot be used: {reason}"
         )
     again = min(max(ASK_AGAIN, RENEW_AGAIN * order.renew_after), ASK_AGAIN_MOST)
-    said = "has another certificate" if known.installed else "has its certificate"
+    said = "renewed" if known.installed else "installed"
     return context.with_certificate(
         installed=True, ask_at=context.now + order.renew_after, ask_again=again
-    ).update(remark=f"the member {said}")
+    ).update(remark=f"{said} the member's certificate")

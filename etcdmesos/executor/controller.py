@@ -202,15 +202,15 @@ def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
     model = step.model
     starts = [command for command in step.commands if isinstance(command, StartEtcd)]
     if starts and (starts[0].run != model.etcd.reaped + 1 or len(starts) > 1):
-        raise InvariantBroken("a second etcd would be started beside the first")
+        raise InvariantBroken("a second etcd would be started while the first is running")
     removed = model.outage is not None and model.outage.final
     if starts and (removed or model.ending is not None):
-        raise InvariantBroken("an etcd that was removed or is to end would be started again")
+        raise InvariantBroken("etcd would be restarted after it was removed or asked to stop")
     running = model.etcd.process is not Process.NONE or model.under_way(*WORK)
     if running and any(update.last for update in model.updates):
-        raise InvariantBroken("the end would be reported before etcd was reaped")
+        raise InvariantBroken("the final status would be reported before etcd was reaped")
     if model.record.epoch < before.record.epoch:
-        raise InvariantBroken("the epoch would go back")
+        raise InvariantBroken("the epoch would decrease")
     _check_hold(step, bool(starts))
     for command in step.commands:
         if isinstance(command, RestoreSeed):
@@ -222,27 +222,25 @@ def _check_hold(step: Step[Model, ExecutorRecord], starts: bool) -> None:
     if starts and model.record.held is not None:
         raise InvariantBroken("etcd would be started while the member is held")
     if starts and (model.reseed.undo or model.under_way(*WORK)):
-        raise InvariantBroken("etcd would be started on data that is being worked on")
+        raise InvariantBroken("etcd would be started on data that another operation is using")
     if starts and model.spec is not None and model.spec.restores:
-        raise InvariantBroken("etcd would be started empty where a backup is to be restored")
+        raise InvariantBroken("etcd would be started empty instead of from the backup")
     work = [command for command in step.commands if isinstance(command, WORK)]
     if len(work) > 1 or (work and model.etcd.process is not Process.NONE):
-        raise InvariantBroken("data would be worked on that is in use")
+        raise InvariantBroken("an operation would start on data that is in use")
     runs = [one for one in work if isinstance(one, RunCopy | FetchSnapshot | WriteExtended)]
     if runs and model.record.held is None:
-        raise InvariantBroken("a copy would be run of a member that is not held")
+        raise InvariantBroken("etcd would run on a copy of a member that is not held")
 
 
 def _check_seed(model: Model, command: RestoreSeed) -> None:
     record, chosen = model.record, model.reseed.snapshot_of(command.sha256)
     if record.held is None or record.seeded != command.generation:
-        raise InvariantBroken(
-            "a seed would be restored without being held or without a record of it"
-        )
+        raise InvariantBroken("a seed would be restored without a hold, or before it is recorded")
     if chosen is None or chosen.path != command.snapshot:
-        raise InvariantBroken("a seed would be restored from another snapshot than the chosen one")
+        raise InvariantBroken("a seed would be restored from a snapshot other than the chosen one")
     if model.reseed.seed_taken != command.generation:
-        raise InvariantBroken("a seed would be restored that was not ordered")
+        raise InvariantBroken("a seed would be restored without a request from the scheduler")
 
 
 class Controller(controller.Controller[Context, Model, ExecutorRecord]):

@@ -28,7 +28,7 @@ from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 
 REMOVED = "the member has been permanently removed from the cluster"
-"""etcd's words, in 3.4 as in 3.5.  It writes them of itself only."""
+"""The message of etcd 3.4 and 3.5.  A member logs it only about its own removal."""
 _NO_SPACE = ("no space left on device", "disk quota exceeded")
 DATA_GONE = "the member's data is gone"
 
@@ -100,15 +100,15 @@ def crash_of(context: Context) -> str:
 
 
 def how_it_ended(wait_status: int, log: str = "") -> str:
-    """An exit status in words; of a failure with the last error that etcd wrote to its log."""
+    """Describe an exit status.  For a failure, add the last error in etcd's log."""
     if wait_status < 0:
-        return f"was ended by signal {-wait_status}"
+        return f"was killed by signal {-wait_status}"
     said = last_words(log) if wait_status else ""
     return f"exited with status {wait_status}" + (f" ({said})" if said else "")
 
 
 def no_process(context: Context) -> Context:
-    """There is no etcd of ours."""
+    """Note that etcd is not running."""
     return context.with_etcd(
         process=Process.NONE,
         reaped=context.model.etcd.run,

@@ -91,13 +91,13 @@ def data_put_back(context: Context, command: PutBack) -> Context:
     return (
         context.with_record(seeded=0)
         .with_reseed(own=None, undo=False, seed_ran=False, kept=tuple(kept))
-        .update(remark="the member's own data is back in its place")
+        .update(remark="moved the member's original data back")
     )
 
 
 def not_put_back(context: Context, reason: str) -> Context:
     """No etcd runs, on whichever data; tried again at the next order."""
-    said = f"the data cannot be put back: {reason}"
+    said = f"the data cannot be moved back: {reason}"
     return context.with_reseed(undo_failed=True, failed="hold", reason=said).update(remark=said)
 
 
@@ -232,7 +232,7 @@ def take_removed(context: Context) -> Context:
     if own is not None and own.snapshot is not None and own.snapshot.path in paths:
         # The seed is restored from the extended snapshot.
         context = context.with_reseed(own=evolve(own, snapshot=None))
-    return _without(context, paths, "deleted to make room")
+    return _without(context, paths, "deleted to free space")
 
 
 def _without(context: Context, paths: tuple[str, ...], how: str) -> Context:

@@ -131,7 +131,7 @@ def take_task(context: Context) -> Context:
         task=Task(id=event.task_id, info=event.task_info, disk_bytes=_disk_bytes(event.task_info)),
         spec=spec,
         record=record,
-        remark=f"task {event.task_id} is to run member {spec.name}",
+        remark=f"task {event.task_id} will run member {spec.name}",
     )
     return _held_to_restore(context, spec) if spec.restores else context
 
@@ -179,7 +179,7 @@ def note_started(context: Context) -> Context:
         process=Process.ALIVE, pid=event.pid, started_at=context.now, probe_at=context.now
     )
     return context.with_reseed(seed_ran=context.model.record.seeded != 0).update(
-        remark=f"etcd runs as process {event.pid}"
+        remark=f"etcd is running as process {event.pid}"
     )
 
 
@@ -198,7 +198,7 @@ def note_serving(context: Context) -> Context:
     return context.update(
         served=True,
         tool_at=context.now + TOOL_AFTER if first else context.model.tool_at,
-        remark=f"serves as a voter; the leader is {leader}",
+        remark=f"serving as a voter; the leader is {leader}",
     )
 
 

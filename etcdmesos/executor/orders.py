@@ -81,23 +81,21 @@ def take_message(context: Context) -> Context:
     except BadMessage as error:
         return context.update(remark=f"ignored a message: {error}")
     if not isinstance(order, Order):
-        return context.update(remark="ignored a message that is not an order")
+        return context.update(remark="ignored a message that is not a command")
     model, record = context.model, context.model.record
     if model.task is None or order.task_id != model.task.id:
-        return context.update(
-            remark=f"ignored an order for task {order.task_id}, which is not this member's"
-        )
+        return context.update(remark=f"ignored a command for another task, {order.task_id}")
     if isinstance(order, DescribeCopy):
         return context.update(copy_asked=True)
     if order.epoch < record.epoch:
-        said = f"refused an order of epoch {order.epoch}: the highest seen is {record.epoch}"
+        said = f"rejected a command from epoch {order.epoch}: the highest seen is {record.epoch}"
         return context.with_reseed(answer_due=True).update(remark=said)
     if order.epoch > record.epoch:
         # It may have failed only because the scheduler that served the revisions has ended.
         context = _cleared(context, ExtendSnapshot)
     context = context.with_record(epoch=order.epoch)
     if model.ending is not None:
-        return context.update(remark="ignored an order: the task is ending")
+        return context.update(remark="ignored a command: the task is stopping")
     if isinstance(order, ReseedOrder):
         return _take_reseed_order(context, order)
     if isinstance(order, Backup | CancelBackup):
@@ -108,7 +106,7 @@ def take_message(context: Context) -> Context:
         return take_discard(context, order)
     if isinstance(order, CheckLog):
         return take_log_order(context, v2_store=isinstance(order, CheckV2Store))
-    return context.update(remark=f"ignored an order of an unknown kind: {name_of(type(order))}")
+    return context.update(remark=f"ignored an unknown command: {name_of(type(order))}")
 
 
 def _take_reseed_order(context: Context, order: ReseedOrder) -> Context:
@@ -116,11 +114,11 @@ def _take_reseed_order(context: Context, order: ReseedOrder) -> Context:
     generation = context.model.record.generation
     kind = name_of(type(order))
     if order.generation < generation:
-        said = f"ignored {kind} of generation {order.generation}: {generation} was ordered since"
+        said = f"ignored {kind} of generation {order.generation}: superseded by {generation}"
         return context.update(remark=said)
     if order.generation > generation:
         context = _begin_attempt(context, order.generation)
-    context = context.update(remark=f"ordered: {kind}, generation {order.generation}")
+    context = context.update(remark=f"received command {kind}, generation {order.generation}")
     if context.model.reseed.released and not isinstance(order, Release):
         return context
     match order:
@@ -168,7 +166,7 @@ def _take_snapshot(context: Context, order: TakeSnapshot) -> Context:
     if late or model.reseed.snapshot is not None:
         return context
     if model.etcd.process is not Process.ALIVE:
-        return refused(context, TakeSnapshot, "no etcd runs here")
+        return refused(context, TakeSnapshot, "etcd is not running")
     context = _cleared(context, TakeSnapshot)
     return context.with_reseed(snapshot_wanted=True, user_token=order.user_token)
 

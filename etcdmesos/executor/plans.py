@@ -130,7 +130,11 @@ def leave(context: Context) -> Context:
     """End the process; only a failure to find the agent at all is the executor's own."""
     model = context.model
     if not model.link.ever:
-        why = f"not subscribed: {model.link.reason}" if model.link.reason else "there was no agent"
+        why = (
+            f"not subscribed: {model.link.reason}"
+            if model.link.reason
+            else "no agent was reachable"
+        )
         return context.emit(Exit(status=1, reason=model.remark or why))
     ending = model.ending
     failed = ending is not None and ending.state == "TASK_FAILED"

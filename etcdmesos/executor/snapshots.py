@@ -200,14 +200,14 @@ def take_seed(context: Context) -> Context:
 def note_restored(context: Context) -> Context:
     """Restored too late: what it is to be used for is over."""
     generation = event_of(context, SeedRestored).generation
-    return context.update(remark=f"the seed of generation {generation} is no longer wanted")
+    return context.update(remark=f"the seed of generation {generation} is no longer needed")
 
 
 def fail_seed(context: Context) -> Context:
     """Whatever was done is undone."""
     reason = event_of(context, CommandFailed).reason
     return context.with_reseed(seed=None, undo=True, failed="seed", reason=reason).update(
-        remark=f"no seed: {reason}"
+        remark=f"seeding failed: {reason}"
     )
 
 

@@ -36,12 +36,12 @@ def spec_problem(context: Context) -> str:
         return str(error)
     if spec.epoch < context.model.record.epoch:
         seen = context.model.record.epoch
-        return f"launched by an old scheduler: its epoch is {spec.epoch}, and {seen} was seen here"
+        return f"launched by an old scheduler: its epoch is {spec.epoch}, but the newest is {seen}"
     return ""
 
 
 def refuse_task(context: Context) -> Context:
-    """Fail a task that says nothing we could run."""
+    """Fail a task that does not describe a valid member."""
     event = event_of(context, TaskLaunched)
     return _fail(
         context.update(task=Task(id=event.task_id, info=event.task_info)),
@@ -51,10 +51,10 @@ def refuse_task(context: Context) -> Context:
 
 
 def refuse_second_task(context: Context) -> Context:
-    """Fail a second task and go on with the first: its member must not suffer for it."""
+    """Fail a second task without disturbing the first task's member."""
     event, task = event_of(context, TaskLaunched), context.model.task
     if task is not None and task.id == event.task_id:
-        return context.update(remark="the agent handed us our task again")
+        return context.update(remark="the agent sent the same task again")
     message = "an executor runs only one member, and this one already has its task"
     if task is not None:
         message += f": {task.id}"
@@ -83,7 +83,7 @@ def fail_data_missing(context: Context) -> Context:
 
 def fail_crashes(context: Context) -> Context:
     """Restarting has not helped, and there is no data to keep."""
-    message = f"{crash_of(context)}; given up after {RESTARTS_MAX} restarts"
+    message = f"{crash_of(context)}; gave up after {RESTARTS_MAX} restarts"
     return _fail(no_process(context), message)
 
 
@@ -112,7 +112,7 @@ def stop_without_agent(context: Context) -> Context:
     """Stop etcd, because the agent will never take this executor back."""
     model = context.model
     why = f" ({model.link.reason})" if model.link.reason else ""
-    return _stop(context, f"the agent is gone for good{why}", model.settings.stop_within)
+    return _stop(context, f"the agent is permanently lost{why}", model.settings.stop_within)
 
 
 def hasten_kill(context: Context) -> Context:
@@ -129,7 +129,7 @@ def hasten_shutdown(context: Context) -> Context:
 def unknown_kill(context: Context) -> Context:
     """Say that a KILL named another task."""
     return context.update(
-        remark=f"ignored a KILL of {event_of(context, KillAsked).task_id}, not ours"
+        remark=f"ignored a KILL for another task, {event_of(context, KillAsked).task_id}"
     )
 
 

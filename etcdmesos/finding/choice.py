@@ -160,7 +160,7 @@ def choose(answers: Answers, *, counts: str, found: str) -> Cluster:
     if not counts and len(ids) > 1:
         raise NotFound(
             f"members of {len(ids)} clusters answer ({', '.join(ids)}), and no scheduler says "
-            "which one is current: give the scheduler's address by -admin-urls"
+            "which one is current: set -admin-urls to the scheduler's address"
         )
     wanted = counts or "".join(ids)
     for listing in answers.lists:
@@ -175,8 +175,8 @@ def choose(answers: Answers, *, counts: str, found: str) -> Cluster:
 def _why(answers: Answers, ids: Sequence[str], wanted: str) -> str:
     if ids and wanted not in ids:
         return (
-            f"no member of cluster {wanted} answers, but one of cluster {ids[0]}, which its "
-            "scheduler has not announced"
+            f"no member of cluster {wanted} answers; a member of cluster {ids[0]} does, but the "
+            "scheduler has not announced that cluster"
         )
     if answers.failures:
         return f"no member can reach a quorum: {'; '.join(sorted(set(answers.failures)))}"

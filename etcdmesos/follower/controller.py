@@ -43,7 +43,7 @@ REQUEST_FIRST, REQUEST_MOST = 5.0, 300.0
 
 
 def why_backup(follower: Follower, *, closing: bool = False) -> str:
-    """Why the log cannot go on from its backup; "" if it can."""
+    """Why the log needs a new backup, or "" if it does not."""
     tail = follower.tail
     if tail is None or follower.base is None:
         return ""
@@ -54,7 +54,7 @@ def why_backup(follower: Follower, *, closing: bool = False) -> str:
     closing = closing or bool(follower.situation.closed_at)
     if closing and follower.base.users is None:
         return "the users in the last backup are not known"
-    return "the log is long" if follower.segments >= MOST_SEGMENTS and not closing else ""
+    return "the log is too long" if follower.segments >= MOST_SEGMENTS and not closing else ""
 
 
 def marked(follower: Follower, revision: int) -> bool:

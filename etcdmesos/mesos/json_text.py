@@ -111,7 +111,7 @@ class JsonPieces:
             self._go(last=False)
             rest = len(self._text) - self._at
             if rest > PIECE_CHARACTERS_MAX:
-                raise ValueError(f"a piece has more than {PIECE_CHARACTERS_MAX} characters")
+                raise ValueError(f"a value has more than {PIECE_CHARACTERS_MAX} characters")
             # A large piece is tried again only when there is twice as much of it.
             self._wanted = 2 * rest
 
@@ -140,7 +140,7 @@ class JsonPieces:
             if self._at == len(self._text):
                 return
             if self._ended:
-                raise ValueError("something follows the document")
+                raise ValueError("unexpected data after the document")
             if not self._expected(self._text[self._at], last):
                 return
 
@@ -210,7 +210,7 @@ class JsonPieces:
         if char == ("}" if here.is_object else "]"):
             return self._close()
         if char != ",":
-            raise ValueError(f"a comma or an end was expected, not {char!r}")
+            raise ValueError(f"a comma or a closing bracket was expected, not {char!r}")
         self._at += 1
         self._expected = self._key if here.is_object else self._element
         return True
@@ -282,11 +282,13 @@ class Decoder:
         digits = data[position:] if end < 0 else data[position:end]
         self._length += digits[: _LENGTH_DIGITS_MAX + 1]
         if not self._length.isdigit() or len(self._length) > _LENGTH_DIGITS_MAX:
-            raise ValueError(f"not the length of a record: {self._length[:40]!r}")
+            raise ValueError(f"invalid record length: {self._length[:40]!r}")
         if end < 0:
             return len(data)
         self._missing = int(self._length)
         if self._missing > RECORD_BYTES_MAX:
-            raise ValueError(f"a record of {self._missing} bytes, of at most {RECORD_BYTES_MAX}")
+            raise ValueError(
+                f"a record of {self._missing} bytes exceeds the limit of {RECORD_BYTES_MAX}"
+            )
         self._length = b""
         return end + 1

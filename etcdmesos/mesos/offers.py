@@ -136,7 +136,7 @@ class ScheduleReading:
         """Take in the next bytes of the body."""
         self._body += data
         if len(self._body) > _MOST:
-            raise ValueError(f"a schedule of more than {_MOST} bytes")
+            raise ValueError(f"the schedule is larger than {_MOST} bytes")
 
     def result(self) -> tuple[MachineWindow, ...]:
         """The machines on it, once all of the body was fed."""

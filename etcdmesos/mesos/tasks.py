@@ -193,8 +193,8 @@ twice."""
 
 
 _REMEDIES = {
-    # An agent kills the fetcher, too, when that time is over.
-    # What an executor wrote itself says more: then it was fetched.
+    # The agent also kills the fetcher when that timeout expires.
+    # If the executor wrote to stderr, the fetch succeeded, and that output is more useful.
     r"REASON_EXECUTOR_REGISTRATION_TIMEOUT(?!.*stderr ends)"
     r"|to fetch all URIs.*: terminated with signal": (
         "fetching the programs counts against the agent's --executor_registration_timeout"
@@ -209,21 +209,21 @@ _REMEDIES = {
     r"in HOST_PATH volume does not exist": (
         "if the agent's --work_dir has moved, make its former path a link to the new one"
     ),
-    r"Failed to chown": "-mesos-user must name an account that agents have",
-    r"REASON_CONTAINER_LIMITATION_MEMORY": "-sandbox-mem-limit gives members more memory",
+    r"Failed to chown": "-mesos-user must name an account that exists on the agents",
+    r"REASON_CONTAINER_LIMITATION_MEMORY": "raise -sandbox-mem-limit for more memory",
     r"REASON_CONTAINER_LIMITATION_DISK": (
-        "-sandbox-disk-limit, or -volume-size with volumes, gives members more disk space"
+        "raise -sandbox-disk-limit, or -volume-size with volumes, for more disk space"
     ),
     r"file descriptor limit|[Tt]oo many open files": (
-        "members may open as many files as their agent: LimitNOFILE of its service"
+        "members inherit the agent's open file limit: raise LimitNOFILE in its service"
     ),
-    # What our executors say that never reached their agent.
+    # Logged by an executor that never reached its agent.
     r"stderr ends with:.* not subscribed: ": (
-        "the agent's --executor_environment_variables must tell executors whether it speaks TLS, "
-        "and whom to trust: LIBPROCESS_SSL_ENABLED, LIBPROCESS_SSL_CA_FILE"
+        "the agent's --executor_environment_variables must tell executors whether it uses TLS "
+        "and which CA to trust: LIBPROCESS_SSL_ENABLED, LIBPROCESS_SSL_CA_FILE"
     ),
 }
-"""What people can do about an end, by what agents say of it (Mesos 1.11, 1.12)."""
+"""Advice for a failed task, keyed by a pattern in the agent's message (Mesos 1.11, 1.12)."""
 
 
 def _network_of(status: Json) -> str:

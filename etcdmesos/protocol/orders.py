@@ -464,5 +464,5 @@ def decode(data: bytes) -> Message:
         message: Message = structured(KINDS[body.pop("type")], body)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
         said = str(error) if isinstance(error, ValueError) else repr(error)
-        raise BadMessage(f"no message that is understood here: {' '.join(said.split())}") from error
+        raise BadMessage(f"invalid message: {' '.join(said.split())}") from error
     return message

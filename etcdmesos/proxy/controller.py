@@ -19,7 +19,7 @@ from etcdmesos.statemachine.step import CommandFailed, Event, Exit
 
 
 def take_cluster(context: Context) -> Context:
-    """Where the cluster is; a front that follows its members knows that already."""
+    """Store the cluster's location.  A front that tracks members already knows it."""
     assert isinstance(context.event, w.ClusterFound)
     cluster, running = context.event.cluster, context.model.running
     if running is not None and _follows(context.model.settings, running, cluster):
@@ -36,22 +36,22 @@ def take_cluster(context: Context) -> Context:
 
 
 def _follows(settings: Settings, running: Running, now: Cluster) -> bool:
-    """Whether the front has asked the members itself, and still knew one of them."""
+    """Whether the front tracks members itself, and still knows at least one of them."""
     before = running.cluster
-    # Where etcd has users, it tells a front no members.
+    # With authentication on, etcd does not send the member list to a front.
     told = _asks(settings, running) and now.as_listed and not now.has_users
     known = not set(before.endpoints).isdisjoint(now.endpoints)
     return told and known and before.cluster_id == now.cluster_id
 
 
 def _asks(settings: Settings, running: Running) -> bool:
-    """Whether the front goes by the addresses that the members tell."""
+    """Whether the front uses the addresses that the members advertise."""
     follows = settings.front.follows and running.kind is settings.front.kind
     return follows and running.cluster.as_listed
 
 
 def note_not_found(context: Context) -> Context:
-    """Why there is no answer; the cluster that was found last may count all the same."""
+    """Store why the lookup failed.  The last cluster found may still be current."""
     event, model = context.event, context.model
     context = context.update(before=model.before | {model.why})
     if isinstance(event, CommandFailed):
@@ -61,7 +61,7 @@ def note_not_found(context: Context) -> Context:
 
 
 def note_failure(context: Context) -> Context:
-    """The next front has to wait, longer after each that did not run well."""
+    """Delay the next start.  The delay grows with each early failure."""
     model, event, settings = context.model, context.event, context.model.settings
     assert model.running is not None
     ran_well = context.now - model.running.since >= settings.settled
@@ -75,12 +75,12 @@ def note_failure(context: Context) -> Context:
 
 
 def note_end(context: Context) -> Context:
-    """There is no front."""
+    """Note that no front is running."""
     return context.update(running=None)
 
 
 def note_check(context: Context) -> Context:
-    """A front is bad if it fails while the cluster answers, again and again."""
+    """Count the checks that the front fails in a row while the cluster responds."""
     event, model, running = context.event, context.model, context.model.running
     checked = event.command if isinstance(event, CommandFailed) else event
     assert isinstance(checked, w.CheckFront | w.FrontChecked)
@@ -88,64 +88,64 @@ def note_check(context: Context) -> Context:
         return context
     unwell = running.unwell + (model.found_at > running.checked_at)
     if getattr(event, "well", False) or model.why:
-        unwell = 0  # a cluster that cannot be found makes no front bad
+        unwell = 0  # a missing cluster is not the front's fault
     silent = getattr(event, "silent", running.silent)
     running = evolve(running, silent=silent, vanished=running.silent & silent)
     return context.update(running=evolve(running, checked_at=context.now, unwell=unwell))
 
 
 def note_signal(context: Context) -> Context:
-    """The first one counts: the front gets the same."""
+    """Store the first signal, which is forwarded to the front."""
     assert isinstance(context.event, w.StopAsked)
     return context.update(ending=context.model.ending or context.event.signal)
 
 
 def ending(context: Context) -> bool:
-    """The proxy was told to end."""
+    """The proxy was asked to exit."""
     return context.model.ending != 0
 
 
 def may_start(context: Context) -> bool:
-    """There is a cluster that counts, and the pause after a failure is over."""
+    """The current cluster is known, and the restart delay has passed."""
     return context.model.cluster is not None and context.now >= context.model.start_at
 
 
 def out_of_place(context: Context) -> bool:
-    """The front is to end, or another one is wanted."""
-    return ending(context) or bool(_objection(context.model))
+    """The front must be stopped or restarted."""
+    return ending(context) or bool(_restart_reason(context.model))
 
 
-def _objection(model: Model) -> str:
-    """Why the front that runs must be another one; "" if it need not."""
+def _restart_reason(model: Model) -> str:
+    """Why the front must be restarted, or "" if it can keep running."""
     cluster, running, settings = model.cluster, model.running, model.settings
     assert running is not None
     if cluster is None:
-        return f"stops the front: {model.why}"
+        return f"stopping the front: {model.why}"
     if cluster.cluster_id != running.cluster.cluster_id:
         return f"the cluster was replaced by {cluster.cluster_id}"
     if set(cluster.endpoints) != set(running.cluster.endpoints):
-        # Also without members that are gone: their ports may be another cluster's by now.
+        # Restart even if members only left: another cluster may now use their ports.
         return "the members have moved"
     if _asks(settings, running) and not cluster.as_listed:
-        return "a member tells its clients an address that is for its own machine alone"
+        return "a member advertises a client address that works only on its own machine"
     if cluster.has_users and running.kind is not settings.front.kind_before(cluster):
-        return f"etcd has users now, whose watches {running.kind.value} would merge"
+        return f"authentication is now on, and {running.kind.value} would merge users' watches"
     if running.by_scheme and not model.by_scheme:
-        return "members speak TLS by now"
+        return "the members now use TLS"
     if gone := _gone(model):
-        return f"no sign of life from {', '.join(sorted(gone))}"
+        return f"no response from {', '.join(sorted(gone))}"
     if _is_bad(model):
-        return f"the front failed {running.unwell} checks, though the cluster answers"
+        return f"the front failed {running.unwell} checks although the cluster is responding"
     return ""
 
 
 def _is_bad(model: Model) -> bool:
-    """Whether the front that runs failed too many checks."""
+    """Whether the front has failed too many checks."""
     return model.running is not None and model.running.unwell >= model.settings.unwell_most
 
 
 def _gone(model: Model) -> frozenset[str]:
-    """The endpoints at which clients of the front that runs would hang, while others answer."""
+    """The endpoints on which clients would hang, if other endpoints still respond."""
     running = model.running
     if running is None or not running.vanished or running.vanished.issuperset(_used(model)):
         return frozenset()
@@ -153,8 +153,8 @@ def _gone(model: Model) -> frozenset[str]:
 
 
 def _to_do_without(model: Model) -> frozenset[str]:
-    """Endpoints for the next front: also those of before, which may be back, while others are
-    left."""
+    """The endpoints that the next front omits.  Those omitted earlier stay omitted, unless
+    that would leave no endpoint."""
     gone, running = _gone(model), model.running
     if not gone or running is None:
         return gone
@@ -171,7 +171,7 @@ def _used(model: Model) -> tuple[str, ...]:
 
 
 def start_front(context: Context) -> Context:
-    """Before the cluster as it is now."""
+    """Start a front for the current cluster."""
     model, now = context.model, context.now
     cluster, front, run = model.cluster, model.settings.front, model.runs + 1
     assert cluster is not None
@@ -186,19 +186,22 @@ def start_front(context: Context) -> Context:
     arguments = front.arguments(cluster, by_scheme=model.by_scheme, without=model.vanished)
     context = context.update(running=running, runs=run)
     places = _used(context.model) or cluster.endpoints
-    return context.update(remark=f"starts the front for {', '.join(places)}").ask(
+    return context.update(remark=f"starting the front for {', '.join(places)}").ask(
         w.StartFront(run=run, arguments=arguments)
     )
 
 
 def stop_front(context: Context) -> Context:
-    """Gently: it has connections.  After one that was bad the next speaks to members the other
-    way."""
+    """Stop the front gracefully, because it has open connections.  If it failed its checks,
+    the next one connects to the members the other way (`by_scheme`)."""
     model = context.model
     if _is_bad(model):
         context = context.update(by_scheme=not model.by_scheme)
     context = context.update(vanished=_to_do_without(model))
-    kill_at, remark = context.now + model.settings.grace, "" if model.ending else _objection(model)
+    kill_at, remark = (
+        context.now + model.settings.grace,
+        "" if model.ending else _restart_reason(model),
+    )
     number = model.ending or signal.SIGTERM
     return context.update(kill_at=kill_at, remark=remark).ask(
         w.SignalFront(run=model.runs, signal=number)
@@ -206,19 +209,19 @@ def stop_front(context: Context) -> Context:
 
 
 def look(context: Context) -> Context:
-    """For the cluster; soon again while it cannot be found."""
+    """Look for the cluster, more often while it cannot be found."""
     settings = context.model.settings
     every = settings.look_again if context.model.why else settings.look_every
     return context if ending(context) else context.ask(w.FindCluster(), every=every)
 
 
 def await_start(context: Context) -> Context:
-    """Until the pause is over."""
+    """Wait for the restart delay to pass."""
     return context if context.model.cluster is None else context.wake_by(context.model.start_at)
 
 
 def check_front(context: Context) -> Context:
-    """Now and then, by a request."""
+    """Periodically send a request through the front."""
     model, running = context.model, context.model.running
     assert running is not None
     at = running.checked_at + model.settings.check_every
@@ -232,7 +235,7 @@ def check_front(context: Context) -> Context:
 
 
 def kill_front(context: Context) -> Context:
-    """When its grace is over, until it is gone."""
+    """After the grace period, send SIGKILL until the front exits."""
     model = context.model
     if context.now < model.kill_at:
         return context.wake_by(model.kill_at)
@@ -241,7 +244,7 @@ def kill_front(context: Context) -> Context:
 
 
 def leave(context: Context) -> Context:
-    """No front is left behind."""
+    """Exit, now that the front has stopped."""
     return context.emit(Exit(status=0))
 
 

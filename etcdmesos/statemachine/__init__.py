@@ -1,4 +1,4 @@
-"""Controllers as explicit state machines: a chart, the step it leads to, the loop that drives it.
+"""Controllers as explicit state machines: a chart, a step function, and an event loop.
 
-Knows nothing of etcd or Mesos.  docs/statemachine.md shows a small controller made with it.
+This package does not depend on etcd or Mesos.  docs/statemachine.md has a small example.
 """

@@ -18,10 +18,12 @@ def main() -> None:
     """Exit status 1 if a chart has a mistake, or its page is out of date with --check."""
     parser = argparse.ArgumentParser(
         prog="python -m etcdmesos.statemachine",
-        description="check charts, and draw each as a Markdown page beside it",
+        description="validate charts, and generate a Markdown page next to each one",
     )
     parser.add_argument("charts", nargs="+", type=Path, metavar="CHART.yaml")
-    parser.add_argument("--check", action="store_true", help="write nothing; fail if a page is old")
+    parser.add_argument(
+        "--check", action="store_true", help="write nothing, and fail if a page is out of date"
+    )
     arguments = parser.parse_args()
     mistakes = [said for chart in arguments.charts if (said := _draw(chart, arguments.check))]
     if mistakes:
@@ -32,7 +34,7 @@ def _draw(chart: Path, check: bool) -> str:
     """What is wrong, in one line; "" if nothing is."""
     page = chart.with_suffix(".md")
     if page == chart:
-        return f"{chart}: is a page, not a chart"
+        return f"{chart}: is a Markdown page, not a chart"
     try:
         drawn = markdown(parse(chart.read_text(encoding="utf-8"), str(chart)))
         if not check:
@@ -42,7 +44,7 @@ def _draw(chart: Path, check: bool) -> str:
     except BadChart as error:
         return str(error)
     except UnicodeDecodeError:
-        return f"{chart}: is no text in UTF-8"
+        return f"{chart}: is not valid UTF-8"
     except OSError as error:
         return f"{error.filename or chart}: {error.strerror}"
     return ""

@@ -56,7 +56,7 @@ def interrupted(commands: Iterable[Command]) -> tuple[Asked, ...]:
 
     Nobody knows whether it was carried out, so it is asked for again as soon as a state wants it.
     """
-    reason = "the process ended before the outcome was known"
+    reason = "the process exited before the outcome was known"
     return tuple(Asked(command=one, under_way=False, reason=reason) for one in commands)
 
 

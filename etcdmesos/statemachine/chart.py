@@ -100,7 +100,7 @@ class Chart(Generic[C]):
         if state not in self.definition.states:
             raise IllegalEvent(f"the chart has no state {state}")
         if (state, event) not in self._choices:
-            raise IllegalEvent(f"the chart knows no {event} while {state}")
+            raise IllegalEvent(f"the chart does not handle {event} in state {state}")
         transition = _first_due(self._choices[state, event], context)
         if transition is None:
             return Fired(state=state, context=context, transition=None)
@@ -149,7 +149,7 @@ def _acts(actions: list[Action[C]]) -> Callable[[transitions.EventData], None]:
             cursor.context = action(cursor.context)
             if cursor.context is None:
                 name = getattr(action, "__name__", action)
-                raise TypeError(f"{name} returned None: an action returns the context")
+                raise TypeError(f"{name} returned None: an action must return the context")
 
     return act
 

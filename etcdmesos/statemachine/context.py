@@ -1,4 +1,4 @@
-"""The context of one step: what conditions of a chart read, and actions return a new one of."""
+"""The context of one step.  Conditions read it, and actions return an updated copy."""
 
 from __future__ import annotations
 
@@ -13,29 +13,28 @@ from etcdmesos.statemachine.step import Command, Event
 Cmd = TypeVar("Cmd", bound=Command)
 
 SOON = 0.001
-"""Seconds to the next turn once something is on record: no step may wake itself at once."""
+"""Seconds until the next step after a save.  A step must not set a timer with no delay."""
 
 
 @frozen(kw_only=True, slots=False)
 class Stateful:
-    """What every model has: its state in the chart.  Without slots, for `changed`."""
+    """Base class of all models, with the state in the chart.  `changed` requires slots=False."""
 
     phase: str
     commands_asked: tuple[Asked, ...] = ()
-    """What `StepContext.ask` has asked for, until it is carried out."""
+    """The commands that `StepContext.ask` has requested and that have not succeeded yet."""
     save_at: float | None = None
     """When to save the record again at the latest; None unless the last save failed."""
 
     def under_way(self, *kinds: type[Cmd]) -> Cmd | None:
-        """The command of one of these kinds that was asked for and has not ended; None if there is
-        none."""
+        """The command of one of these classes that is in progress, or None."""
         alive = (one.command for one in self.commands_asked if one.under_way)
         return next((command for command in alive if isinstance(command, kinds)), None)
 
 
 @frozen(kw_only=True)
 class Saved:
-    """What of a model outlives its process."""
+    """The part of a model that survives a restart."""
 
     state: str
     fields: Mapping[str, Any]
@@ -44,19 +43,21 @@ class Saved:
 
 @frozen(kw_only=True, slots=False)
 class Durable(Stateful):
-    """A model that goes on in the next process: with its state, the fields named in `on_record`,
-    and the commands that were under way."""
+    """A model that survives a restart.  The next process gets its state, the fields named in
+    `on_record`, and the commands that were in progress."""
 
     on_record: ClassVar[tuple[str, ...]] = ()
 
     @property
     def record(self) -> Saved:
-        """Saved before anything is done by it.  Raises TypeError."""
+        """The data to save before the step's commands are sent.  Raises TypeError."""
         known = {one.name for one in fields(type(self))}
         for name in self.on_record:
             if name not in known:
                 kind = type(self).__name__
-                raise TypeError(f"on_record of {kind} names {name!r}, which is none of its fields")
+                raise TypeError(
+                    f"on_record of {kind} names {name!r}, which is not one of its fields"
+                )
         return Saved(
             state=self.phase,
             fields={name: getattr(self, name) for name in self.on_record},
@@ -64,7 +65,7 @@ class Durable(Stateful):
         )
 
     def resumed(self, record: Saved | None) -> Self:
-        """This model as `record` has it; as it is if there is none."""
+        """Return this model updated from `record`, or unchanged if there is no record."""
         if record is None:
             return self
         asked = interrupted(record.under_way)
@@ -84,9 +85,9 @@ def changed(value: V, changes: Mapping[str, object]) -> V:
     fields = {**vars(value), **changes}
     if len(fields) != len(vars(value)):
         kind, unknown = type(value), sorted(set(changes) - set(vars(value)))
-        said = f"{kind.__name__} has no {', '.join(unknown)}"
+        said = f"{kind.__name__} has no field {', '.join(unknown)}"
         if all(hasattr(kind, name) for name in unknown):
-            said += " to be changed: write `@frozen(kw_only=True, slots=False)` before the class"
+            said += " that can be updated: decorate it with `@frozen(kw_only=True, slots=False)`"
         raise TypeError(said)
     copy = object.__new__(type(value))
     object.__setattr__(copy, "__dict__", fields)
@@ -95,42 +96,41 @@ def changed(value: V, changes: Mapping[str, object]) -> V:
 
 def _check_command(given: object) -> None:
     if isinstance(given, type):
-        raise TypeError(f"a command is wanted, not its class: write {given.__name__}()")
+        raise TypeError(f"expected a command, not its class: write {given.__name__}()")
     if not isinstance(given, Command):
-        raise TypeError(f"{given!r} is no Command")
+        raise TypeError(f"{given!r} is not a Command")
 
 
 @frozen(kw_only=True, slots=False)
 class StepContext(Generic[M]):
-    """A step as it is worked out: the model so far, and what is asked of the outside."""
+    """A step in progress: the model and the commands so far."""
 
     model: M
     event: Event
     now: float
     ended: Command | None = None
-    """The command that was asked for, and has ended in the event."""
+    """The requested command that this event completed."""
     commands: tuple[Command, ...] = ()
     wake_at: float | None = None
     recheck: bool = False
     """A plan has recorded something that the state depends on."""
 
     def update(self, **changes: Any) -> Self:
-        """With these fields of the model replaced."""
+        """Return a copy with these fields of the model replaced."""
         return changed(self, {"model": changed(self.model, changes)})
 
     def emit(self, *commands: Command) -> Self:
-        """With `commands` to be carried out once the step is saved."""
+        """Return a copy that sends `commands` after the step is saved."""
         for command in commands:
             _check_command(command)
         return changed(self, {"commands": (*self.commands, *commands)}) if commands else self
 
     def ask(self, *commands: Command, every: float | None = None) -> Self:
-        """With `commands` to be carried out, except those under way and those that failed a moment
-        ago.  For actions that `reconcile` lists, which ask after every event.
+        """Return a copy that sends `commands`, except those in progress or waiting for a retry.
 
-        One that was carried out is asked for again at once: the state must have changed by then.
-        With `every`, it is asked for again that many seconds later, and after a failure at the
-        latest then.
+        Use this in `reconcile` actions, which run after every event.  A command that succeeded is
+        sent again immediately unless the state has changed.  With `every`, it is repeated that many
+        seconds after a success, and at most that many seconds after a failure.
         """
         context = self
         for command in commands:
@@ -147,17 +147,17 @@ class StepContext(Generic[M]):
         return self.emit(command).update(commands_asked=begun(asked, command, every))
 
     def wake_by(self, at: float) -> Self:
-        """Woken at `at` at the latest."""
+        """Return a copy whose timer fires no later than `at`."""
         if self.wake_at is not None and self.wake_at <= at:
             return self
         return changed(self, {"wake_at": at})
 
     def check_again(self) -> Self:
-        """With automatic transitions tried once more when everything is reconciled."""
+        """Return a copy that tries the automatic transitions again after reconciling."""
         return changed(self, {"recheck": True})
 
     def enter(self, state: str) -> Self:
-        """In another state."""
+        """Return a copy in another state."""
         return self.update(phase=state)
 
 

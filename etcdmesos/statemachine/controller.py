@@ -1,8 +1,7 @@
-"""One event's way through a chart, and the step that it leads to.
+"""Runs one event through a chart and returns the resulting step.
 
-The event's transition takes what was heard into the model.  Then automatic transitions are made
-until the state fits what is known.  Then everything is reconciled: the actions of that state work
-out, from the whole model, what to ask of the outside.
+First, the event's transition updates the model.  Automatic transitions then run until the state
+matches the model.  Finally, that state's `reconcile` actions decide which commands to send.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ MOST_AUTOMATIC = 4
 """Automatic transitions one event may cause; more would be a loop in the chart."""
 
 SAVE_AGAIN = 1.0
-"""Seconds after a save that failed."""
+"""Seconds before a failed save is retried."""
 
 OUTCOMES = (CommandDone, CommandFailed, CommandUnknown)
 OF_THE_LIBRARY = (
@@ -55,14 +54,14 @@ C = TypeVar("C", bound=StepContext[Any])
 K = TypeVar("K")
 
 Invariant = Callable[[M, Step[M, R]], None]
-"""Raises InvariantBroken when a step must not be let out, given the model before it."""
+"""Takes the previous model and a step, and raises InvariantBroken to reject the step."""
 
 
 class Controller(Generic[C, M, R]):
-    """A chart, what its names mean, and the step function on it.  Holds no state of its own."""
+    """Binds a chart to its functions and provides the step function.  It is stateless."""
 
     context: Callable[..., C] = StepContext  # type: ignore[assignment]
-    """Makes the context of a step: a StepContext, or a class of yours made from it."""
+    """Creates the context of a step: StepContext, or your own subclass."""
 
     def __init__(
         self,
@@ -74,14 +73,14 @@ class Controller(Generic[C, M, R]):
         commands: Iterable[type[Command]] = (),
         functions: Mapping[str, Any] | None = None,
     ) -> None:
-        """Raises BadChart when the chart must not run.
+        """Raises BadChart if the chart is invalid.
 
-        Conditions and actions are looked up in `functions`, such as `globals()`; or in two tables
-        of which the chart has to use every entry.
+        Conditions and actions are looked up in `functions`, such as `globals()`.  You can instead
+        pass two separate tables, and the chart must then use every entry.
 
-        `events` are the classes of all that adapters post, and `commands` those that are asked for;
-        by default what `functions` has of either.  Where events are known, the chart has to name
-        each of them, and no others but those of `step.py` and the outcomes of commands.
+        `events` are the classes that adapters post, and `commands` are the classes that actions
+        request.  Both default to the classes in `functions`.  If event classes are known, the chart
+        must name each of them.  It may also name only the events in `step.py` and command outcomes.
         """
         if functions is not None:
             if events is None:
@@ -100,10 +99,10 @@ class Controller(Generic[C, M, R]):
         self._invariants = tuple(invariants)
 
     def step(self, model: M, event: Event, now: float) -> Step[M, R]:
-        """What `event`, coming at `now` (seconds, never going back), leads to.
+        """Process `event` at time `now`, in seconds on a clock that never goes backwards.
 
-        Raises IllegalEvent when the chart calls the event impossible in this state, InvariantBroken
-        when the outcome would break an invariant; `model` still stands then.
+        Raises IllegalEvent if the chart declares the event impossible in this state, and
+        InvariantBroken if the step would violate an invariant.  In both cases `model` stays valid.
         """
         step = self._finish(model, react(self.chart, self._begin(model, event, now)))
         for invariant in self._invariants:
@@ -111,8 +110,8 @@ class Controller(Generic[C, M, R]):
         return step
 
     def variant(self, definition: Definition | None = None, /, **functions: Any) -> Self:
-        """This controller with other functions under these names of the chart, and without its
-        invariants: a planted bug, to see whether tests find it."""
+        """Return a copy with these functions replaced and with no invariants.  Use it to inject a
+        bug and check that the tests detect it."""
         made, chart = copy(self), self.chart
         if unknown := functions.keys() - chart.conditions.keys() - chart.actions.keys():
             raise TypeError(f"the chart has no {', '.join(sorted(unknown))}")
@@ -126,10 +125,9 @@ class Controller(Generic[C, M, R]):
         return self.context(model=model, event=event, now=now)
 
     def _finish(self, before: M, context: C) -> Step[M, R]:
-        """The step to be let out.
+        """Build the step, which saves the model's `record` if it has changed.
 
-        A model that keeps a `record` has it saved when it changed.  If that failed, it is saved
-        before the next command, and after a while at the latest.
+        A failed save is retried before the next command, or after a delay if there is none.
         """
         record = getattr(context.model, "record", None)
         save = None if record == getattr(before, "record", None) else record
@@ -148,9 +146,9 @@ class Controller(Generic[C, M, R]):
 
 
 def defined_in(*modules: ModuleType) -> dict[str, Any]:
-    """The functions of these modules by their names, for a controller in several files.
+    """The functions of these modules by name, for a controller that spans several files.
 
-    A name that two of them have is left out, so that no chart can mean the wrong one.
+    A name that two modules define is omitted, so that a chart cannot refer to the wrong function.
     """
     found: dict[str, Any] = {}
     several = set()
@@ -168,7 +166,7 @@ def _named(names: Iterable[str], functions: Mapping[str, Any]) -> Mapping[str, A
 
 
 def _of_kind(base: type[K], names: Mapping[str, Any]) -> tuple[type[K], ...]:
-    """The classes of a program's own."""
+    """The subclasses of `base` that the program itself defines."""
     kinds = (one for one in names.values() if isinstance(one, type) and issubclass(one, base))
     return tuple(kind for kind in kinds if kind.__module__ != base.__module__)
 
@@ -181,24 +179,24 @@ def _check_events(
     known = {*posted, *outcomes, *map(event_name, OF_THE_LIBRARY), *definition.automatic}
     for name in definition.events:
         if name not in known:
-            said = f"unknown event {name}: it is of no class that the controller was given"
+            said = f"unknown event {name}: the controller has no class for it"
             for other in known:
                 if other.replace("_", "") == name.replace("_", ""):
-                    said = f"unknown event {name}: that of the class is {other}"
+                    said = f"unknown event {name}: did you mean {other}?"
             raise BadChart(f"{definition.place('events', name)}: {said}")
     for name, kind in posted.items():
         if name not in definition.events:
-            said = f"events lacks {name}, which is posted as {kind.__name__}"
+            said = f"events is missing {name}, which is posted as {kind.__name__}"
             raise BadChart(f"{definition.place('events')}: {said}")
 
 
 def event_name(kind: type[Event | Command]) -> str:
-    """The trigger of an event class: `task_updated` of TaskUpdated."""
+    """The trigger for an event class, such as `task_updated` for TaskUpdated."""
     return _in_snake_case(kind.__name__)
 
 
 def outcome_name(command: type[Command], how: type[Event]) -> str:
-    """The event of its own that an outcome of a command is: fence_done of Fence."""
+    """The trigger for a command's outcome, such as `fence_done` for Fence."""
     return event_name(command) + event_name(how).removeprefix("command")
 
 
@@ -208,10 +206,10 @@ def _in_snake_case(name: str) -> str:
 
 
 def react(chart: Chart[C], context: C) -> C:
-    """The context after its event: taken in, state settled, everything reconciled.
+    """Apply the context's event, settle the state, and run the `reconcile` actions.
 
-    Raises IllegalEvent when the chart calls the event impossible in the model's state, and
-    InvariantBroken when the state does not settle.
+    Raises IllegalEvent if the chart declares the event impossible in the model's state, and
+    InvariantBroken if the state does not settle.
     """
     context = _take(chart, context)
     for _ in range(MOST_AUTOMATIC + 1):
@@ -220,19 +218,18 @@ def react(chart: Chart[C], context: C) -> C:
         if context.model.phase == state:
             reconciled = _fire(chart, RECONCILE, context)
             return _fire(chart, AUTOMATIC, reconciled) if reconciled.recheck else reconciled
-    raise InvariantBroken(f"the state does not settle: {context.model.phase} still changes")
+    raise InvariantBroken(f"the state does not settle: {context.model.phase} keeps changing")
 
 
 def _take(chart: Chart[C], context: C) -> C:
-    """The context with its event taken in.
+    """Apply the context's event.
 
-    How a command ended that was asked for is an event of its own where the chart has one:
-    fence_done of Fence.  Of what only the library says, and the chart does not speak, nothing more
-    is taken in: everything is reconciled all the same.
+    The outcome of a requested command uses its own trigger, such as `fence_done`, if the chart has
+    one.  A built-in event that the chart does not name has no transition, but `reconcile` runs.
     """
     event, trigger = context.event, event_name(type(context.event))
     if isinstance(event, type):
-        raise TypeError(f"an event is wanted, not its class: write {event.__name__}()")
+        raise TypeError(f"expected an event, not its class: write {event.__name__}()")
     charted = chart.definition.events
     asked = getattr(context.model, "commands_asked", ())
     known = ended_by(asked, event)
@@ -247,7 +244,7 @@ def _take(chart: Chart[C], context: C) -> C:
         if known is not None and own in charted:
             trigger = own
         elif find(asked, event.command) is None and trigger not in charted:
-            said = f"{event.command} is not under way: `ask` for it, or have the chart name this"
+            said = f"{event.command} is not in progress: use `ask`, or add its outcome to the chart"
             raise IllegalEvent(f"{trigger}: {said}")
     return (
         context

@@ -26,7 +26,7 @@ AUTOMATIC = "automatic transition"
 RECONCILE = "what is reconciled"
 """Fired by the controller once the state is settled: the trigger of what is under `reconcile`."""
 FIRED_BY_THE_CONTROLLER = {
-    AUTOMATIC: "After every event, until no transition is due.",
+    AUTOMATIC: "After every event, until no transition applies.",
     RECONCILE: "Once the state is settled.",
 }
 
@@ -165,7 +165,7 @@ def _with_others(
         return entry
     others = tuple(state for state in states if (state, entry.trigger) not in named)
     if not others:
-        raise BadChart(f"{entry.place}: {entry.trigger} is named for every state already")
+        raise BadChart(f"{entry.place}: {entry.trigger} already has an entry for every state")
     return evolve(entry, source=others)
 
 
@@ -194,7 +194,7 @@ class _Reader:
             raise BadChart(f"{self.origin}: {place} is not a mapping")
         keys: dict[str, Any] = {OLD_KEYS.get(str(k), str(k)): v for k, v in data.items()}
         if len(keys) < len(data):
-            raise BadChart(f"{self.origin}: {place} has a key under its old name and its new one")
+            raise BadChart(f"{self.origin}: {place} uses both the old and the new name of a key")
         if missing := sorted(required - set(keys)):
             raise BadChart(f"{self.origin}: {place} lacks {', '.join(missing)}")
         if unknown := sorted(set(keys) - required - optional):
@@ -213,7 +213,7 @@ class _Reader:
 
     def texts(self, data: Any, place: str) -> Mapping[str, str]:
         if not isinstance(data, dict) or not all(isinstance(v, str) for v in data.values()):
-            raise BadChart(f"{self.origin}: {place} must map names to what they mean")
+            raise BadChart(f"{self.origin}: {place} must map names to descriptions")
         return {str(k): v.strip() for k, v in data.items()}
 
     def transitions(
@@ -333,7 +333,7 @@ def _cell_problems(definition: Definition) -> Iterable[Problem]:
                 place = definition.place("events", event)
                 yield place, f"{cell} has no transition, and is neither ignored nor impossible"
             elif said > 1:
-                yield places[-1], f"{cell} is given twice"
+                yield places[-1], f"{cell} is defined twice"
             elif transitions:
                 yield from ((t.place, f"{cell}: {p}") for t, p in _order(transitions, definition))
 
@@ -347,9 +347,9 @@ def _order(
         yield last, "reconcile has this state twice: list all its actions in one entry"
         return
     if any(not transition.conditions for transition in first):
-        yield last, "a transition behind one without conditions is never reached"
+        yield last, "a transition after one without conditions is never reached"
     if last.conditions and last.trigger not in definition.automatic:
-        said = "the last transition has conditions: it must say what happens when they do not hold"
+        said = "the last transition has conditions: add one without conditions as a fallback"
         yield last, said
     if len({transition.conditions for transition in transitions}) < len(transitions):
         yield last, "two transitions with the same conditions"
@@ -364,14 +364,15 @@ def _shape_problems(definition: Definition) -> Iterable[Problem]:
         reached |= more
     for state in definition.states:
         if state not in reached:
-            said = f"state {state} is never reached: no transition that can happen has it as dest"
+            said = f"state {state} is never reached: no reachable transition has it as dest"
             yield definition.place("states", state), said
     ways_out = {source for source, _ in arrows}
     for state in definition.states:
         if state in definition.final and state in ways_out:
-            yield definition.place("states", state), f"state {state} is final and has a way out"
-        if state not in definition.final and state not in ways_out:
-            said = (
-                f"state {state} has no way out: no transition from it has a dest, nor is it final"
+            yield (
+                definition.place("states", state),
+                f"state {state} is final but has an outgoing transition",
             )
+        if state not in definition.final and state not in ways_out:
+            said = f"state {state} is a dead end: add a transition with a dest, or make it final"
             yield definition.place("states", state), said

@@ -129,26 +129,26 @@ class Loop(Generic[M, R]):
 
 
 def _without_outcome(model: M, event: Event, now: float) -> M:
-    """`model`, which knows of the command that `event` ended only that nobody knows how."""
+    """Return `model` with an unknown outcome for the command that `event` completed."""
     asked = getattr(model, "commands_asked", ())
     if (known := ended_by(asked, event)) is None:
         return model
-    lost = CommandUnknown(command=known.command, reason="its outcome could not be taken in")
+    lost = CommandUnknown(command=known.command, reason="its outcome could not be processed")
     return changed(model, {"commands_asked": ended(asked, known, lost, now)})
 
 
 def endless(event: Event, before: M, step: Step[M, R], now: float) -> str:
-    """What `step` makes go on for ever at full speed, in a sentence; "" if it does not.
+    """Describe the busy loop that `step` causes, or return "" if there is none.
 
-    The core is a function: what it did on a model it will do again on the same model.
+    The core is a pure function, so it repeats the same step on an unchanged model.
     """
     if isinstance(event, TimerFired) and step.wake_at is not None and step.wake_at <= now:
-        said = f"{_state(before)}the timer is asked for at a moment that has passed"
+        said = f"{_state(before)}the timer is set to a time in the past"
     elif isinstance(event, CommandDone | CommandFailed | CommandUnknown) and (
         event.command in step.commands
     ):
-        how = "was carried out" if isinstance(event, CommandDone) else f"failed ({event.reason})"
-        said = f"{_state(before)}{type(event.command).__name__} {how} and is asked for again"
+        how = "succeeded" if isinstance(event, CommandDone) else f"failed ({event.reason})"
+        said = f"{_state(before)}{type(event.command).__name__} {how} and is requested again"
     else:
         return ""
     return f"{said}, and nothing has changed" if before == step.model else ""
@@ -191,14 +191,14 @@ class Ports:
         """Give `port` the commands it carries out.  Raises ValueError if another has one."""
         for kind in port.carries_out:
             if kind in self._by_kind:
-                raise ValueError(f"two ports carry out {kind.__name__}")
+                raise ValueError(f"two ports handle {kind.__name__}")
             self._by_kind[kind] = port
 
     def submit(self, command: Command) -> CommandFailed | None:
         """Begin `command`; returns the failure when nobody can."""
         port = self._by_kind.get(type(command))
         if port is None:
-            return CommandFailed(command=command, reason="no port carries this out")
+            return CommandFailed(command=command, reason="no port handles this command")
         port.submit(command)
         return None
 

@@ -1,6 +1,6 @@
-"""A chart as people read it: the picture (Mermaid) and every (state, event), as Markdown.
+"""Renders a chart as Markdown: a Mermaid diagram, and the result of every event in every state.
 
-Made from the definition alone, so that it cannot say anything else than what runs.
+The page is generated only from the definition, so it always matches what runs.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def markdown(definition: Definition) -> str:
         [
             f"# The {definition.name} chart",
             "",
-            f"<!-- Made from {definition.origin.rpartition('/')[2]}; edits here are lost. -->",
+            f"<!-- Generated from {definition.origin.rpartition('/')[2]}.  Do not edit. -->",
             "",
             definition.about,
             "",
@@ -54,7 +54,7 @@ def picture(definition: Definition) -> str:
         auto_transitions=False,
         graph_engine="mermaid",
         show_conditions=True,
-        title=f"title: {definition.name}",  # what stands between two lines of dashes is YAML
+        title=f"title: {definition.name}",  # Mermaid parses the front matter as YAML
     )
     for transition in definition.transitions:
         sources: list[str | Enum | State] = [s for s in transition.source if s != transition.dest]
@@ -81,11 +81,11 @@ def _automatic(definition: Definition) -> Iterable[str]:
     rows = [t for t in definition.transitions if t.trigger == AUTOMATIC]
     if rows:
         yield from ("## Automatic transitions", "")
-        yield from ("Tried after every event, in this order, until none is due.", "")
-        yield from ("| from | to | if | actions | why |", "|---|---|---|---|---|")
+        yield from ("After every event, these are tried in order until none applies.", "")
+        yield from ("| from | to | conditions | actions | reason |", "|---|---|---|---|---|")
         for row in rows:
             source, actions = _states(definition, row.source), _code(row.before)
-            to = f"**{row.dest}**" if row.dest else "stays"
+            to = f"**{row.dest}**" if row.dest else "same state"
             yield f"| {source} | {to} | {_code(row.conditions)} | {actions} | {row.why} |"
         yield ""
 
@@ -93,17 +93,18 @@ def _automatic(definition: Definition) -> Iterable[str]:
 def _reconciled(definition: Definition) -> Iterable[str]:
     rows = [t for t in definition.transitions if t.trigger == RECONCILE]
     if rows:
-        yield from ("## What is reconciled in which state", "")
-        yield from ("| state | actions | why |", "|---|---|---|")
+        yield from ("## Reconcile actions by state", "")
+        yield from ("| state | actions | purpose |", "|---|---|---|")
         for row in rows:
             yield f"| {_states(definition, row.source)} | {_code(row.before)} | {row.why} |"
         yield ""
 
 
 def _events(definition: Definition) -> Iterable[str]:
-    """What each event leads to, and why; then the same as a table with a column a state."""
+    """The result of each event: as a list with reasons, then as a table with a column per state."""
     events = [event for event in definition.events if event not in (AUTOMATIC, RECONCILE)]
     yield from ("## Events", "")
+    yield from ("Each entry has the form `states: [conditions] actions → next state; reason`.", "")
     for event in events:
         yield f"- `{event}`: {definition.events[event]}"
         for row in definition.transitions:
@@ -122,7 +123,7 @@ def _events(definition: Definition) -> Iterable[str]:
     for event in events:
         cells = [cell(definition, state, event) for state in definition.states]
         yield f"| `{event}` | {' | '.join(cells)} |"
-    yield from ("", "`-`: ignored; `!`: impossible.", "")
+    yield from ("", "`-` means that the event is ignored, and `!` that it is impossible.", "")
 
 
 def cell(definition: Definition, state: str, event: str) -> str:

@@ -69,7 +69,7 @@ def _structured_fields(kind: Any, data: dict[str, Any], where: str, own: bool) -
     known = _types(kind)
     unknown = sorted(set(data) - set(known))
     if unknown and not own:
-        raise ValueError(f"{where or kind.__name__} has no {', '.join(map(repr, unknown))}")
+        raise ValueError(f"{where or kind.__name__} has no field {', '.join(map(repr, unknown))}")
     given = {
         name: structured(known[name], value, name, own=own)
         for name, value in data.items()

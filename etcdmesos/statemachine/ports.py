@@ -1,7 +1,7 @@
-"""The doors between the runtime and the outside, as small protocols that adapters fill.
+"""The interfaces between the runtime and the outside world, which adapters implement.
 
-An adapter turns a reply or a callback into one event and hands it to `post`; it never decides and
-never blocks the runtime's thread.  Nothing here imports an adapter.
+An adapter turns a reply or a callback into one event and passes it to `post`.  It never makes
+decisions and never blocks the runtime's thread.  This module imports no adapter.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ class Post(Protocol[E_contra]):
 
 
 class CommandPort(Protocol[C_contra]):
-    """Carries out some kinds of commands.
+    """Executes certain classes of commands.
 
-    Every command submitted ends in exactly one event within a limit the adapter states: an
-    observation, `CommandDone`, `CommandFailed` (certainly not carried out) or `CommandUnknown`
-    (nobody can tell).
+    Every submitted command completes with exactly one event, within a time limit that the adapter
+    documents.  The event is an observation, `CommandDone`, `CommandFailed` (no effect) or
+    `CommandUnknown` (outcome unknown).
     """
 
     @property
@@ -39,7 +39,7 @@ class CommandPort(Protocol[C_contra]):
         ...
 
     def close(self) -> None:
-        """Give up what is under way and stop every thread.  Returns within a few seconds."""
+        """Cancel all commands in progress and stop every thread.  Returns within a few seconds."""
         ...
 
 
@@ -50,18 +50,18 @@ class RecordStore(Protocol[R]):
     """
 
     def load(self) -> R | None:
-        """The stored record, or None when nothing was ever stored.
+        """The stored record, or None if nothing was ever stored.
 
-        Raises StoreUnavailable when the store does not answer, RecordUnreadable when what it holds
-        is no record.  Both leave the remembered version alone.
+        Raises StoreUnavailable if the store does not respond, and RecordUnreadable if its data is
+        not a valid record.  Neither error changes the remembered version.
         """
         ...
 
     def save(self, record: R, /) -> None:
-        """Write `record` over the version last seen; returns only once it is durable.
+        """Write `record` over the version last seen, and return only when it is durable.
 
-        Raises SaveConflict (not written: somebody else wrote), SaveUnknown (the answer was lost) or
-        StoreUnavailable (not written).
+        Raises SaveConflict (not written, because another process changed the record), SaveUnknown
+        (the response was lost) or StoreUnavailable (not written).
         """
         ...
 
@@ -72,27 +72,27 @@ class RecordStore(Protocol[R]):
 
 @runtime_checkable
 class ErasableStore(RecordStore[R], Protocol[R]):
-    """A RecordStore whose record can be taken away; it then holds none."""
+    """A RecordStore whose record can be deleted or renamed."""
 
     def delete(self) -> None:
-        """Remove the record for good.  Raises as `save` does."""
+        """Delete the record permanently.  Raises the same errors as `save`."""
         ...
 
     def put_aside(self) -> str:
-        """Keep what is stored, readable or not, under a new name beside it; returns that name.
+        """Rename the stored data, even if it is unreadable, and return the new name.
 
-        Raises SaveUnknown (the answer was lost) or StoreUnavailable (nothing was done), the latter
-        also when nothing is stored.
+        Raises SaveUnknown if the response was lost, and StoreUnavailable if nothing was done or
+        nothing is stored.
         """
         ...
 
 
 Clock = Callable[[], float]
-"""Seconds on a clock that never goes back; only differences mean anything."""
+"""Seconds on a monotonic clock.  Only differences are meaningful."""
 
 
 class NoRecord:
-    """A RecordStore without anything in it."""
+    """A RecordStore that stores nothing."""
 
     def load(self) -> None:
         """There is nothing."""

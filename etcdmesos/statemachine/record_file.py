@@ -1,4 +1,4 @@
-"""A record in a file, for a controller of which one process runs at a time, on one machine."""
+"""Stores the record in a file, for a controller that runs as one process on one machine."""
 
 from __future__ import annotations
 
@@ -14,13 +14,14 @@ from etcdmesos.statemachine.step import Command
 
 
 class RecordFile:
-    """A RecordStore.  The file has what `RecordText` writes, and at any moment one whole record."""
+    """A RecordStore whose file always holds one complete record, in the format of `RecordText`."""
 
     def __init__(
         self, path: str | Path, model: type[Durable], commands: Iterable[type[Command]] = ()
     ) -> None:
-        """`commands` are those that may be under way.  Raises BadUsage while another process has
-        the file, and TypeError when it can't hold what the model has on record."""
+        """`commands` are the classes of commands that may be in progress.  Raises BadUsage if
+        another process has locked the file, and TypeError if a saved field has an unsupported
+        type."""
         self._path = Path(path)
         self._text = RecordText(model, commands, place=path)
         lock = self._path.with_name(f"{self._path.name}.lock")
@@ -31,7 +32,7 @@ class RecordFile:
             os.close(self._lock)
             raise BadUsage(f"{path} is in use: another process holds {lock}") from None
         except OSError as error:
-            raise BadUsage(f"{lock} cannot be made: {error.strerror}") from None
+            raise BadUsage(f"{lock} cannot be created: {error.strerror}") from None
 
     def load(self) -> Saved | None:
         """What was saved last; None if nothing ever was.  Raises StoreUnavailable and
@@ -62,5 +63,5 @@ class RecordFile:
             raise StoreUnavailable(f"{self._path} cannot be written: {error.strerror}") from error
 
     def close(self) -> None:
-        """Let another process have it."""
+        """Release the lock on the file."""
         os.close(self._lock)

@@ -1,4 +1,4 @@
-"""A record as text, and back: what a store of any kind needs of it."""
+"""Converts a record to and from text, for any kind of store."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from etcdmesos.statemachine.plain_values import plain, structured
 from etcdmesos.statemachine.step import Command
 
 PLAIN = (str, int, float, bool, dict, list, types.NoneType)
-"""What JSON brings back as it was."""
-FIT = "text, numbers, enumerations, tuples, mappings from str, or attrs classes of these"
+"""The types that survive a round trip through JSON."""
+FIT = "strings, numbers, enums, tuples, mappings with str keys, or attrs classes of these types"
 
 
 class RecordText:
-    """Reads and writes the records of one model, in JSON.
+    """Reads and writes the records of one model as JSON.
 
-    What is on record has to be text, numbers, truth values, enumerations, or tuples, mappings from
-    text and frozen attrs classes of these.  Another version of the program may have had more
-    fields or other commands: those are left out.
+    Saved fields must be strings, numbers, booleans or enums, or tuples, mappings with string keys
+    and frozen attrs classes of these types.  Unknown fields and commands, which another version of
+    the program may have saved, are skipped.
     """
 
     def __init__(
@@ -37,8 +37,10 @@ class RecordText:
         commands: Iterable[type[Command]] = (),
         place: object = "the record",
     ) -> None:
-        """`commands` are those that may be under way; `place` names the record in errors.  Raises
-        TypeError when text can't hold what the model has on record."""
+        """`commands` are the classes that may be in progress.  `place` names the record in errors.
+
+        Raises TypeError if a saved field has an unsupported type.
+        """
         self._types = _types_on_record(model)
         self._commands = {kind.__name__: kind for kind in commands}
         self._place = place
@@ -49,11 +51,11 @@ class RecordText:
             return self._read(text)
         except (ValueError, TypeError, KeyError) as error:
             raise RecordUnreadable(
-                f"{self._place} is no record of this program: {error}"
+                f"{self._place} is not a valid record for this program: {error}"
             ) from error
 
     def write(self, record: Saved) -> str:
-        """Text from which the next process can go on.  Raises StoreUnavailable."""
+        """Serialize `record` for the next process.  Raises StoreUnavailable."""
         try:
             under_way = list[Any]()
             for command in record.under_way:
@@ -64,11 +66,11 @@ class RecordText:
             text = json.dumps(data, indent=1)
             found = self._read(text)
         except (ValueError, TypeError, KeyError) as error:
-            raise StoreUnavailable(f"{self._place} could not be read again: {error}") from error
+            raise StoreUnavailable(f"{self._place} would not load correctly: {error}") from error
         for name, value in record.fields.items():
             if found.fields[name] != value:
                 said = f"{name} would be {found.fields[name]!r} instead of {value!r}"
-                raise StoreUnavailable(f"{self._place} could not be read again: {said}")
+                raise StoreUnavailable(f"{self._place} would not load correctly: {said}")
         return text
 
     def _read(self, text: str | bytes) -> Saved:
@@ -85,34 +87,33 @@ class RecordText:
         )
 
     def _known(self, under_way: Iterable[tuple[str, Any]]) -> Iterable[Command]:
-        """The commands that can be read.  Any other is asked for again all the same."""
+        """The commands that can be parsed.  The controller requests the others again anyway."""
         for name, fields in under_way:
             with suppress(KeyError, ValueError):
                 yield structured(self._commands[name], fields, name, own=True)
 
 
 def _types_on_record(model: type[Durable]) -> Mapping[str, Any]:
-    """Of the fields that are on record.  Raises TypeError.
+    """The types of the saved fields.  Raises TypeError for an unsupported type.
 
-    A value that a file can't hold would be noticed only once there is one, perhaps after months;
-    and from then on nothing would be done any more, as nothing could be saved.
+    Without this check, the error would appear only with the first such value, perhaps after months.
+    Every save would then fail, and the controller would stop working.
     """
     try:
         hints = typing.get_type_hints(model)
     except NameError as error:
-        said = f"the types of {model.__name__} can't be read: {error}"
+        said = f"the types of {model.__name__} cannot be resolved: {error}"
         raise TypeError(f"{said}; import it outside of `if TYPE_CHECKING`") from error
     found = {name: hints[name] for name in model.on_record if name in hints}
     for name, kind in found.items():
         for unfit in _unfit(kind):
-            said = f"{model.__name__}.{name} can't be on record: no file has"
+            said = f"{model.__name__}.{name} cannot be saved: unsupported type"
             raise TypeError(f"{said} {formatannotation(unfit)}; use {FIT}")
     return found
 
 
 def _unfit(kind: Any, within: tuple[Any, ...] = ()) -> Iterable[Any]:
-    """The types in `kind` whose values `plain_values` would not bring back.  It is itself `within`
-    these."""
+    """The types in `kind` that `plain_values` cannot restore.  `within` are the enclosing types."""
     origin, arguments = typing.get_origin(kind), typing.get_args(kind)
     parts: Iterable[Any]
     if origin in (typing.Union, types.UnionType):

@@ -42,13 +42,13 @@ A = TypeVar("A")
 log = logging.getLogger(__name__)
 
 LONGEST_WAIT = 3600.0
-"""Seconds; a system's timers know no moment that is for ever away."""
+"""The longest single wait in seconds, because system timers do not accept infinity."""
 
 _BEGINNING = time.time() - time.monotonic()  # noqa: TID251 - of a clock that others read, too
 
 
 def unix_time() -> float:
-    """Seconds since 1970, on a clock that never goes back as long as the process lives."""
+    """Seconds since 1970, on a clock that never goes backwards while the process runs."""
     return _BEGINNING + time.monotonic()
 
 
@@ -63,8 +63,8 @@ class Runtime(Generic[M, R]):
         clock: Clock = unix_time,
         on_step: StepWatcher[M, R] | None = None,
     ) -> None:
-        """`on_step` sees every event with the model before it and the step it led to, after the
-        commands went out; it must not block."""
+        """`on_step` is called after each step's commands are sent, with the event, the previous
+        model and the step.  It must not block."""
         self.exit_reason = ""
         self._loop: Loop[M, R] = Loop(step, model, self._show, _log_error)
         self._store = store
@@ -80,18 +80,17 @@ class Runtime(Generic[M, R]):
 
     @property
     def model(self) -> M:
-        """The core's state as of the last step whose save was confirmed, for anybody to read."""
+        """The model after the last step that was saved.  Any thread may read it."""
         return self._loop.model
 
     @property
     def busy_seconds(self) -> float:
-        """How long the event under way has taken so far, for anybody to read; 0 between events."""
+        """Time spent on the current event, or 0 between events.  Any thread may read it."""
         taken_at = self._taken_at
         return 0.0 if taken_at is None else self._clock() - taken_at
 
     def attach(self, port: CommandPort[Command]) -> None:
-        """Give `port` the commands it carries out.  Raises ValueError if another has one of
-        them."""
+        """Route commands to `port`.  Raises ValueError if another port handles one of them."""
         self._ports.attach(port)
 
     def post(self, event: Event) -> None:
@@ -99,9 +98,9 @@ class Runtime(Generic[M, R]):
         self._events.put(event)
 
     def stop(self) -> None:
-        """Have `run` return 0 after the events that came before.  Callable from any thread.
+        """Make `run` return 0 after the events already queued.  Callable from any thread.
 
-        The core is not asked: the next process goes on from the record, as after a crash.
+        The core is not notified.  The next process resumes from the record, as after a crash.
         """
         self._events.put(None)
 
@@ -120,7 +119,7 @@ class Runtime(Generic[M, R]):
             self._store.close()
 
     def _next(self) -> Event | None:
-        """The next event, TimerFired when the core's moment comes first, or None to stop."""
+        """The next event, TimerFired if the timer expires first, or None to stop."""
         if self._loop.urgent:
             return self._loop.urgent.popleft()
         wake_at = self._loop.wake_at
@@ -156,34 +155,34 @@ class Runtime(Generic[M, R]):
         elif isinstance(asked, Exit):
             self._status, self.exit_reason = asked.status, asked.reason
         elif (failure := self._ports.submit(asked)) is not None:
-            self._warn(f"no port that is attached carries out {type(asked).__name__}")
+            self._warn(f"no attached port handles {type(asked).__name__}")
             self.post(failure)
         return None
 
     def _say_whether_saved(self, error: str) -> None:
-        """Once: a full disk, to which it is written every second, may have the logs on it, too."""
+        """Log only changes.  Saves are retried every second, and the log may be on a full disk."""
         if error == self._not_saved:
             return
         if error:
             log.error("the record was not saved: %s", error)
         else:
-            log.info("the record is saved again")
+            log.info("the record can be saved again")
         self._not_saved = error
 
     def _erase(self, command: DeleteRecord | PutRecordAside) -> None:
-        """Ends in an event, too: the core may have to look at the record first."""
+        """Post the outcome as an event, because the core may have to read the record first."""
         store = self._store
         if not isinstance(store, ErasableStore):
-            self.post(CommandFailed(command=command, reason="this record cannot be taken away"))
+            self.post(CommandFailed(command=command, reason="this store cannot remove records"))
             return
         erase = store.delete if isinstance(command, DeleteRecord) else store.put_aside
         self._loop.erased(command, _answer(erase))
 
     def _warn(self, mistake: str) -> None:
-        """Say what is wrong with the controller, once: it may come back many times a second."""
+        """Log a bug in the controller only once, because it may recur many times a second."""
         if mistake not in self._warned:
             self._warned.add(mistake)
-            log.warning("the controller has a mistake: %s", mistake)
+            log.warning("the controller has a bug: %s", mistake)
 
     def _show(self, event: Event, before: M, step: Step[M, R]) -> None:
         if mistake := endless(event, before, step, self._taken_at or 0.0):
@@ -193,11 +192,11 @@ class Runtime(Generic[M, R]):
         try:
             self._on_step(event, before, step)
         except Exception:
-            log.exception("what watches the steps failed", extra={"event": type(event).__name__})
+            log.exception("the on_step callback failed", extra={"event": type(event).__name__})
 
 
 def _answer(ask: Callable[[], A]) -> A | StoreError:
-    """What a store says, an error being an answer like any other."""
+    """Call the store, and return its error instead of raising it."""
     try:
         return ask()
     except StoreError as error:

@@ -1,7 +1,7 @@
 """The contract between a pure core and the runtime that drives it.
 
-A core is one function, `step(model, event, now) -> Step`.  The cluster's controller and the
-executor's machine are both of this kind, and share the words below.  Nothing here decides.
+A core is one function, `step(model, event, now) -> Step`.  The scheduler and the executor each have
+one, and share the types below.  This module makes no decisions.
 """
 
 from __future__ import annotations
@@ -16,28 +16,28 @@ R = TypeVar("R")
 
 @frozen(kw_only=True)
 class Event:
-    """Base of everything the runtime may feed to a core: an observation, never a decision."""
+    """Base class of a core's inputs.  An event is an observation, never a decision."""
 
     ends: ClassVar[type[Command] | tuple[type[Command], ...]] = ()
-    """The kind of command that ends in it; a class says it by `ends = Fence`.  Of several that are
-    under way it is the one that agrees with it in all fields that both have."""
+    """The class of command that this event completes, as in `ends = Fence`.  If several are in
+    progress, the event completes the one that matches it in all shared fields."""
 
 
 @frozen(kw_only=True)
 class Command:
-    """Base of everything a core may ask for.
+    """Base class of everything that a core can request.
 
-    The commands of one step are released together, after the step's save is confirmed, and none
-    waits for another.  Every command ends in an event: an observation, or an outcome below.
+    The commands of one step are sent together after the step is saved, and do not wait for each
+    other.  Every command completes with an event: an observation, or one of the outcomes below.
     """
 
     first_pause: ClassVar[float] = 1.0
     longest_pause: ClassVar[float] = 60.0
-    """Seconds before one that was asked for and failed is asked for again: the first time, and what
-    that doubles up to.  A class of yours may have others."""
+    """Seconds before a failed command is retried.  The delay starts at `first_pause` and doubles up
+    to `longest_pause`.  Subclasses may override both."""
 
     def __init_subclass__(cls, **options: object) -> None:
-        """Raises TypeError for what would leave a command under way for ever."""
+        """Raises TypeError for a declaration that would leave a command in progress forever."""
         super().__init_subclass__(**options)
         event = cls.__dict__.get("ends")
         if isinstance(event, type) and issubclass(event, Event):
@@ -46,21 +46,21 @@ class Command:
 
 
 class Paced(Command):
-    """Base of commands of which the model itself says when they are asked for again."""
+    """Base class of commands whose retries the model schedules itself."""
 
     first_pause = longest_pause = 0.0
 
 
 @frozen(kw_only=True)
 class Step(Generic[M, R]):
-    """What one event led to."""
+    """The result of one event."""
 
     model: M
     save: R | None = None
-    """To be durable before any of `commands` is released; None when nothing changed."""
+    """The record to save before `commands` are sent, or None if nothing changed."""
     commands: tuple[Command, ...] = ()
     wake_at: float | None = None
-    """When TimerFired is wanted, unless another event comes first; None: only on an event."""
+    """When to deliver TimerFired, unless another event arrives first.  None sets no timer."""
 
 
 # Asked of the runtime itself
@@ -73,20 +73,20 @@ class LoadRecord(Command):
 
 @frozen(kw_only=True)
 class DeleteRecord(Command):
-    """Remove the record for good.  Only on the operator's word."""
+    """Delete the record permanently.  Sent only at the operator's request."""
 
 
 @frozen(kw_only=True)
 class PutRecordAside(Command):
-    """Keep what is stored under another name, and have no record.  Only on the operator's word.
+    """Rename the stored record, which leaves no record.  Sent only at the operator's request.
 
-    Ends in RecordPutAside or a failure.
+    Completes with RecordPutAside or a failure.
     """
 
 
 @frozen(kw_only=True)
 class Exit(Command):
-    """End the process with `status`; `reason` is one line for whoever started it, "" for none."""
+    """Exit the process with `status`.  `reason` is an optional one-line message."""
 
     status: int
     reason: str = ""
@@ -97,7 +97,7 @@ class Exit(Command):
 
 @frozen(kw_only=True)
 class TimerFired(Event):
-    """The moment asked for by `wake_at` has come, or the runtime just started."""
+    """The time in `wake_at` was reached, or the runtime has just started."""
 
 
 # Said by the record store
@@ -113,15 +113,15 @@ class RecordLoaded(Event, Generic[R]):
 
 @frozen(kw_only=True)
 class RecordUnavailable(Event):
-    """The record could not be read, or holds nothing we understand.  Not the same as no record."""
+    """The record could not be read or parsed.  This must not be treated as a missing record."""
 
     ends = LoadRecord
     reason: str
     unreadable: bool
     too_new: bool = False
-    """Unreadable to us alone: a newer version wrote it."""
+    """A newer version wrote the record, so this version cannot read it."""
     forbidden: bool = False
-    """The store answered, and lets others alone read it."""
+    """The store denied this process read access."""
 
 
 @frozen(kw_only=True)
@@ -134,14 +134,14 @@ class RecordPutAside(Event):
 
 @frozen(kw_only=True)
 class SaveFailed(Event):
-    """A save was not confirmed.  Its commands are dropped (each ends in CommandFailed, after this
-    event), and what is stored is not known until the record is read again."""
+    """A save was not confirmed, so the stored record is unknown until it is read again.  The step's
+    commands are dropped, and a CommandFailed for each follows this event."""
 
     reason: str
     conflict: bool
-    """True when somebody else has written."""
+    """Another process has changed the record."""
     forbidden: bool = False
-    """True when the store lets others alone write."""
+    """The store denied this process write access."""
 
 
 # Outcomes of commands
@@ -149,14 +149,14 @@ class SaveFailed(Event):
 
 @frozen(kw_only=True)
 class CommandDone(Event):
-    """Carried out."""
+    """The command succeeded."""
 
     command: Command
 
 
 @frozen(kw_only=True)
 class CommandFailed(Event):
-    """Certainly not carried out."""
+    """The command failed and did not take effect."""
 
     command: Command
     reason: str
@@ -164,7 +164,7 @@ class CommandFailed(Event):
 
 @frozen(kw_only=True)
 class CommandUnknown(Event):
-    """Carried out or not: the answer was lost.  Look again, never guess."""
+    """The response was lost, so the command may or may not have taken effect.  Check again."""
 
     command: Command
     reason: str

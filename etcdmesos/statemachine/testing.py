@@ -154,8 +154,10 @@ class World(RuleBasedStateMachine):
             elif self.loop.wake_at is not None:
                 self.wake(self.loop.wake_at)
             else:
-                raise Broken(f"waits for ever while {self.state}")
-        raise Broken(f"does not settle: is {self.state} after {MOST_STEPS} steps without a fault")
+                raise Broken(f"waits forever while {self.state}")
+        raise Broken(
+            f"does not settle: still {self.state} after {MOST_STEPS} steps without a fault"
+        )
 
     def recover(self) -> None:
         """What happens outside once faults have stopped.  Override it to `hear` what the controller
@@ -169,7 +171,7 @@ class World(RuleBasedStateMachine):
         """Let the timer fire at the moment that was asked for, or now if that has passed."""
         self.wakes_at_once = self.wakes_at_once + 1 if at <= self.now else 0
         if self.wakes_at_once > MOST_AT_ONCE:
-            raise Broken(f"while {self.state}, the timer is asked for again and again at once")
+            raise Broken(f"while {self.state}, the timer keeps firing with no delay")
         self.now = max(self.now, at)
         self.take(TimerFired())
 
@@ -208,7 +210,7 @@ class World(RuleBasedStateMachine):
         known = find(getattr(self.loop.model, "commands_asked", ()), command)
         if known is not None and known.under_way and command not in self.under_way:
             kind, said = type(command).__name__, type(event).__name__
-            raise Broken(f"{said} does not end {command}: that takes `ends = {kind}` in its class")
+            raise Broken(f"{said} does not complete {command}: set `ends = {kind}` in its class")
 
     def forget(self, command: Command) -> str:
         """Have a command under way no more; returns the state that asked for it."""
@@ -228,8 +230,8 @@ class World(RuleBasedStateMachine):
         )
         shared = any(r.dest for r in charted.transitions_of(before, event_name(CommandDone)))
         if shared and own not in charted.events:
-            said = f"the outcome of {event.command}, asked for while {asked_while}, ends {before}"
-            raise Broken(f"{said}: give it an event of its own, {own}")
+            said = f"the outcome of {event.command}, requested while {asked_while}, ends {before}"
+            raise Broken(f"{said}: use its own event, {own}")
 
     def take(self, event: Event) -> None:
         """Do what the real loop does with an event."""
@@ -270,11 +272,11 @@ class World(RuleBasedStateMachine):
     def submit(self, command: Command) -> None:
         """Have it under way."""
         if self.unsaved:
-            raise Broken(f"{command} is let out, and the record was not saved")
+            raise Broken(f"{command} was sent although the record was not saved")
         if command in self.under_way:
-            raise Broken(f"{command} is asked for again while it is under way")
+            raise Broken(f"{command} is requested again while it is in progress")
         if not isinstance(command, Paced) and (command, self.now) in self.failed:
-            raise Broken(f"{command} failed and is asked for again at once")
+            raise Broken(f"{command} failed and is requested again with no delay")
         self.under_way.append(command)
         self.asked_while.append(self.state)
 
@@ -287,8 +289,8 @@ class World(RuleBasedStateMachine):
             # One that changes once has a reason: a time-out is over.
             for one, other, last in zip(asked, *map(_asked, later), strict=False):
                 if type(one) is type(other) is type(last) and one != other != last != one:
-                    said = f"{one} would be {other} a moment later, and so be asked for beside it"
-                    raise Broken(f"{said}: it must not hold the time")
+                    said = f"{one} becomes {other} a moment later, so both would be sent"
+                    raise Broken(f"{said}: a command must not contain the current time")
 
     def fail(self, _event: Event, error: Exception) -> None:
         """The controller raised: an invariant is broken, or an event cannot be taken in."""

@@ -101,7 +101,7 @@ class Port:
             if self._closed:
                 self._post(self._closing(command))
             elif time.monotonic() > late_at:
-                reason = f"waited {self._patience(command):g} s behind others"
+                reason = f"timed out after {self._patience(command):g} s in the queue"
                 self._post(CommandFailed(command=command, reason=reason))
             else:
                 self._post(self._outcome(command, carry_out))
@@ -139,7 +139,7 @@ def outcome(
     try:
         said = carry_out()
         if not isinstance(said, Event):
-            raise TypeError(f"{type(command).__name__} ended in {said!r}, which is no event")
+            raise TypeError(f"{type(command).__name__} returned {said!r}, which is not an event")
         return said
     except expected as error:
         reason = " ".join(str(error).split())

@@ -23,7 +23,7 @@ def test_it_draws_beside_the_chart_and_nothing_else(tmp_path):
     assert run(module, tmp_path, "lamp.yaml") == (0, "")
     assert run(module, tmp_path, "--check", "lamp.yaml") == (0, "")
     assert sorted(path.name for path in tmp_path.iterdir()) == ["lamp.md", "lamp.yaml"]
-    assert "Made from lamp.yaml" in (tmp_path / "lamp.md").read_text()
+    assert "Generated from lamp.yaml" in (tmp_path / "lamp.md").read_text()
     chart.write_text(GOOD.replace("initial: dark", "initial: drak"))
     said = (
         "lamp.yaml:4: the initial state drak is not a state\nnone.yaml: No such file or directory\n"

@@ -81,7 +81,7 @@ test "$(basename "$0")" != pg_isready && test ! -e "fails-$(basename "$0")"
 
 def test_the_example_goes_on_after_kill_9(tmp_path):
     """In production: the primary is silent, and the process dies between fencing and promoting."""
-    chart, code, *_, production = blocks(("PATIENCE, APART = 10.0", "PATIENCE, APART = 0.5"))
+    chart, code, *_, production = blocks(("TIMEOUT, COOLDOWN = 10.0", "TIMEOUT, COOLDOWN = 0.5"))
     (tmp_path / "failover.yaml").write_text(chart)
     (tmp_path / "failover.py").write_text(f"{code}\n{production}")
     for name in ("pg_isready", "ipmitool", "ssh"):
@@ -122,7 +122,7 @@ TRAPS = {
             *TO_COMMAND_DONE,
             ("[fence_done, promote_done]", "[command_done, promote_done]"),
         ],
-        "is asked for again",
+        "is requested again",
     ),
     "the outcome of one command is taken for that of another": (
         [
@@ -133,18 +133,18 @@ TRAPS = {
             *TO_COMMAND_DONE,
             ("[fence_done, promote_done]", "command_done"),
         ],
-        "asked for while fencing, ends promoting: give it an event of its own",
+        "requested while fencing, ends promoting: use its own event",
     ),
     "every moment has a command of its own": (
         [
             ("class Check(Command):", "class Check(Command):\n    at: float = 0.0"),
             ("Check(server=context.model.primary)", "Check(server='db-1', at=context.now)"),
         ],
-        "a moment later, and so be asked for beside it: it must not hold the time",
+        "a moment later, so both would be sent: a command must not contain the current time",
     ),
     "a failure is tried again at once": (
         [("class Fence(Command):", "class Fence(Command):\n    first_pause = 0.0")],
-        "Fence(server='db-1') failed and is asked for again at once",
+        "Fence(server='db-1') failed and is requested again with no delay",
     ),
 }
 
@@ -160,7 +160,9 @@ def test_an_observation_that_ends_nothing_is_found(run):
     example = run(*seen, only=1)
     answers = {example["Check"]: lambda _: example["Seen"]()}
     world = faulty_world(example["controller"], example["start"], answers=answers)
-    with pytest.raises(Broken, match=r"Seen does not end Check\(.*`ends = Check` in its class"):
+    with pytest.raises(
+        Broken, match=r"Seen does not complete Check\(.*`ends = Check` in its class"
+    ):
         run_state_machine_as_test(world, settings=SEEDED)
 
 

@@ -66,9 +66,9 @@ def test_the_good_chart_loads():
         (GOOD, "", "the chart is not a mapping"),
         ("initial: dark\n", "", "the chart lacks initial"),
         ("name: lamp", "nmae: lamp\nname: lamp", "unknown keys nmae"),
-        ("  dark: No light.", "  dark: 5", "states must map names to what they mean"),
+        ("  dark: No light.", "  dark: 5", "states must map names to descriptions"),
         ("states:\n", "states: [dark]\nmore:\n", "unknown keys more"),
-        ("states:\n", "phases: {dark: x}\nstates:\n", "a key under its old name and its new one"),
+        ("states:\n", "phases: {dark: x}\nstates:\n", "both the old and the new name of a key"),
         ("final: [broken]", "final: 5", "final: expected a name or a list of names"),
         ("invariants: [It never burns.]", "invariants: 5", "invariants: expected a name or a list"),
         ("impossible:\n", "impossible: {a: b}\nmore:\n", "unknown keys more"),
@@ -105,22 +105,22 @@ def test_the_good_chart_loads():
             "dark, why: lamps",
             "(bright, asked) has no transition, and is neither",
         ),
-        ("trigger: [asked]", "trigger: [asked, struck]", "(dark, struck) is given twice"),
+        ("trigger: [asked]", "trigger: [asked, struck]", "(dark, struck) is defined twice"),
         (
             "{trigger: [asked], source: '*'",
             "{trigger: [struck], source: elsewhere",
-            "struck is named for every state already",
+            "struck already has an entry for every state",
         ),
-        ("[pressed, struck]", "[pressed, struck, asked]", "(broken, asked) is given twice"),
+        ("[pressed, struck]", "[pressed, struck, asked]", "(broken, asked) is defined twice"),
         (
             "dest: bright, conditions: has_power,",
             "dest: bright,",
-            "(dark, pressed): a transition behind one without conditions is never reached",
+            "(dark, pressed): a transition after one without conditions is never reached",
         ),
         (
             "dest: dark, why",
             "dest: dark, conditions: worn, why",
-            "(bright, pressed): the last transition has conditions: it must say what happens",
+            "(bright, pressed): the last transition has conditions: add one without conditions",
         ),
         (
             "before: count, why: no power",
@@ -134,7 +134,7 @@ def test_the_good_chart_loads():
         ),
         # shape of the whole
         ("dest: bright, conditions", "conditions", "state bright is never reached"),
-        ("final: [broken]\n", "", "state broken has no way out"),
+        ("final: [broken]\n", "", "state broken is a dead end"),
     ],
 )
 def test_a_bad_chart_is_refused(old, new, said):
@@ -170,7 +170,9 @@ def test_a_mistake_has_its_line(mistake, instead_of, line):
 
 
 def test_a_forgotten_dest_is_called_that():
-    with pytest.raises(BadChart, match=r":8: state bright is never reached: no transition .* dest"):
+    with pytest.raises(
+        BadChart, match=r":8: state bright is never reached: no reachable transition .* dest"
+    ):
         load(GOOD.replace("dest: bright, ", ""))
 
 
@@ -189,11 +191,15 @@ def test_events_are_those_of_the_classes():
         return Controller(made, CONDITIONS, ACTIONS, events=events, commands=[Ask])
 
     assert controller([Pressed, Struck])
-    with pytest.raises(BadChart, match=r"lamp.yaml:13: unknown event struck: it is of no class"):
+    with pytest.raises(
+        BadChart, match=r"lamp.yaml:13: unknown event struck: the controller has no class"
+    ):
         controller([Pressed])
     with pytest.raises(BadChart, match=r"lamp.yaml:12: unknown event prseed"):
         controller([Pressed, Struck], GOOD.replace("pressed", "prseed"))
-    with pytest.raises(BadChart, match=r"lamp.yaml:11: events lacks seen, which is posted as Seen"):
+    with pytest.raises(
+        BadChart, match=r"lamp.yaml:11: events is missing seen, which is posted as Seen"
+    ):
         controller([Pressed, Struck, type("Seen", (Event,), {})])
 
 
@@ -216,13 +222,13 @@ def test_the_chart_may_name_what_others_are_made_from():
 
     kinds = {k.__name__: k for k in (Pressed, PressedTwice, Strike, StrikeHard, S3Asked)}
     text = GOOD.replace("struck", "strike_done").replace("asked", "s3asked")
-    with pytest.raises(BadChart, match="events lacks pressed_twice"):
+    with pytest.raises(BadChart, match="events is missing pressed_twice"):
         controller(text)
     two = text.replace("trigger: pressed,", "trigger: [pressed, pressed_twice],")
     two = two.replace("[pressed, s", "[pressed, pressed_twice, s")
     two = two.replace("  strike_done:", "  pressed_twice: Again.\n  strike_done:")
     assert set(controller(two).commands) == {Strike, StrikeHard}
-    with pytest.raises(BadChart, match="unknown event s3_asked: that of the class is s3asked"):
+    with pytest.raises(BadChart, match="unknown event s3_asked: did you mean s3asked"):
         controller(two.replace("s3asked", "s3_asked"))
 
 
@@ -262,7 +268,7 @@ def test_a_final_state_has_no_way_out():
     """A state that the chart calls final cannot be left."""
     row = "  - {trigger: pressed, source: broken, dest: dark, why: repaired}\nautomatic:"
     text = GOOD.replace("automatic:", row).replace("[pressed, struck]", "[struck]")
-    with pytest.raises(BadChart, match="state broken is final and has a way out"):
+    with pytest.raises(BadChart, match="state broken is final but has an outgoing transition"):
         load(text)
 
 

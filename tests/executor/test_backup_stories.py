@@ -107,7 +107,7 @@ def test_a_hold_ends_it() -> None:
     tell(world)
     assert (last(world).sending, last(world).reason) == (
         Sending.FAILED,
-        "etcd does not serve here",
+        "this member is not serving",
     )
 
 

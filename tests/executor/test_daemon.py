@@ -214,7 +214,7 @@ def test_a_stopped_etcd_is_killed_after_the_grace_period(daemon: Daemon) -> None
     os.kill(pid, signal.SIGSTOP)
     daemon.agent.kill(TASK, grace_seconds=0.5)
     killed = daemon.agent.next_update(state="TASK_KILLED")
-    assert "ended by signal 9" in killed["message"]
+    assert "killed by signal 9" in killed["message"]
     assert gone(pid)
     assert daemon.exit_status() == 0
 

@@ -82,7 +82,7 @@ def test_fails_the_task_if_etcd_never_wrote_data(disk_full: bool) -> None:
     world.end(world.of(StartEtcd)[0])
     crash_loop(world, RESTARTS_MAX + 1, data_kept=False, disk_full=disk_full)
     assert last(world)[0] == "TASK_FAILED"
-    assert f"({BAD_OPTION}); given up after 5 restarts" in last(world)[1]
+    assert f"({BAD_OPTION}); gave up after 5 restarts" in last(world)[1]
 
 
 def test_keeps_data_that_was_taken_over_although_etcd_cannot_be_started() -> None:

@@ -87,5 +87,5 @@ def test_an_orderly_end_has_no_reason() -> None:
     """Errors of long ago are in every log."""
     log = json.dumps({"level": "error", "msg": "failed to reach a peer", "error": "refused"})
     assert how_it_ended(0, log) == "exited with status 0"
-    assert how_it_ended(-15, log) == "was ended by signal 15"
+    assert how_it_ended(-15, log) == "was killed by signal 15"
     assert how_it_ended(1, "") == "exited with status 1"

@@ -84,7 +84,7 @@ def test_an_agent_that_has_forgotten_the_executor(tmp_path: Path) -> None:
         real.agents[0].start()
         until(lambda: not in_use(folder), "the executor has exited")
         log = (folder / "executor.log").read_text()
-        assert re.search("the agent is gone for good .* answered 400", log), log
+        assert re.search("the agent is permanently lost .* answered 400", log), log
 
 
 @pytest.mark.long

@@ -570,9 +570,9 @@ def test_no_seed_but_from_the_chosen_snapshot_is_let_out() -> None:
     world.order(seed(world))
     (restore,) = world.of(RestoreSeed)
     check(world.model, Step(model=world.model, commands=(restore,)))
-    with pytest.raises(InvariantBroken, match="another snapshot"):
+    with pytest.raises(InvariantBroken, match="other than the chosen one"):
         check(world.model, Step(model=world.model, commands=(evolve(restore, sha256="ff"),)))
-    with pytest.raises(InvariantBroken, match="record of it"):
+    with pytest.raises(InvariantBroken, match="before it is recorded"):
         check(world.model, Step(model=world.model, commands=(evolve(restore, generation=9),)))
 
 

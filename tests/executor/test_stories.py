@@ -147,7 +147,7 @@ def test_an_older_epoch_is_refused() -> None:
     world.feed(launched())
     world.settle()
     assert last(world)[0] == "TASK_FAILED"
-    assert "epoch is 3, and 4 was seen here" in last(world)[1]
+    assert "epoch is 3, but the newest is 4" in last(world)[1]
 
 
 def test_a_second_task_fails_and_the_first_goes_on() -> None:
@@ -328,7 +328,7 @@ def test_a_member_without_leader_is_called_unhealthy_after_a_while() -> None:
         world.pass_time(1.0)
         world.settle()
     assert world.told[-1] == ("TASK_RUNNING", False)
-    assert last(world)[1] == "etcd knows no leader"
+    assert last(world)[1] == "etcd has no leader"
     world.health = health()
     world.pass_time(3.0)
     world.settle()
@@ -347,7 +347,7 @@ def test_an_etcd_that_is_started_again_is_said_to_load_until_it_answers() -> Non
     world.settle()
     world.pass_time(PROBE_INTERVAL)
     world.settle()
-    assert last(world) == ("TASK_RUNNING", "etcd knows no leader")
+    assert last(world) == ("TASK_RUNNING", "etcd has no leader")
     assert LOADING not in json.loads(list(world.at_agent.values())[-1].data)
 
 
@@ -367,7 +367,7 @@ def test_kill_ends_etcd_gently_then_by_force() -> None:
     assert [command.signal for command in world.of(SignalEtcd)] == [signal.SIGKILL]
     assert ("TASK_KILLED", None) not in world.told
     world.settle()
-    assert last(world) == ("TASK_KILLED", "killed; etcd was ended by signal 9")
+    assert last(world) == ("TASK_KILLED", "killed; etcd was killed by signal 9")
     assert world.exit is not None
     assert world.exit.status == 0
 
@@ -612,7 +612,7 @@ def test_an_agent_that_refuses_after_the_recovery_timeout_is_quoted_in_the_log()
     world.pass_time(SETTINGS.backoff_max)
     world.fail(world.of(Subscribe)[0], "the agent answered 400", rejected=True)
     assert world.model.phase == "stopping"
-    assert world.model.remark == "stopping: the agent is gone for good (the agent answered 400)"
+    assert world.model.remark == "stopping: the agent is permanently lost (the agent answered 400)"
 
 
 def test_without_checkpoint_the_agent_is_not_waited_for() -> None:

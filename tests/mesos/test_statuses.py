@@ -51,7 +51,7 @@ def test_who_was_killed_for_its_memory_is_told_what_helps() -> None:
     )
     assert status.summary == (
         "etcd-1-1 TASK_FAILED: Memory limit exceeded: Requested: 2080MB Maximum Used: 2080MB "
-        "(-sandbox-mem-limit gives members more memory)"
+        "(raise -sandbox-mem-limit for more memory)"
     )
 
 

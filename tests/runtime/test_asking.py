@@ -187,7 +187,7 @@ def test_after_a_restart_it_is_asked_for_again():
 def test_an_outcome_that_nobody_waits_for_is_an_error():
     """It was emitted and not asked for, or its adapter has told its end twice."""
     lamps = controller(lambda context: context.emit(Switch(lamp=1)), extra="")
-    with pytest.raises(IllegalEvent, match=r"Switch\(lamp=1\) is not under way: `ask` for"):
+    with pytest.raises(IllegalEvent, match=r"Switch\(lamp=1\) is not in progress: use `ask`"):
         lamps.step(Room(), CommandDone(command=Switch(lamp=1)), 0.0)
 
 
@@ -211,7 +211,9 @@ def test_an_action_that_forgot_its_return_is_named():
     def forgetful(_context):
         """It has done something, and says nothing."""
 
-    with pytest.raises(TypeError, match="forgetful returned None: an action returns the context"):
+    with pytest.raises(
+        TypeError, match="forgetful returned None: an action must return the context"
+    ):
         controller(forgetful).step(Room(), TimerFired(), 0.0)
 
 
@@ -222,16 +224,18 @@ def test_a_model_that_lacks_its_decorator_is_told_so():
         guests: int = 0
 
     lamps = controller(lambda context: context.update(guests=1))
-    with pytest.raises(TypeError, match="Hall has no guests to be changed: write `@frozen"):
+    with pytest.raises(
+        TypeError, match="Hall has no field guests that can be updated: decorate it with `@frozen"
+    ):
         lamps.step(Hall(), TimerFired(), 0.0)
-    with pytest.raises(TypeError, match=r"Room has no guests$"):
+    with pytest.raises(TypeError, match=r"Room has no field guests$"):
         lamps.step(Room(), TimerFired(), 0.0)
 
 
 def test_a_class_is_no_command_and_no_event():
     with pytest.raises(TypeError, match=r"write Look\(\)"):
         controller(lambda context: context.emit(Look)).step(Room(), TimerFired(), 0.0)
-    with pytest.raises(TypeError, match=r"an event is wanted, not its class: write TimerFired\(\)"):
+    with pytest.raises(TypeError, match=r"expected an event, not its class: write TimerFired\(\)"):
         controller(both).step(Room(), TimerFired, 0.0)
 
 
@@ -271,11 +275,11 @@ def test_an_outcome_that_cannot_be_taken_in_is_none():
 @pytest.mark.parametrize(
     ("want", "outcome", "said"),
     [
-        (lambda c: c.emit(Look()), FAILED, "while dark, Look failed (no) and is asked for again"),
-        (lambda c: c.emit(Look()), CommandDone(command=Look()), "Look was carried out and is ask"),
-        (lambda c: c.ask(Look()), CommandDone(command=Look()), "Look was carried out and is asked"),
-        (lambda c: c.wake_by(c.now), None, "the timer is asked for at a moment that has passed"),
-        (lambda c: c.emit(Switch(lamp=1)), None, "no port that is attached carries out Switch"),
+        (lambda c: c.emit(Look()), FAILED, "while dark, Look failed (no) and is requested again"),
+        (lambda c: c.emit(Look()), CommandDone(command=Look()), "Look succeeded and is requested"),
+        (lambda c: c.ask(Look()), CommandDone(command=Look()), "Look succeeded and is requested"),
+        (lambda c: c.wake_by(c.now), None, "the timer is set to a time in the past"),
+        (lambda c: c.emit(Switch(lamp=1)), None, "no attached port handles Switch"),
     ],
 )
 def test_what_goes_on_for_ever_is_said_once(want, outcome, said, caplog):

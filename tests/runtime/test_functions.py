@@ -69,7 +69,7 @@ WORK = {
         (
             "forgotten",
             CommandUnknown,
-            "error in the program: TypeError(\"Call ended in 'db-1', which is no event\")",
+            "error in the program: TypeError(\"Call returned 'db-1', which is not an event\")",
         ),
         ("main", CommandUnknown, "error in the program: SystemExit(1)"),
     ],

@@ -129,7 +129,7 @@ def test_one_process_has_the_file(tmp_path):
 def test_a_damaged_file_is_not_taken_for_none(text, tmp_path):
     (tmp_path / "bell").write_text(text)
     opened = store(tmp_path / "bell")
-    with pytest.raises(RecordUnreadable, match="bell is no record of this program"):
+    with pytest.raises(RecordUnreadable, match="bell is not a valid record for this program"):
         opened.load()
     opened.close()
 
@@ -209,15 +209,17 @@ def test_a_command_that_no_file_can_hold_is_carried_out_all_the_same(tmp_path):
 )
 def test_what_no_file_can_hold_is_told_at_the_start(kind, tmp_path):
     """Not when the first value comes, after which nothing could be saved any more."""
-    with pytest.raises(TypeError, match=r"Book.value can't be on record: no file has .*; use text"):
+    with pytest.raises(
+        TypeError, match=r"Book.value cannot be saved: unsupported type .*; use strings"
+    ):
         book_of(kind, tmp_path / "book")
 
 
 @pytest.mark.parametrize(
     ("names", "said"),
     [
-        ({"Ann"}, "could not be read again"),
-        (["Ann"], "could not be read again: names"),
+        ({"Ann"}, "would not load correctly"),
+        (["Ann"], "would not load correctly: names"),
         (1, "names"),
     ],
 )
@@ -239,5 +241,7 @@ def test_a_slip_in_on_record_is_told():
         phase: str = "quiet"
         people: int = 0
 
-    with pytest.raises(TypeError, match="on_record of Slip names 'p', which is none of its fields"):
+    with pytest.raises(
+        TypeError, match="on_record of Slip names 'p', which is not one of its fields"
+    ):
         _ = Slip().record

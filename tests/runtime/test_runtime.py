@@ -208,7 +208,7 @@ def test_a_record_that_cannot_be_saved_for_long_is_told_once(
     assert [text for text in said if text.startswith("the record")] == [
         "the record was not saved: full",
         "the record was not saved: away",
-        "the record is saved again",
+        "the record can be saved again",
     ]
 
 
@@ -506,7 +506,7 @@ def test_ports_are_closed_when_the_loop_breaks() -> None:
 
 def test_two_ports_for_one_command_are_refused() -> None:
     """Each kind of command belongs to exactly one port."""
-    with pytest.raises(ValueError, match="two ports carry out Shout"):
+    with pytest.raises(ValueError, match="two ports handle Shout"):
         runtime(following({}, ""), Shelf([]), Ear([]), Ear([], (Whisper, Shout)))
 
 
@@ -521,7 +521,9 @@ def test_a_command_nobody_carries_out_fails() -> None:
         )
 
     runtime(core, Shelf([]), Ear([])).run(START)
-    assert heard[1] == CommandFailed(command=Whisper(word="x"), reason="no port carries this out")
+    assert heard[1] == CommandFailed(
+        command=Whisper(word="x"), reason="no port handles this command"
+    )
 
 
 def test_who_watches_sees_every_step() -> None:

@@ -116,4 +116,4 @@ def test_closing_ends_what_waits_and_what_comes(port):
 def test_what_waits_too_long_is_not_begun(port):
     port.patience = -1.0
     port.submit(Change(do=raising(AssertionError)))
-    assert "behind others" in port.next().reason
+    assert "in the queue" in port.next().reason
