@@ -321,7 +321,7 @@ class CoreHost(Generic[M, R]):
     def _erase(self, command: DeleteRecord | PutRecordAside) -> None:
         store = self._store
         if not isinstance(store, ErasableStore):
-            self.post(CommandFailed(command=command, reason="this record cannot be taken away"))
+            self.post(CommandFailed(command=command, reason="this store cannot remove records"))
             return
         self._blocked = True
         erase = store.delete if isinstance(command, DeleteRecord) else store.put_aside

@@ -217,6 +217,8 @@ class Invariant(enum.Enum):
         size within a bounded number of steps.""",
     )
     WHY = ("L3", "The scheduler can always say in one sentence what it is waiting for.")
+    HEADLINE = """What the first line of the status says about writes agrees with what clients
+        experience, within the delay of the probes."""
 
     def __init__(self, *parts: str) -> None:
         *label, quote = parts

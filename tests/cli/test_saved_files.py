@@ -137,9 +137,9 @@ def test_files_that_hold_something_else(tmp_path) -> None:
     certificate = x509.load_pem_x509_certificate(MADE.certificate)
     encoding, form = serialization.Encoding.PEM, serialization.PrivateFormat
     for saved, said in (
-        (ssl.PEM_cert_to_DER_cert(MADE.certificate.decode()), "but binary data"),
+        (ssl.PEM_cert_to_DER_cert(MADE.certificate.decode()), "only binary data"),
         (pkcs12.serialize_key_and_certificates(b"x", key, certificate, None, password), "binary"),
-        (public_pem(key), "no PEM certificate, but: public key"),
+        (public_pem(key), r"no PEM certificate \(found: public key\)"),
         (MADE.certificate.replace(b"MII", b"M*I", 1), "is damaged"),
         (MADE.certificate.replace(b"MII", b"MIIM", 1)[:-1], "is damaged"),
     ):

@@ -248,13 +248,13 @@ def test_an_address_that_agents_cannot_reach(
         ("-zk-framework-persist=/p", "-zk-framework-persist=/p: must be zk://host:port/path, or"),
         (
             "-reseed-timeout=soon",
-            "-reseed-timeout: 'soon' is not a time: give seconds, or a unit as",
+            "-reseed-timeout: 'soon' is not a time: use a number of seconds, or add a unit as",
         ),
         ("-reseed-timeout=5M", "'5M' is not a time"),
         ("-reseed-timeout=3ms", "-reseed-timeout must be at least 5 s, and is 0.003 s"),
         (
             "-sandbox-mem-limit=much",
-            "-sandbox-mem-limit: 'much' is not a size: give MiB, or a unit",
+            "-sandbox-mem-limit: 'much' is not a size: use a number of MiB, or add a unit",
         ),
         ("-zk-session-timeout-seconds=0.5", "-zk-session-timeout-seconds must be at least 1"),
         ("-zk-authentication-file=/nowhere", "-zk-authentication-file=/nowhere: No such file"),

@@ -17,8 +17,8 @@ from etcdmesos.errors import BadUsage
         ("-operation=reseed", "-operation requires -sweep"),
         ("-sweep -operation=x", "-operation: must be one of bootstrap"),
         ("-sweep -cluster-size=5", "-cluster-size cannot be used with -sweep"),
-        ("-case=reseed", "is no case"),
-        ("-planted-bug=x", "there is no 'x'"),
+        ("-case=reseed", "is not a valid case"),
+        ("-planted-bug=x", "unknown bug 'x'"),
     ],
 )
 def test_what_would_never_end_is_refused(flag: str, says: str) -> None:

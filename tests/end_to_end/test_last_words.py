@@ -38,11 +38,11 @@ def test_what_an_executor_wrote_last_says_why_no_member_starts(tmp_path):
         try:
             following.wait_for("etcd     {")
             os.kill(executor_process(tmp_path, name), signal.SIGKILL)
-            following.wait_for_part(f"task {name}-2 is to run member {name}")
+            following.wait_for_part(f"task {name}-2 will run member {name}")
         finally:
             following.end(signal.SIGTERM)
         healthy(scheduler)
-        assert f"task {name}-1 is to run member {name}" in logs(scheduler, name, "-before")
+        assert f"task {name}-1 will run member {name}" in logs(scheduler, name, "-before")
 
 
 def test_an_executor_that_its_agent_does_not_understand(tmp_path):

@@ -144,7 +144,7 @@ def test_a_lost_cluster_is_restored(tmp_path: Path) -> None:
         ) as here,
     ):
         name = here.backed_up()
-        assert "only a lost cluster is restored" in here.ctl("restore", status=1)
+        assert "to restore a cluster that is not lost" in here.ctl("restore", status=1)
         before = here.scheduler.stats()
         here.lose()
         thought = here.ctl("restore", "-dry-run=true")

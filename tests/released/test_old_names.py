@@ -23,7 +23,7 @@ def old(module, name):
 )
 def test_every_renamed_name(module, name):
     home, _, new = released_names.NAMES[module][name].rpartition(":")
-    with pytest.warns(DeprecationWarning, match=f"{module}.{name} is .*{new} now"):
+    with pytest.warns(DeprecationWarning, match=f"{module}.{name} was renamed to .*{new}"):
         found = old(module, name)
     assert found is old(home or module, new)
 
@@ -35,7 +35,7 @@ def test_every_value_that_nothing_has(place, name):
     """Programs compare with it."""
     module, _, kind = place.partition(":")
     values = old(module, kind)
-    with pytest.warns(DeprecationWarning, match=f"nothing is {place}.{name}"):
+    with pytest.warns(DeprecationWarning, match=f"{place}.{name} is no longer used"):
         unused = getattr(values, name)
     assert unused not in tuple(values)
     assert unused.value == released_names.UNUSED[place][name]
@@ -51,7 +51,7 @@ for module in released_names.MODULES:
         warnings.simplefilter("always")
         old = importlib.import_module(module)
     new = old_names.present(module)
-    assert f"{module} is {new} now" in [str(warning.message) for warning in caught], module
+    assert f"{module} was renamed to {new}" in [str(warning.message) for warning in caught], module
     assert old is importlib.import_module(new), module
 """
     subprocess.run([sys.executable, "-c", script], timeout=60, check=True)
@@ -75,7 +75,7 @@ def call(floor=1):
     old_names.add_old_arguments(module)
     with pytest.warns(DeprecationWarning, match="argument level"):
         lift = module.Lift(level=3)
-    with pytest.warns(DeprecationWarning, match="level is floor now"):
+    with pytest.warns(DeprecationWarning, match="level was renamed to floor"):
         assert lift.level == 3
     with pytest.warns(DeprecationWarning, match="argument to"):
         assert module.call(to=4) == 4

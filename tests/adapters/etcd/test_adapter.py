@@ -320,7 +320,7 @@ def test_more_probes_than_threads_all_end_within_twice_the_time_out() -> None:
         probes.adapter.close()
     assert set(reasons) == {
         "no answer within 0.4 s",
-        "waited 0.4 s behind others",
+        "timed out after 0.4 s in the queue",
     }
 
 

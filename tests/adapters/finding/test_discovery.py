@@ -149,7 +149,7 @@ def test_a_mesos_and_a_zookeeper_with_tls(
         assert found.cluster_id == id_of(etcd)
         with pytest.raises(discovery.NotFound, match=r"certificate.*give mesos_ca_file"):
             discovery.discover(f"https://{mesos.address}", "c", wait_seconds=0)
-    with pytest.raises(BadUsage, match="give the authority's certificate, too"):
+    with pytest.raises(BadUsage, match="the CA certificate is also required"):
         discovery.Discovery("127.0.0.1:1", mesos_cert_file="own.crt")
 
 

@@ -177,7 +177,7 @@ def test_masters_of_another_process_are_not_joined(tmp_path: Path) -> None:
     there = {"agents": 1, "master_port": 0, "agent_port": 0, "zk": url}
     with running(tmp_path / "one", **there) as mesos:
         with (
-            pytest.raises(OSError, match="a path of their own"),
+            pytest.raises(OSError, match="use a different path"),
             running(tmp_path / "two", **there),
         ):
             pass

@@ -128,7 +128,7 @@ def test_only_public_keys_are_signed(folder) -> None:
 @pytest.mark.parametrize("name", ["", " ", "a/b", "../x", "a\nb", "x" * 65])
 def test_a_name_that_cannot_be_one_is_refused(name) -> None:
     """It is a file's name, too."""
-    with pytest.raises(BadUsage, match=re.escape("cannot be in a certificate")):
+    with pytest.raises(BadUsage, match=re.escape("is not a valid certificate name")):
         of_application(name, NOW, 1.0)
 
 

@@ -27,7 +27,7 @@ def explained(capsys, word):
         ),
         ("task_updated", "task_updated (event): "),
         ("member_dead", "member_dead (reason): MEMBER is dead (STATE: SAID)"),
-        ("voter", "voter (state of a member): It is a voter of the cluster."),
+        ("voter", "voter (state of a member): The member is a voter in the cluster."),
         ("epoch", "epoch (in the status): How often a scheduler has taken the cluster over"),
     ],
 )

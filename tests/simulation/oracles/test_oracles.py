@@ -7,6 +7,7 @@ from attrs import evolve, frozen
 
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.availability import Availability, State
 from etcdmesos.cluster.state.record import Change, ChangeKind, Leftover
 from etcdmesos.cluster.state.record import Step as MemberStep
 from etcdmesos.cluster.state.settings import Settings
@@ -388,6 +389,14 @@ CASES |= {
     name: Case(keeps=keeps, breaks=breaks, says=says)
     for name, (keeps, breaks, says) in _MORE.items()
 }
+CAN_WRITE = f.HeadlineRead(
+    said=Availability(state=State.AT_RISK, commits=True), writable=True, lasted=17.0, can_probe=True
+)
+CASES["the_headline_is_true"] = Case(
+    keeps=(CAN_WRITE, evolve(CAN_WRITE, writable=False, lasted=16.0)),
+    breaks=(evolve(CAN_WRITE, writable=False),),
+    says="says at_risk, and clients have been unable to write for 17 s",
+)
 CASES["backups_are_not_endless"] = Case(
     keeps=change_logs.backups(0.0, 10.0, 20.0, 1900.0),
     breaks=change_logs.backups(10.0, 20.0, 30.0, 40.0),
