@@ -12,7 +12,8 @@ from etcdmesos.cluster.state.commands import ProbeMember, Teardown
 from etcdmesos.cluster.state.model import KillAsked, MemberView, Model
 from etcdmesos.cluster.state.record import Change, ChangeKind, Record, Step
 from etcdmesos.cluster.status.entry import HistoryKind
-from etcdmesos.cluster.status.history import history_of, turned
+from etcdmesos.cluster.status.history import history_of
+from etcdmesos.cluster.status.verdict import verdict, verdict_news
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.step import Step as Taken
 from tests.cluster import make
@@ -80,7 +81,7 @@ def test_a_failed_probe_is_no_happening_and_another_failure_is() -> None:
     probe = ProbeMember(member="etcd-1", client_url="http://10.0.0.1:31001")
     assert told(e.CommandFailed(command=probe, reason="refused")) == []
     unknown = told(e.CommandUnknown(command=Teardown(), reason="no answer"))
-    assert unknown == [(HistoryKind.FAILURE, "Teardown may have been carried out: no answer", True)]
+    assert unknown == [(HistoryKind.FAILURE, "Teardown has an unknown result: no answer", True)]
 
 
 def test_members_and_changes_are_told_as_the_record_has_them() -> None:
@@ -91,9 +92,9 @@ def test_members_and_changes_are_told_as_the_record_has_them() -> None:
     over = evolve(removing, change=None)
     assert told_of_records(before, removing) == [
         "etcd-1 is being removed",
-        "remove etcd-1: begun",
+        "removing etcd-1 from the cluster",
     ]
-    assert told_of_records(removing, over) == ["remove etcd-1: over"]
+    assert told_of_records(removing, over) == ["removed etcd-1 from the cluster"]
     assert told_of_records(over, over) == []
 
 
@@ -105,16 +106,15 @@ def test_a_change_of_phase_says_why() -> None:
     assert only.text.startswith("recovering -> lost: ")
 
 
-def test_an_outage_is_told_though_the_phase_stays() -> None:
-    """Once, and its end: the timeline is drawn of that."""
+def test_an_outage_is_reported_once_though_the_phase_stays() -> None:
     stage = Stage()
-    stage.play("given healthy\nfailed etcd-1\netcd etcd-2 leader=none progress=lost\ntick 20")
-    assert stage.model is not None
-    lost = turned(stage.model, stage.now, said=True)
-    assert lost is not None
-    assert (lost.about, lost.warning) == ({"phase": stage.model.phase, "serving": False}, True)
-    assert turned(stage.model, stage.now, said=False) is None
-    assert turned(evolve(stage.model, phase="reseeding"), stage.now, said=True) is None
+    stage.play("given healthy\netcd etcd-1 etcd-2\ntick 10")
+    before = stage.model
+    stage.play("etcd etcd-2 leader=none progress=lost\ntick 20")
+    assert stage.model.phase == before.phase
+    (lost,) = verdict_news(before, stage.model, stage.now)
+    assert (lost.about["state"], lost.about["serving"], lost.warning) == ("down", False, True)
+    assert list(verdict_news(stage.model, stage.model, stage.now)) == []
 
 
 @pytest.mark.parametrize(
@@ -126,17 +126,17 @@ def test_answers_from_before_and_after_a_handover_are_no_outage(
     size: int, first: tuple[str, ...]
 ) -> None:
     """Half of the members have named the new leader, and the others' answers are on their way.
-    Once a write fails, too, it is one."""
+    Once writes fail, too, it is one."""
     stage = Stage()
     stage.play(f"given healthy size={size}")
     for name in first:
         stage.play(f"probed {name} leader=etcd-2 term=9")
     assert stage.model is not None
     assert not assess(stage.model, stage.now).serving
-    assert turned(stage.model, stage.now, said=True) is None
+    assert verdict(stage.model, stage.now)["state"] == "healthy"
     assert "not_serving" not in stage.lines[-1]
-    failing = evolve(stage.model, progress=evolve(stage.model.progress, failing_since=stage.now))
-    assert turned(failing, stage.now, said=True) is not None
+    stage.play(f"etcd {' '.join(f'etcd-{n + 1}' for n in range(size))} progress=lost\ntick 15")
+    assert verdict(stage.model, stage.now)["state"] == "down"
 
 
 def test_another_leader_is_told_once() -> None:
@@ -151,9 +151,9 @@ def test_another_leader_is_told_once() -> None:
         return after, [one.text for one in told]
 
     model, told = said(model, "etcd-1", "etcd-1", 2)
-    assert told == ["etcd-1 leads since term 2"]
+    assert told == ["etcd-1 is the leader in term 2"]
     model, told = said(model, "etcd-2", "etcd-2", 3)
-    assert told == ["etcd-2 leads since term 3 (was etcd-1)"]
+    assert told == ["etcd-2 is the leader in term 3 (was etcd-1)"]
     assert said(model, "etcd-1", "etcd-1", 2)[1] == []
     assert said(model, "etcd-1", "etcd-2", 3)[1] == []
 
@@ -167,7 +167,7 @@ def test_a_reseed_is_told_stage_by_stage_and_with_what_may_be_missing() -> None:
     )
     assert told_of_records(record, lost) == ["quorum is lost"]
     begun = evolve(lost, reseed=measuring)
-    assert told_of_records(lost, begun) == ["generation 2: measuring, as the dead leave none"]
+    assert told_of_records(lost, begun) == ["generation 2: measuring, because the dead leave none"]
     seeding = evolve(
         measuring, stage=ReseedStage.SEEDING, seed="etcd-1", failures={"etcd-2": "is deaf"}
     )
@@ -190,8 +190,8 @@ def test_a_reseed_is_told_stage_by_stage_and_with_what_may_be_missing() -> None:
     ]
     (history,) = told_of_records(later, evolve(record, reseeds=(one,)))
     assert history == (
-        "1970-01-01T00:00:03Z: reseeded from etcd-1, as the dead leave none; acknowledged writes "
-        "after revision 70 may be missing; the highest revision ever seen was 71; a second cluster "
-        "may have served until its members were killed"
+        "1970-01-01T00:00:03Z: reseeded from etcd-1 because the dead leave none.  The highest "
+        "revision seen was 71.  Writes after revision 70 may be missing.  A second cluster may "
+        "have served until its members were stopped."
     )
     assert told_of_records(begun, begun) == []

@@ -33,31 +33,31 @@ def at_hand(name):
 
 
 HEALING = [
-    "adding a member: find an agent",
-    "adding a member: add etcd-4 as a learner",
-    "adding a member: start it",
-    "adding a member: let it catch up",
-    "adding a member: make it a voter",
+    "replacing a member: find an agent",
+    "replacing a member: add etcd-4 as a learner",
+    "replacing a member: start it",
+    "replacing a member: wait for it to catch up",
+    "replacing a member: promote it to voter",
 ]
 STARTING = [
-    "starting a new cluster: find agents for 3",
-    "starting a new cluster: launch them all",
+    "starting a new cluster: find agents for 3 members",
+    "starting a new cluster: launch the members",
     "starting a new cluster: wait until they agree on a leader",
 ]
 RESEEDING = [
-    "reseeding: find out what each survivor has",
-    "reseeding: stop them, and keep their data",
+    "reseeding: compare the survivors' data",
+    "reseeding: stop the survivors",
     "reseeding: start a new cluster from etcd-5",
-    "adding a member: find an agent",
-    "adding a member: add etcd-6 as a learner",
+    "replacing a member: find an agent",
+    "replacing a member: add etcd-6 as a learner",
 ]
 RESTORING = [
     "restoring a backup: check the backup",
     "restoring a backup: find an agent",
     "restoring a backup: fetch the backup there",
     "restoring a backup: start a new cluster from it",
-    "adding a member: find an agent",
-    "adding a member: add etcd-5 as a learner",
+    "replacing a member: find an agent",
+    "replacing a member: add etcd-5 as a learner",
 ]
 
 
@@ -70,8 +70,8 @@ RESTORING = [
         ("restore_lost", ["", *RESTORING]),
         ("defrag", [*(f"freeing space in etcd: defragment etcd-{n}" for n in (2, 3, 1)), ""]),
         ("foreign_member", [""]),
-        ("rollout", [*(f"updating members: update etcd-{n}" for n in (2, 3)), ""]),
-        ("restart_leader", ["updating members: update etcd-1", ""]),
+        ("rollout", [*(f"rollout: update etcd-{n}" for n in (2, 3)), ""]),
+        ("restart_leader", ["restarting etcd-1: stop it", ""]),
     ],
 )
 def test_steps_are_told_in_their_turn(script, steps):
@@ -83,3 +83,27 @@ def test_a_rollout_counts_the_members_that_are_done():
     """Not step 1 of 3, then 1 of 2."""
     counted = [(told.at, len(told.steps)) for told in progress_in("rollout") if told is not None]
     assert [step for step, _ in groupby(counted)] == [(0, 3), (1, 3)]
+
+
+@pytest.mark.parametrize("script", ["heal_one_of_three", "rollout", "restart_leader"])
+def test_the_number_of_steps_stays_the_same(script):
+    assert len({len(one.steps) for one in progress_in(script) if one is not None}) == 1
+
+
+def test_a_paused_rollout_keeps_its_steps():
+    stage = Stage()
+    stage.play("given healthy\nstart cpus=0.5\nrecord stored\nsubscribed fw-1\nstate")
+    stage.play("running etcd-1 etcd-2 etcd-3 reconciled sandbox=/s\ntick 3\nrollout start\ntick 11")
+    stage.play("rollout pause")
+    assert str(progress_of(stage.model, stage.now)) == "rollout, step 1 of 3: update etcd-2"
+
+
+def test_a_move_out_names_the_member_that_leaves_and_the_one_that_joins():
+    stage = Stage()
+    said = stage.play("given healthy\nmove-out x=http://x:2380\noutcome done add x\ntick 10")
+    assert "etcd-3, etcd-2, etcd-1" in said
+    announced = progress_of(stage.model, stage.now)
+    stage.play("started-outside x\netcd etcd-1 etcd-2 etcd-3 x\ntick 11")
+    stage.play("outcome done promote x\ntick 3")
+    assert announced.what == f"replacing {stage.model.record.change.member}"
+    assert progress_of(stage.model, stage.now).steps == announced.steps

@@ -134,7 +134,7 @@ def test_a_member_that_leaves_as_ordered_is_not_missed() -> None:
         "removing etcd-5; 4 of 5 members are serving; only 3 members are wanted"
     )
     assert stats["findings"] == []
-    assert stats["under_way"]["what"] == "making the cluster smaller"
+    assert stats["under_way"]["what"] == "shrinking the cluster"
     stage.play("finished etcd-5\noutcome done remove\netcd etcd-1 etcd-2\ntick 10")
     assert "etcd-4" in str(report.stats(stage.model, stage.now)["findings"])
 

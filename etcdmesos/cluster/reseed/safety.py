@@ -175,7 +175,7 @@ def watch(context: Context) -> Context:
         known = QuorumWatch(since=now, seen_at=now)
     record = model.record
     if not record.quorum_lost_at:
-        lost_at = model.unix_time(writes_stopped_at(model, now)) or model.unix_time(now)
+        lost_at = model.unix_time(writes_stopped_at(model, now)) or 1.0  # 0 would mean not lost
         context = context.update_record(
             quorum_lost_at=lost_at, quorum_losses=record.quorum_losses + 1
         )

@@ -45,10 +45,18 @@ _IN_THE_VERDICT = (
 )
 _IN_THE_FORECAST = (
     Code.ADDING_MEMBER_SOON,
+    Code.MEMBER_TO_RESTART,
     Code.MESOS_TO_REPORT,
     Code.RESEED_TIMEOUT,
     Code.ROLLING,
 )
+_STEPS = (
+    Code.ADDING_LEARNER,
+    Code.PROMOTING_LEARNER,
+    Code.REMOVING_MEMBER,
+    Code.WAITING_FOR_LEARNER,
+)
+"""These repeat the step in progress, unless they quote an error."""
 _MOST_WAITS = 20
 """In a row before a reseed: a few timeouts, and one for each member."""
 
@@ -67,7 +75,9 @@ def forecast_stats(model: Model, now: float) -> dict[str, Any] | None:
     if found is None:
         return None
     waits = (one for one in _waits(model, now) if one.code not in _IN_THE_FORECAST)
-    details = (sentence([reason]) for reason in waits)
+    details = (
+        sentence([reason]) for reason in waits if reason.code not in _STEPS or reason.about["said"]
+    )
     return {
         "text": found.text,
         "at": "" if found.at is None else iso(model.unix_time(found.at)),

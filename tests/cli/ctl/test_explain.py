@@ -46,14 +46,15 @@ def test_a_word_may_mean_two_things(capsys):
 
 
 def test_a_misspelt_word_is_guessed():
-    with pytest.raises(BadUsage, match=r"'nospaec' is no word of .*: is nospace .*meant\?"):
+    with pytest.raises(BadUsage, match=r"'nospaec' is not a term of .*: did you mean nospace .*\?"):
         ctl.run(["explain", "nospaec"], {})
 
 
 def test_without_a_word_the_present_is_explained(capsys):
     """The phase, and each thing that is waited for."""
     lines = said(capsys, ONE_DEAD, "explain").splitlines()
-    assert lines[0].startswith("reconfiguring (phase): ")
+    assert lines[0].startswith("c: at risk since ")
+    assert lines[3].startswith("reconfiguring (phase): ")
     at = lines.index("member_dead (reason): etcd-2 is dead (TASK_FAILED: gone)")
     assert lines[at + 1].startswith("  what to do: As long as the others are a quorum")
 

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from attrs import evolve
 
 from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.operations import Operator
@@ -29,12 +30,13 @@ from etcdmesos.cli.ctl.output import table
 from etcdmesos.cli.ctl.status import NotServing
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.errors import BadUsage
+from tests.adapters.http.test_alerts import RESEEDED
 from tests.cluster.test_report import staged
 from tests.cluster.test_scripts import blocks
 
 HEALTHY = "given healthy"
 ONE_DEAD = 'given healthy\netcd etcd-1 etcd-3\nfailed etcd-2 message="gone"\ntick 3'
-
+NO_SPACE = "given healthy\netcd etcd-1 etcd-2 etcd-3 alarms=NOSPACE:etcd-1\ntick 3"
 MOVES_OUT = "given healthy\nmove-out x=http://x:2380\noutcome done add x\ntick 3"
 
 
@@ -124,10 +126,62 @@ def test_a_narrow_terminal_hides_nothing_to_copy():
 def test_elsewhere_lines_stay_whole(capsys):
     """Programs look for something in them, and understand no colours."""
     lines = said(capsys, ONE_DEAD, "status").splitlines()
-    assert lines[0].startswith("c: reconfiguring, removing etcd-2; ")
-    assert lines[1] == "3 members wanted, generation 1, epoch 1, revision 1"
+    assert re.fullmatch(r"c: at risk since .*  Clients can write: 2 of 3 members up\.", lines[0])
+    assert lines[1] == "Now: replacing a member, step 1 of 6: remove etcd-2; then find an agent"
     assert "dead: etcd-2 is dead (TASK_FAILED: gone)" in lines
     assert "\x1b" not in "".join(lines)
+
+
+def test_identifiers_are_shown_only_with_v(capsys):
+    short, long = said(capsys, HEALTHY, "status"), said(capsys, HEALTHY, "status", "-v")
+    assert "Security:   TLS off, authentication off" in short
+    for detail in ("epoch 1", "fw-1"):
+        assert (detail in short, detail in long) == (False, True)
+
+
+def test_an_alarm_is_an_outage_though_all_members_serve(capsys):
+    shown = said(capsys, NO_SPACE, "status").splitlines()
+    assert re.fullmatch(r"c: DOWN .*  Clients cannot write: etcd has raised NOSPACE\.", shown[0])
+    assert re.match("Now: .*defrag", shown[1])
+
+
+def test_a_possible_loss_comes_first_in_status_and_explain(capsys):
+    model, now = staged(HEALTHY)
+    record = evolve(model.record, reseeds=(evolve(RESEEDED, unacknowledged=True),))
+    with showing([(evolve(model, record=record), now)]) as address:
+        assert "\x1b[32m" not in on_a_terminal(f"-admin={address}", "status")
+        for command in ("status", "explain"):
+            ctl.run([f"-admin={address}", command], {})
+            second = capsys.readouterr().out.splitlines()[1]
+            assert re.fullmatch("WARNING: .* after revision 70: .* acknowledge", second)
+
+
+def test_an_incident_is_one_entry_that_opens_to_its_events(capsys):
+    """The scheduler was suspended while the outage ended, so its length is an upper bound."""
+    events, start = EventLog(), datetime(2026, 1, 1, tzinfo=UTC)
+    for seconds, state in ((0, "healthy"), (60, "down"), (70, "unknown"), (385, "healthy")):
+        at = start + timedelta(seconds=seconds)
+        about = {"state": state, "since": at.isoformat(), "cause": "etcd-1 is dead"}
+        events.add(HistoryEntry(kind=HistoryKind.AVAILABILITY, text=state, about=about), 0.0, at)
+    with admin(HEALTHY, events) as address:
+        ctl.run([f"-admin={address}", "incidents"], {})
+        entry = capsys.readouterr().out
+        ctl.run([f"-admin={address}", "incidents", f"{events.origin}-2"], {})
+        opened = capsys.readouterr().out
+        with pytest.raises(BadUsage, match="there is no incident '7'"):
+            ctl.run([f"-admin={address}", "incidents", "7"], {})
+    assert entry.splitlines() == [
+        f"## Incident {events.origin}-2: c DOWN",
+        "",
+        "- Cause: etcd-1 is dead",
+        "- Start: 2026-01-01T00:01:00Z",
+        "- End: 2026-01-01T00:06:25Z, after 5m25s",
+        "- Time without writes: 5m25s at most (no scheduler saw the outage end)",
+        "- Data: No data was lost.",
+        "- Actions: none",
+    ]
+    listed = opened.removeprefix(f"{entry}\n### Events\n\n").splitlines()
+    assert [line.split()[-1] for line in listed] == ["down", "unknown", "healthy"]
 
 
 def test_a_pipe_gets_what_has_changed():
@@ -139,14 +193,15 @@ def test_a_pipe_gets_what_has_changed():
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
             whole = [process.stdout.readline() for _ in range(10)]
             shown.append(staged(ONE_DEAD))
-            news = [process.stdout.readline().split(" ", 1)[1] for _ in range(3)]
+            news = [process.stdout.readline().split(" ", 1)[1] for _ in range(4)]
             process.kill()
-    assert whole[0] == "c: healthy, all 3 members are healthy\n"
-    assert whole[-2].startswith("etcd-3 ")
+    assert whole[0].startswith("c: healthy since ")
+    assert whole[-2].startswith("Security: ")
     assert whole[-1] == "\n"
-    assert news[0].startswith("c: reconfiguring, removing etcd-2; ")
-    assert news[1].startswith("replacing a member, step 1 of 6")
-    assert news[2].startswith("etcd-2 on host-b: voter, dead")
+    assert news[0] == "c: at risk.  Clients can write: 2 of 3 members up.\n"
+    assert news[1].startswith("Now: replacing a member, step 1 of 6")
+    assert news[2].startswith("dead: etcd-2 is dead")
+    assert news[3].startswith("etcd-2 on host-b: voter, dead")
 
 
 @pytest.mark.parametrize(
