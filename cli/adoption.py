@@ -1,4 +1,4 @@
-"""Flags for taking in a living cluster, and what -adopt-dry-run prints."""
+"""Flags for adopting a running cluster, and what -adopt-dry-run prints."""
 
 from __future__ import annotations
 
@@ -42,30 +42,30 @@ def _acceptable(text: str) -> str:
 
 
 FLAGS = (
-    f.Flag("adopt", _client_urls, "", "at the first start: take in the living cluster that serves "
-           "at these client URLs, comma separated"),
-    f.Flag("adopt-dry-run", f.boolean, False, "only print what -adopt would do, and what stands in "
-           "the way; exit status 1 if something does"),
-    f.Flag("adopt-accept", _acceptable, "", "adopt despite these blockers, comma separated: quota "
-           "(new members get a smaller one), v2 (keys of the v2 API are lost), peers (the "
-           "trial handshake with an old member fails)"),
-    f.Flag("adopt-ca-file", f.text, "", "authority of its members' certificates for clients",
-           unset="that of -ca-cert-file"),
-    f.Flag("adopt-cert-file", f.text, "", "client certificate for them", unset="one of "
-           "-ca-key-file"),
-    f.Flag("adopt-key-file", f.text, "", "its private key"),
+    f.Flag("adopt", _client_urls, "", "on the first start, adopt the running cluster at these "
+           "comma-separated client URLs"),
+    f.Flag("adopt-dry-run", f.boolean, False, "print what -adopt would do without changing "
+           "anything; if there are blockers, list them and exit with status 1"),
+    f.Flag("adopt-accept", _acceptable, "", "comma-separated blockers to ignore: quota (new "
+           "members get a smaller quota), v2 (keys of the v2 API are lost), peers (the test "
+           "handshake with an external member fails)"),
+    f.Flag("adopt-ca-file", f.text, "", "CA certificate for verifying the client URLs of external "
+           "members", unset="same as -ca-cert-file"),
+    f.Flag("adopt-cert-file", f.text, "", "client certificate for connecting to external members",
+           unset="a certificate signed with -ca-key-file"),
+    f.Flag("adopt-key-file", f.text, "", "private key for -adopt-cert-file"),
 )  # fmt: skip
 
 
 def client_urls(values: Mapping[str, Any]) -> tuple[str, ...]:
-    """Where the cluster to be taken in serves.  Raises BadUsage."""
+    """The client URLs of the cluster to adopt.  Raises BadUsage."""
     urls = tuple(filter(None, values["adopt"].split(",")))
     if values["adopt_dry_run"] and not urls:
-        raise BadUsage("-adopt-dry-run needs -adopt, the cluster's client URLs")
+        raise BadUsage("-adopt-dry-run needs -adopt with the cluster's client URLs")
     if values["adopt_accept"] and not urls:
-        raise BadUsage("-adopt-accept needs -adopt, the cluster's client URLs")
+        raise BadUsage("-adopt-accept needs -adopt with the cluster's client URLs")
     if urls and values["restore_from"]:
-        raise BadUsage("-adopt and -restore-from: a cluster can't begin in both ways")
+        raise BadUsage("-adopt and -restore-from cannot be used together")
     secure = any(url.startswith("https:") for url in urls)
     if secure and not (values["adopt_ca_file"] or values["ca_cert_file"]):
         raise BadUsage("-adopt has https:// URLs, which need -adopt-ca-file or -ca-cert-file")
@@ -79,9 +79,9 @@ def accepted(values: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def who_outside(values: Mapping[str, Any], who: Who | None) -> Who | None:
-    """Who this scheduler is to members outside; `who` is who it is to those here.
+    """The scheduler's TLS identity for external members; `who` is the one for its own members.
 
-    Their certificates are for their hosts, and not for the cluster.
+    Certificates of external members name their hosts, not the cluster.
     """
     files = files_for(values, "adopt")
     given = of_files(*files) if files is not None else None
@@ -107,7 +107,7 @@ def trial(values: Mapping[str, Any]) -> TrialMember | None:
 def dry_run(
     settings: Settings, user: EtcdUser | None, who: Who | None, trial: TrialMember | None = None
 ) -> int:
-    """Print what taking in the cluster would do; returns the exit status."""
+    """Print what adopting the cluster would do; returns the exit status."""
     try:
         found = Finder(user=user, who=who, trial=trial).find(settings.adopt)
     except GatewayError as error:
@@ -118,7 +118,7 @@ def dry_run(
     model = Controller().start(settings)
     objected = list(objections(model, found, 0.0))
     for reason in objected:
-        say(f"in the way: {reason}")
+        say(f"blocker: {reason}")
     if objected:
         return 1
     for reason in deferred_by_adoption(model, found):

@@ -40,48 +40,55 @@ def _keep(text: str) -> str:
 
 
 TARGET_FLAGS = (
-    f.Flag("backup-url", f.address, "", "where backups go: s3://bucket/prefix, hdfs://namenode:port/"
-           "path (the HTTP port; several, comma separated, for high availability), "
-           "https://host/path, or file:///path for a folder that scheduler and agents share"),
-    f.Flag("backup-credentials-file", f.text, "", "file with the target's credentials.  S3: "
-           "KEY:SECRET; without a file, those of the AWS tools.  HTTP: the Authorization header; "
-           "executors may have another one, in a second line.  HDFS: a delegation token",
+    f.Flag("backup-url", f.address, "", "where to store backups: s3://bucket/prefix, "
+           "hdfs://namenode:port/path, https://host/path, or file:///path for a folder that the "
+           "scheduler and agents share.  For HDFS, use the HTTP port; for high availability, "
+           "separate several NameNodes with commas"),
+    f.Flag("backup-credentials-file", f.text, "", "file with the credentials for the backup "
+           "target.  S3: KEY:SECRET; without a file, the credentials of the AWS tools are used.  "
+           "HTTP: the Authorization header; an optional second line sets a different header for "
+           "executors.  HDFS: a delegation token",
            needs="backup-url or -restore-from"),
     f.Flag("backup-s3-endpoint", f.address, "", "S3 server, http(s)://host:port", unset="AWS"),
-    f.Flag("backup-s3-region", f.text, "", "S3 region", unset="that of the AWS tools"),
+    f.Flag("backup-s3-region", f.text, "", "S3 region", unset="from the AWS configuration"),
 )  # fmt: skip
 FLAGS = (
     *TARGET_FLAGS,
     f.Flag("backup-interval", f.duration, 1800.0, "time between backups", needs="backup-url"),
-    f.Flag("change-log-interval", f.duration, 10.0, "every write is stored in the change log "
-           "within this time; 0 for no change log", needs="backup-url"),
-    f.Flag("backup-drill-interval", f.duration, 86400.0, "time between two restore drills, which "
-           "restore the newest backup on this machine; 0 for none", needs="backup-url"),
+    f.Flag("change-log-interval", f.duration, 10.0, "maximum time until a write is stored in the "
+           "change log; 0 disables the change log", needs="backup-url"),
+    f.Flag("backup-drill-interval", f.duration, 86400.0, "time between restore drills, which test "
+           "the newest backup by restoring it on this machine; 0 disables drills",
+           needs="backup-url"),
     f.Flag(
         "backup-keep",
         _keep,
         "48",
-        "which backups to keep: the newest 48, those of 7d, one per period with hourly=24, "
-        "daily=7 or weekly=4; a list such as 48,daily=7 keeps what any entry keeps",
+        "which backups to keep: a number of newest backups (48), a maximum age (7d), or one per "
+        "period (hourly=24, daily=7, weekly=4); a list such as 48,daily=7 keeps every backup that "
+        "matches any entry",
         needs="backup-url",
     ),
     encryption_flags.PUBLIC,
     encryption_flags.PRIVATE,
 )  # fmt: skip
 RESTORE_FLAGS = (
-    f.Flag("scratch-dir", f.text, "", "folder in which backups are restored for a drill or before "
-           "a restore; needs room for twice the database", unset="the temporary folder"),
-    f.Flag("restore-from", f.address, "", "start a new cluster from a backup: latest, the address "
-           "of any cluster's backup, or file:///path of a snapshot or data directory on this host"),
-    f.Flag("restore-at", f.text, "", f"the moment that -restore-from restores: {moments.FORMS}",
+    f.Flag("scratch-dir", f.text, "", "folder in which backups are tested during a drill or before "
+           "a restore; needs free space of twice the database size", unset="the temporary folder"),
+    f.Flag("restore-from", f.address, "", "start a new cluster from a backup: latest, the URL of "
+           "any cluster's backup, or the file:///path of a snapshot or data directory on this "
+           "host"),
+    f.Flag("restore-at", f.text, "", "point in time to restore with -restore-from: "
+           f"{moments.FORMS}",
            needs="restore-from", takes="MOMENT",
-           unset="for latest, the end of the change log; else the snapshot"),
-    f.Flag(RESTORE_CREDENTIALS, f.text, "", "like -backup-credentials-file, if -restore-from is "
-           "not at -backup-url"),
-    f.Flag("restore-policy", f.OneOf(("auto", "manual")), "manual", "when all members are dead: "
-           "auto restores the newest backup, manual waits for etcd-mesos-ctl restore"),
-    f.Flag("restore-older", f.boolean, False, "if the newest backup is damaged, restore the one "
-           "before it"),
+           unset="the end of the change log for latest, otherwise the time of the snapshot"),
+    f.Flag(RESTORE_CREDENTIALS, f.text, "", "file with the credentials for -restore-from, if that "
+           "backup is not at -backup-url; same format as -backup-credentials-file"),
+    f.Flag("restore-policy", f.OneOf(("auto", "manual")), "manual", "what to do when all members "
+           "are dead: restore the newest backup (auto), or wait for etcd-mesos-ctl restore "
+           "(manual)"),
+    f.Flag("restore-older", f.boolean, False, "if the newest backup is damaged, restore the "
+           "previous one"),
 )  # fmt: skip
 
 
@@ -150,7 +157,7 @@ def settings(values: Mapping[str, Any]) -> BackupSettings | None:
     """The controller's settings for backups.  Raises BadUsage."""
     found = access(values)
     if values["backup_interval"] < LEAST_INTERVAL:
-        raise BadUsage(f"-backup-interval must be at least {LEAST_INTERVAL:g}")
+        raise BadUsage(f"-backup-interval must be at least {LEAST_INTERVAL:g} s")
     encryption_flags.check(values)
     if found is None:
         return None
@@ -183,7 +190,7 @@ def restore_settings(values: Mapping[str, Any]) -> RestoreSettings:
     found, text = access(values), values["restore_from"]
     target = str(found.url) if found is not None else ""
     if values["restore_policy"] == "auto" and not target:
-        raise BadUsage("-restore-policy=auto needs -backup-url, to restore from")
+        raise BadUsage("-restore-policy=auto needs -backup-url")
     try:
         source = Source.parse(text, target, values["cluster_name"]) if text else None
         if source is not None and source.folder:

@@ -17,7 +17,7 @@ PUBLIC = f.Flag(
     "backup-public-key",
     f.text,
     (),
-    "encrypt new backups for this age public key (age1…); repeat the flag for more keys",
+    "encrypt new backups with this age public key (age1…)",
     repeatable=True,
     needs="backup-url",
 )
@@ -25,7 +25,7 @@ PRIVATE = f.Flag(
     "backup-private-key-file",
     f.text,
     "",
-    "file with the age private keys that decrypt backups, as age-keygen writes it",
+    "file with the age private keys that decrypt backups, in age-keygen's format",
 )
 
 
@@ -33,7 +33,7 @@ def public_keys(values: Mapping[str, Any]) -> tuple[str, ...]:
     """The keys that new backups are encrypted for.  Raises BadUsage."""
     found = []
     for text in (one for given in values[PUBLIC.key] for one in given.split(",")):
-        _reject_private_key(PUBLIC, text, "give the public key, which age-keygen -y FILE prints")
+        _reject_private_key(PUBLIC, text, "use the public key, which age-keygen -y FILE prints")
         try:
             found.append(age.public_key(text.strip()))
         except BadUsage as error:
@@ -46,7 +46,7 @@ def private_keys(values: Mapping[str, Any]) -> age.PrivateKeys:
     path = values[PRIVATE.key]
     if not path:
         return age.NO_KEYS
-    _reject_private_key(PRIVATE, path, "give the path of a file that contains it")
+    _reject_private_key(PRIVATE, path, "use the path of a file that contains it")
     _read(path)
     return age.PrivateKeys(read=lambda: _read(path))
 
@@ -71,7 +71,7 @@ def warnings(values: Mapping[str, Any]) -> list[str]:
     if not (private and values["backup_url"]) or _decrypts(private, public):
         return []
     if not public:
-        return [f"new backups are not encrypted: -{PRIVATE.name} only decrypts, add -{PUBLIC.name}"]
+        return [f"new backups are not encrypted: -{PRIVATE.name} only decrypts; set -{PUBLIC.name}"]
     return [f"-{PRIVATE.name} cannot decrypt new backups: it has no key for any -{PUBLIC.name}"]
 
 
@@ -92,4 +92,4 @@ def _read(path: str) -> tuple[str, ...]:
 def _reject_private_key(flag: f.Flag, text: str, advice: str) -> None:
     """Before any other check, whose error would repeat `text`."""
     if age.SECRET_PREFIX in text.upper():
-        raise BadUsage(f"-{flag.name}: was given a private key: {advice}")
+        raise BadUsage(f"-{flag.name}: the value is a private key: {advice}")

@@ -130,7 +130,7 @@ def check_options(
     if version < LONG_ENTRIES_SINCE and number(options, _REQUESTS) > LONGEST_REQUEST:
         raise BadUsage(
             f"-etcd-option=max-request-bytes: must be at most {LONGEST_REQUEST} with etcd "
-            f"{dotted(version)}, which could not start again after a longer request"
+            f"{dotted(version)}, which cannot restart after a larger request"
         )
 
 
@@ -139,14 +139,14 @@ def _check_command_line(member: _Member) -> None:
         return
     # Is it due to the operator's options, the derived ones, or this machine?
     if _complaint(evolve(member, options=(), derived=Derived())):
-        log.warning("etcd could not be tried out on this machine", extra={"reason": said})
+        log.warning("could not test etcd on this machine", extra={"reason": said})
     elif without_options := _complaint(evolve(member, options=())):
         raise BadUsage(
-            f"-etcd-bin={member.etcd}: refuses an option that every member gets: "
+            f"-etcd-bin={member.etcd}: rejects an option that every member needs: "
             f"{without_options}; use another release of etcd"
         )
     else:
-        raise BadUsage(f"-etcd-option: {member.etcd} refuses it: {said}")
+        raise BadUsage(f"-etcd-option: {member.etcd} rejects it: {said}")
 
 
 def check_member(
@@ -167,10 +167,12 @@ def check_member(
     # Is it due to the options, the authority, or this machine?
     if here and not _trial(evolve(member, options=())):
         flags = " ".join(f"-etcd-option={option[2:]}" for option in here)
-        raise BadUsage(f"{flags}: a member would not serve with this: {said}")
+        raise BadUsage(f"{flags}: a test member failed to serve with this configuration: {said}")
     if authority is not None and not _trial(_Member(etcd, version, derived, ())):
-        raise BadUsage(f"-ca-cert-file: a member would not serve with its certificate: {said}")
-    log.warning("etcd could not be tried out on this machine", extra={"reason": said})
+        raise BadUsage(
+            f"-ca-cert-file: a test member failed to serve with a certificate from this CA: {said}"
+        )
+    log.warning("could not test etcd on this machine", extra={"reason": said})
 
 
 def _is_elsewhere(option: str) -> bool:
@@ -251,7 +253,7 @@ def _unlike_a_member(
             wrong = said
         if wrong and time.monotonic() - wrong_since > _FOR_GOOD:
             return wrong
-    log.warning("etcd was tried out on this machine, and did not answer in time")
+    log.warning("the test member on this machine did not respond in time")
     return ""
 
 
@@ -288,7 +290,7 @@ def _complaint(member: _Member) -> str:
                 if said := _last_words([*command, *_SOCKETS, *loudly], folder):
                     return "" if str(data) in said else said
     except (OSError, subprocess.TimeoutExpired) as error:
-        log.warning("options for etcd could not be tried", extra={"reason": str(error)})
+        log.warning("could not test the etcd options", extra={"reason": str(error)})
     return ""
 
 

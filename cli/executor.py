@@ -40,15 +40,15 @@ from .logs import LOG_FORMAT, complain, log_to
 
 PROGRAM = "etcd-mesos-executor"
 FLAGS = (
-    Flag("etcd-bin", text, "./etcd", "path of etcd, relative to the sandbox"),
+    Flag("etcd-bin", text, "./etcd", "path to etcd, relative to the sandbox"),
     Flag(
         "serve-when-drained",
         boolean,
         False,
         "keep running when the agent is drained, until the scheduler has replaced the member",
     ),
-    Flag("tls", boolean, False, "the member will use TLS: make its key before the task arrives"),
-    Flag("log_dir", text, "", "folder of the log file", unset="the sandbox"),
+    Flag("tls", boolean, False, "generate the member's TLS key before the task arrives"),
+    Flag("log_dir", text, "", "folder for the log file", unset="the sandbox"),
     Flag(
         "volume",
         text,
@@ -73,8 +73,8 @@ def main() -> None:
         if "new thread" not in str(error):
             raise
         complain(
-            f"{PROGRAM}: this machine allows its user no more threads: raise the agent's "
-            "LimitNPROC= or TasksMax="
+            f"{PROGRAM}: this user has reached the thread limit: raise the agent's LimitNPROC= or "
+            "TasksMax="
         )
         sys.exit(1)
 
@@ -157,7 +157,7 @@ def _seconds(said: str) -> float:
     try:
         return units.seconds(said)
     except ValueError as error:
-        raise BadUsage(f"the agent's environment: {error}") from None
+        raise BadUsage(f"invalid value in the agent's environment: {error}") from None
 
 
 def log_step(event: Event, before: Model, step: Step[Model, ExecutorRecord]) -> None:

@@ -58,34 +58,37 @@ PR_SET_PDEATHSIG = 1
 
 OWN_FLAGS = f.group(
     "Mesos on this machine",
-    f.Flag("mesos", f.OneOf(("real", "embedded")), "", "Apache Mesos, or the embedded one",
-           unset="real where it can run"),
-    f.Flag("mesos-library", f.text, "", "folder with Apache Mesos as `make mesos` fetches it",
-           unset=".cache/mesos beside bin/"),
-    f.Flag("mesos-only", f.boolean, False, "start no scheduler"),
-    f.Flag("work-dir", f.text, "", "folder for all files of this run", unset="a temporary one"),
-    f.Flag("master-port", f.whole_number, 5050, "port of the Mesos master on 127.0.0.1, 0 for any"),
+    f.Flag("mesos", f.OneOf(("real", "embedded")), "", "which Mesos to run: Apache Mesos (real) or "
+           "the built-in substitute (embedded)",
+           unset="real if it can run on this machine"),
+    f.Flag("mesos-library", f.text, "", "folder with Apache Mesos, as downloaded by `make mesos`",
+           unset=".cache/mesos next to bin/"),
+    f.Flag("mesos-only", f.boolean, False, "start only Mesos, without a scheduler"),
+    f.Flag("work-dir", f.text, "", "folder for all files of this run", unset="a temporary folder"),
+    f.Flag("master-port", f.whole_number, 5050, "port of the Mesos master on 127.0.0.1; 0 picks a "
+           "free port"),
     f.Flag("masters", f.whole_number, 1, "number of Mesos masters; more than one needs -zk "
            "and the embedded Mesos"),
-    f.Flag("zk", f.address, "", "zk://host:port/mesos, where the masters elect their "
-           "leader"),
+    f.Flag("zk", f.address, "", "ZooKeeper URL for the masters' leader election: "
+           "zk://host:port/mesos"),
     f.Flag("agents", f.whole_number, 5, "number of Mesos agents, on 127.0.0.11 and up"),
-    f.Flag("agent-port", f.whole_number, 5051, "port of every agent, 0 for any"),
-    f.Flag("first-port", f.whole_number, 31000, "first port to offer; each agent offers the next "
-           "hundred"),
-    f.Flag("agent-ping-timeout-seconds", f.duration, 15.0, "time between pings; an "
-           "agent that misses five is unreachable"),
-    f.Flag("agent-attributes", f.text, (), "name:value;name:value, where %n is the agent's number; "
-           "several are used in turn", True),
-    f.Flag("agent-domain", f.text, (), "REGION/ZONE; several are used in turn", True),
-    f.Flag("tls", f.boolean, False, "members use TLS, with an authority made for this run"),
+    f.Flag("agent-port", f.whole_number, 5051, "port of every agent; 0 picks a free port"),
+    f.Flag("first-port", f.whole_number, 31000, "first port that agents offer; each agent gets the "
+           "next 100 ports"),
+    f.Flag("agent-ping-timeout-seconds", f.duration, 15.0, "time between pings; an agent that "
+           "misses five pings is marked unreachable"),
+    f.Flag("agent-attributes", f.text, (), "agent attributes as name:value;name:value, where %n is "
+           "the agent's number.  Multiple values are assigned to agents in turn", True),
+    f.Flag("agent-domain", f.text, (), "fault domain of an agent, as REGION/ZONE.  Multiple values "
+           "are assigned to agents in turn", True),
+    f.Flag("tls", f.boolean, False, "enable TLS for members, with a CA created for this run"),
 )  # fmt: skip
 NOT_PASSED_ON = (
     *("master", "log_dir", "address", "admin-tls"),
     *("advertise-address", "advertise-admin-port", "advertise-artifact-port"),
     *(flag.name for flag in (*tls_flags.MESOS, *tls_flags.ZOOKEEPER)),
 )
-MADE_HERE = {"zk-framework-persist": "in -work-dir", "admin-token-file": "a new one"}
+MADE_HERE = {"zk-framework-persist": "in -work-dir", "admin-token-file": "a generated token"}
 PASSED_ON = tuple(
     evolve(flag, unset=MADE_HERE.get(flag.name, flag.unset))
     for flag in scheduler_flags.FLAGS
@@ -115,7 +118,7 @@ def run(arguments: list[str]) -> int:
     """Run until interrupted; returns the exit status.  Raises BadUsage."""
     values = f.parse(
         PROGRAM,
-        "Runs a Mesos with one etcd cluster on this machine, to try things out.",
+        "Runs Mesos and one etcd cluster on this machine, for trying things out.",
         (*OWN_FLAGS, *PASSED_ON),
         arguments,
         os.environ,
@@ -139,7 +142,7 @@ def run(arguments: list[str]) -> int:
             say(f"Mesos master: http://{mesos.master} with {values['agents']} agents")
             # Programs look for this line, whichever Mesos it is.
             say(f"control of Mesos: {mesos.control}")
-            say(f"everything of this run: {work_dir}")
+            say(f"work directory: {work_dir}")
             if scheduler is None:
                 return _wait()
             idle = flags.without_effect((*OWN_FLAGS, *PASSED_ON), values, os.environ)
@@ -171,12 +174,14 @@ def _apache_mesos(values: Mapping[str, Any]) -> tuple[Path | None, str]:
     beside_bin = _beside_this().parent / ".cache" / "mesos"
     folder = Path(values["mesos_library"] or beside_bin)
     if not (folder / "libmesos.so").exists():
-        missing = f"there is no {folder}/libmesos.so"
+        missing = f"{folder}/libmesos.so does not exist"
         if values["mesos"] == "real":
-            raise BadUsage(f"-mesos=real: {missing}: `make mesos` fetches it where it can run")
-        return None, f"embedded, as {missing}"
+            raise BadUsage(
+                f"-mesos=real: {missing}: `make mesos` downloads it on supported platforms"
+            )
+        return None, f"embedded, because {missing}"
     if values["masters"] > 1 and not values["mesos"]:
-        return None, "embedded, as only that one can have several masters"
+        return None, "embedded, because multiple masters require it"
     return folder, f"Apache Mesos {VERSION}"
 
 
@@ -217,7 +222,7 @@ def _prepare(given: str) -> Path:
         return Path(tempfile.mkdtemp(prefix=f"{PROGRAM}-"))
     path = Path(given).resolve()
     if path.exists() and any(path.iterdir()) and not (path / MARKER).exists():
-        raise BadUsage(f"-work-dir={given}: is not empty and was not made by {PROGRAM}")
+        raise BadUsage(f"-work-dir={given}: is not empty and was not created by {PROGRAM}")
     shutil.rmtree(path, ignore_errors=True)
     try:
         path.mkdir(parents=True)
@@ -231,7 +236,7 @@ def _scheduler_command(values: Mapping[str, Any]) -> list[str]:
     """The scheduler's command line, less its master and what depends on the run's folder."""
     program = _beside_this() / scheduler_flags.PROGRAM
     if not program.is_file():
-        raise BadUsage(f"there is no {program}: build it with make, or use -mesos-only")
+        raise BadUsage(f"{program} does not exist: build it with make, or use -mesos-only")
     # All of it is on this machine.
     command = [str(program), "-address=127.0.0.1"]
     for flag in PASSED_ON:
@@ -253,9 +258,9 @@ def _made_token(work_dir: Path) -> str:
 
 
 def _make_authority(values: dict[str, Any], folder: Path) -> None:
-    """Make an authority, and a client certificate.  Raises BadUsage."""
+    """Create a CA and a client certificate.  Raises BadUsage."""
     if values["ca_cert_file"]:
-        raise BadUsage("-tls makes its own authority: give either -tls or -ca-cert-file")
+        raise BadUsage("-tls creates its own CA: set either -tls or -ca-cert-file")
     folder.mkdir()
     values["ca_cert_file"], values["ca_key_file"] = str(folder / "ca.crt"), str(folder / "ca.key")
     ctl = [str(_beside_this() / "etcd-mesos-ctl")]
@@ -271,7 +276,7 @@ def _make_authority(values: dict[str, Any], folder: Path) -> None:
 def _free_port(wanted: int) -> int:
     """The port for our scheduler's admin interface, any free one for 0.  Raises BadUsage.
 
-    Whoever else listens there would be asked instead of it.
+    If another program listened there, we would poll it instead of the scheduler.
     """
     with listen("127.0.0.1", wanted) as probe:
         return int(probe.getsockname()[1])
@@ -300,7 +305,7 @@ def _run_scheduler(command: list[str], values: Mapping[str, Any], work_dir: Path
             process.wait()
     if process.returncode:
         lines = (work_dir / "scheduler.stderr").read_text(errors="replace").splitlines()
-        complain(lines[-1] if lines else "the scheduler ended")
+        complain(lines[-1] if lines else "the scheduler exited")
     return process.returncode
 
 

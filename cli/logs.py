@@ -21,7 +21,7 @@ from etcdmesos.foreign_text import printable
 
 from . import flags as f
 
-# The operator's terminal: nothing that others said is obeyed there.
+# The operator's terminal: control characters in foreign text have no effect there.
 
 GREEN, YELLOW, RED, BOLD = "\x1b[32m", "\x1b[33m", "\x1b[31m", "\x1b[1m"
 PLAIN = "\x1b[0m"
@@ -29,7 +29,7 @@ PLAIN = "\x1b[0m"
 
 def say(line: str, colour: str = "") -> None:
     """Print one line, at once; in a colour where the caller knows that it is understood."""
-    # A terminal of an older machine may know a few hundred letters alone.
+    # An older terminal may not support Unicode.
     encoding = sys.stdout.encoding or "utf-8"
     text = printable(line).encode(encoding, "replace").decode(encoding)
     print(f"{colour}{text}{PLAIN}" if colour and text else text, flush=True)
@@ -41,7 +41,7 @@ def complain(line: str) -> None:
 
 
 def without_seconds(text: str) -> str:
-    """`text` as it is compared with what was said before: that seconds pass is no news."""
+    """`text` without counts of seconds, for comparing it with an earlier line."""
     return re.sub(r"\d+ s\b", "", text)
 
 
@@ -58,13 +58,13 @@ LOG_FORMAT = f.Flag(
     "log-format",
     f.OneOf(("logfmt", "json")),
     "",
-    "logfmt or JSON, with the keys ts, level, logger, event and msg",
-    unset="key=value with the keys at, where and said, as in earlier versions",
+    "format of log lines; both formats have the keys ts, level, logger, event and msg",
+    unset="the format of earlier versions, key=value with the keys at, where and said",
 )
 
 
 class _LogFile(logging.handlers.RotatingFileHandler):
-    """Begins another file when somebody, such as logrotate, has moved or deleted this one."""
+    """Opens a new file when another program, such as logrotate, has moved or deleted this one."""
 
     _silent_until = -math.inf
 

@@ -26,7 +26,7 @@ def files_for(values: Mapping[str, Any], system: str) -> tuple[str, str, str] | 
     files = {one: values[f"{system}_{one}_file"] for one in ("ca", "cert", "key")}
     authority, certificate, key = files.values()
     if bool(certificate) != bool(key):
-        raise BadUsage(f"-{system}-cert-file and -{system}-key-file: give both, or none")
+        raise BadUsage(f"-{system}-cert-file and -{system}-key-file must be set together")
     if not authority:
         if certificate:
             raise BadUsage(f"-{system}-cert-file needs -{system}-ca-file")
@@ -60,7 +60,7 @@ NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_.-]*[A-Za-z0-9])?")
 LONGEST_NAME = 200
 """Characters; a framework's name becomes part of a folder's, which may have 255."""
 PRINCIPAL = f.Flag(
-    "mesos-authentication-principal", f.text, "", "principal to authenticate with at Mesos"
+    "mesos-authentication-principal", f.text, "", "principal for authenticating with Mesos"
 )
 SECRET_FILE = f.Flag(
     "mesos-authentication-secret-file", f.text, "", "file with the principal's secret"
@@ -70,7 +70,7 @@ SECRET_FILE = f.Flag(
 def read_names(values: dict[str, Any]) -> None:
     """Check the master and the names, and fill in the framework's.  Raises BadUsage."""
     if not values["master"]:
-        raise BadUsage("-master is missing: give the Mesos master as host:port or zk://…/mesos")
+        raise BadUsage("-master is missing: set it to the Mesos master's host:port or zk://…/mesos")
     if not values["master"].startswith("zk://"):
         try:
             address = MasterAddress.parse(values["master"])
@@ -88,7 +88,7 @@ def _check_name(flag: str, name: str) -> None:
     if not NAME.fullmatch(name):
         raise BadUsage(f"-{flag}={name[:LONGEST_NAME]}: use letters, digits, '.', '-' and '_'")
     if len(name) > LONGEST_NAME:
-        raise BadUsage(f"-{flag}: has {len(name)} characters, and may have {LONGEST_NAME}")
+        raise BadUsage(f"-{flag}: has {len(name)} characters, but the limit is {LONGEST_NAME}")
 
 
 def read_zookeeper_urls(values: dict[str, Any], *names: str) -> None:
@@ -120,8 +120,8 @@ def _zookeeper_credentials(path: str) -> tuple[str, str] | None:
 def warnings_about_passwords(values: Mapping[str, Any]) -> list[str]:
     """One line for each zk:// flag that holds a password."""
     return [
-        f"-{name} contains a password, which everybody on this machine can see in the list of "
-        "processes: use -zk-authentication-file instead"
+        f"-{name} contains a password, which every user of this machine can see in the process "
+        "list: use -zk-authentication-file instead"
         for name in values.get("passwords_in_urls", ())
     ]
 

@@ -35,8 +35,8 @@ def quota(sandbox: float, volume: float, given: str | None) -> int:
 def _check(flag: str, disk: float, empty: int) -> None:
     if disk < empty + SPARE:
         raise BadUsage(
-            f"-{flag}={disk:g}MB is too small: a member without keys already needs about "
-            f"{empty}MB; give at least {empty + SPARE}MB"
+            f"-{flag}={disk:g}MB is too small: an empty member needs about {empty}MB; set at least "
+            f"{empty + SPARE}MB"
         )
 
 
@@ -47,7 +47,8 @@ def _chosen(value: str, most: int, flag: str) -> int:
         chosen = 0
     if not 0 < chosen <= most or chosen != int(chosen):
         raise BadUsage(
-            f"-etcd-option=quota-backend-bytes={value}: must be 1 to {most} bytes (or as 512MB), a "
-            f"quarter of -{flag}: reseeding needs room for copies of the data"
+            f"-etcd-option=quota-backend-bytes={value}: must be 1 to {most} bytes (a size such as "
+            f"512MB also works).  The limit is a quarter of -{flag}, because a reseed needs space "
+            "for copies of the data"
         )
     return int(chosen)

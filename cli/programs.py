@@ -34,10 +34,10 @@ def binary(flag: str, given: str, name: str, beside: Path) -> Path:
     for candidate in candidates:
         if candidate.is_file():
             if not os.access(candidate, os.R_OK | os.X_OK):
-                raise BadUsage(f"-{flag}={candidate}: this user may not read and run it")
+                raise BadUsage(f"-{flag}={candidate}: must be readable and executable by this user")
             return candidate
     where = given or f"{beside}/{name} or on PATH"
-    raise BadUsage(f"-{flag}: there is no file {where}")
+    raise BadUsage(f"-{flag}: file not found at {where}")
 
 
 def restorer(values: Mapping[str, Any], etcd: Path, version: tuple[int, ...]) -> Path | None:
@@ -80,7 +80,7 @@ def help_of(program: Path, *command: str) -> str:
 
 
 def _ran(program: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    """A slow program is no missing one: who took it for that would do without it until it ends."""
+    """A timeout raises Unavailable, so that a slow program is not mistaken for a missing one."""
     command = through_loader([str(program), *arguments])
     try:
         return subprocess.run(
@@ -102,11 +102,11 @@ def etcd_version(path: Path) -> tuple[int, ...]:
         raise BadUsage(f"-etcd-bin={path}: cannot be run: {error.strerror or error}") from None
     match = re.search(r"etcd Version: (\d+)\.(\d+)\.(\d+)", said)
     if match is None:
-        raise BadUsage(f"-etcd-bin={path}: is not etcd: --version prints something else")
+        raise BadUsage(f"-etcd-bin={path}: is not etcd: unexpected output from --version")
     version = tuple(int(part) for part in match.groups())
     if version < OLDEST:
         raise BadUsage(
-            f"-etcd-bin={path}: is etcd {match[0].split()[-1]}, and must be 3.4 or newer"
+            f"-etcd-bin={path}: is etcd {match[0].split()[-1]}, but must be 3.4 or newer"
         )
     return version
 
@@ -166,7 +166,7 @@ def kept_programs(values: Mapping[str, Any], files: Mapping[str, Path]) -> list[
     try:
         folders = keep(Path(values["artifact_dir"]) / values["framework_name"], own)
     except EtcdMesosError as error:
-        log.warning("-artifact-dir: programs cannot be kept: %s", error)
+        log.warning("-artifact-dir: cannot save the programs: %s", error)
         return []
     for number, folder in enumerate(folders, 1):
         one = {
@@ -176,13 +176,13 @@ def kept_programs(values: Mapping[str, Any], files: Mapping[str, Path]) -> list[
         try:
             etcd_version(folder / "etcd")
         except EtcdMesosError as error:
-            log.warning("-artifact-dir: %s is not used: %s", folder, error)
+            log.warning("-artifact-dir: ignoring %s: %s", folder, error)
             continue
         found.append(one)
     return found
 
 
-# The programs that agents were given last, kept for a way back to them: -artifact-dir=DIR.
+# The programs that agents were given last, kept for `rollout undo`: -artifact-dir=DIR.
 #
 #     DIR/<framework name>/<hash>/     what one start had agents fetch, by the hash of it all
 #         etcd, etcdutl, …
@@ -238,7 +238,7 @@ def _name(files: Mapping[str, Path]) -> str:
 
 
 def _etcd_in(folder: Path) -> str:
-    """Its hash; "" if somebody has deleted it."""
+    """Its hash; "" if the file was deleted."""
     etcd = folder / "etcd"
     return _sha256(etcd) if etcd.is_file() else ""
 

@@ -63,29 +63,29 @@ V2_PROXY_UNTIL = (3, 6)
 
 FLAGS = (
     *f.group(
-        "The cluster to follow",
+        "Cluster",
         master_flags.MASTER,
         master_flags.CLUSTER_NAME,
         master_flags.FRAMEWORK_NAME,
-        f.Flag("admin-urls", f.text, "", "http://host:23400 of schedulers, comma separated, to ask "
-               "besides those that the master knows"),
+        f.Flag("admin-urls", f.text, "", "comma-separated scheduler URLs (http://host:23400) to "
+               "query in addition to those registered with the master"),
     ),
     *f.group(
-        "What clients connect to",
+        "Client endpoint",
         f.Flag("listen-client-urls", f.address, "http://127.0.0.1:2379", "address to listen on"),
         f.Flag("front", f.OneOf(tuple(kind.value for kind in FrontKind)), "",
-               "which of etcd's proxies to run",
-               unset="grpc-proxy; gateway if etcd has users and no TLS"),
-        f.Flag("etcd-bin", f.text, "", "path of etcd", unset="beside this program, then on PATH"),
+               "which of etcd's proxies to run as the front that clients connect to",
+               unset="grpc-proxy, or gateway if etcd uses authentication without TLS"),
+        f.Flag("etcd-bin", f.text, "", "path to etcd", unset="next to this program, then on PATH"),
         f.Flag("data-dir", f.text, "", "folder for the front's data and log",
-               unset="a temporary one"),
+               unset="a temporary folder"),
     ),
     *f.group(
-        "For members with TLS",
-        f.Flag("ca-cert-file", f.text, "", "certificate of the cluster's authority"),
-        f.Flag("cert-file", f.text, "", "this proxy's certificate, made by etcd-mesos-ctl "
-               "client-cert"),
-        f.Flag("key-file", f.text, "", "its private key"),
+        "TLS to members",
+        f.Flag("ca-cert-file", f.text, "", "certificate of the cluster's CA"),
+        f.Flag("cert-file", f.text, "", "client certificate of this proxy, created by "
+               "etcd-mesos-ctl client-cert"),
+        f.Flag("key-file", f.text, "", "private key for -cert-file"),
     ),
     *f.group(
         "Access to Mesos and ZooKeeper",
@@ -94,10 +94,10 @@ FLAGS = (
         *tls_flags.MESOS,
         master_flags.ZK_AUTHENTICATION_FILE,
         *tls_flags.ZOOKEEPER,
-        f.Flag("zk-session-timeout-seconds", f.duration, 10.0, "how long a server of "
-               "ZooKeeper may be silent before the proxy tries another one"),
+        f.Flag("zk-session-timeout-seconds", f.duration, 10.0, "how long the proxy waits for an "
+               "unresponsive ZooKeeper server before it tries another"),
     ),
-    *f.group("Log", LOG_DIR, LOG_FORMAT),
+    *f.group("Logs", LOG_DIR, LOG_FORMAT),
     *f.GLOG,
 )  # fmt: skip
 
@@ -128,10 +128,10 @@ def _who(values: Mapping[str, Any]) -> Who | None:
     if not any(given):
         return None
     if not all(given):
-        raise BadUsage("-ca-cert-file, -cert-file and -key-file: give all of them, or none")
+        raise BadUsage("-ca-cert-file, -cert-file and -key-file must be set together")
     if values["front"] not in (None, FrontKind.GRPC_PROXY):
         raise BadUsage(
-            f"-front={values['front'].value}: only grpc-proxy can use TLS towards members"
+            f"-front={values['front'].value}: only grpc-proxy can connect to members over TLS"
         )
     authorities, certificate, key = given
     for flag, path in (("ca-cert", authorities), ("cert", certificate), ("key", key)):
@@ -139,8 +139,8 @@ def _who(values: Mapping[str, Any]) -> Who | None:
     who = of_files(authorities, certificate, key, members_name(values["framework_name"]))
     if user := common_name(who()):
         raise BadUsage(
-            f"-cert-file={certificate}: is for etcd's user {user}, which grpc-proxy does not "
-            "support: make a certificate without -as-user"
+            f"-cert-file={certificate}: names the etcd user {user}, which grpc-proxy does not "
+            "support: create a certificate without -as-user"
         )
     return who
 
@@ -153,7 +153,7 @@ def _check_for_etcd(flag: str, path: str) -> None:
     except OSError as error:
         raise BadUsage(f"-{flag}-file={path}: {error.strerror}") from None
     if not plain:
-        alone = ", and with certificates alone" if flag == "ca-cert" else ""
+        alone = ", and include only certificates" if flag == "ca-cert" else ""
         raise BadUsage(
             f"-{flag}-file={path}: etcd cannot read it: save it as plain text, without a "
             f"byte-order mark or indentation{alone}"
@@ -165,13 +165,15 @@ def warnings(values: Mapping[str, Any]) -> list[str]:
     host = values["listen"][0]
     if values["who"] is None or host == "localhost" or host.startswith("127.") or host == "::1":
         return []
-    return [f"anybody who reaches {host} can use etcd without TLS, by this proxy's certificate"]
+    return [
+        f"any client that reaches {host} can use etcd without TLS, via this proxy's certificate"
+    ]
 
 
 def _listen(urls: str) -> tuple[str, int]:
     """Host and port of the one URL.  Raises BadUsage."""
     if "," in urls:
-        raise BadUsage(f"-listen-client-urls={urls}: give only one address")
+        raise BadUsage(f"-listen-client-urls={urls}: only one address is allowed")
     form = f"-listen-client-urls={urls}: must be http://host:port"
     try:
         parts = urlsplit(urls if "://" in urls else f"http://{urls}")
@@ -199,7 +201,8 @@ def front_of(values: Mapping[str, Any], etcd: Path, version: tuple[int, ...]) ->
     kind, tls = given or FrontKind.GRPC_PROXY, _tls(values)
     if kind is FrontKind.V2_PROXY and version >= V2_PROXY_UNTIL:
         raise BadUsage(
-            f"-front={kind.value}: etcd 3.6 and newer have none; use {FrontKind.GATEWAY.value}"
+            f"-front={kind.value}: not available in etcd 3.6 and newer; use "
+            f"{FrontKind.GATEWAY.value}"
         )
     known = _options_of_grpc_proxy(etcd) if kind is FrontKind.GRPC_PROXY else ""
     reached = socket.gethostname() if host in ANY_ADDRESS else host
@@ -319,7 +322,7 @@ def _folder(given: str) -> Iterator[Path]:
             folder = tempfile.TemporaryDirectory(prefix=f"{PROGRAM}-")
         except OSError as error:
             raise Unavailable(
-                f"no temporary folder can be made: {error.strerror}: give -data-dir"
+                f"cannot create a temporary folder ({error.strerror}): set -data-dir"
             ) from None
         with folder as name:
             yield Path(name)
@@ -330,7 +333,7 @@ def _folder(given: str) -> Iterator[Path]:
     except OSError as error:
         raise BadUsage(f"-data-dir={given}: {error.strerror}") from None
     if not os.access(path, os.W_OK | os.X_OK):
-        raise BadUsage(f"-data-dir={given}: this user may not write there")
+        raise BadUsage(f"-data-dir={given}: is not writable by this user")
     yield path
 
 
@@ -371,10 +374,11 @@ def log_step(event: Event, before: Model, step: Step[Model, None]) -> None:
         log.info("moved", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
     if _merges_watches(model) and not _merges_watches(before):
         log.warning(
-            "etcd has users: watches of the same key will fall silent after some minutes",
+            "authentication is enabled: watches on the same key will stop receiving events after a "
+            "few minutes",
             extra={
                 "front": FrontKind.GRPC_PROXY.value,
-                "remedy": "use -front=gateway, or with TLS have clients that watch ask the members",
+                "remedy": "use -front=gateway; with TLS, connect watchers directly to the members",
             },
         )
     if model.remark:

@@ -89,7 +89,7 @@ log = logging.getLogger("etcdmesos.scheduler")
 FIRST_MASTER = 5.0
 """Seconds to wait at the start for ZooKeeper to name the leading master."""
 MAY_PASS = (socket.EAI_AGAIN, errno.ENETDOWN, errno.ENETUNREACH)
-"""Errors of a machine whose network is not up yet; an unknown host is an error for good."""
+"""Errors of a machine whose network is not up yet; an unknown host is a permanent error."""
 
 
 def main() -> None:
@@ -130,7 +130,7 @@ def run(arguments: list[str]) -> int:
 
 
 def _say_where_threads_are(number: signal.Signals) -> None:
-    """From now on, that signal has it printed for each thread, in case one is stuck.
+    """Make that signal print the stack of every thread, in case one is stuck.
 
     A thread of its own waits for it, as the main one may be what is stuck.  And it prints while it
     holds the interpreter: a signal's handler in C reads stacks that change, and crashes.
@@ -206,7 +206,7 @@ def _for_snapshots(values: dict[str, Any]) -> Identity | None:
 
 
 def _dry_run_of_adoption(values: dict[str, Any], files: dict[str, Path], address: str) -> int:
-    """The exit status, once it is printed what taking in the cluster would do."""
+    """Print what adopting the cluster would do; returns the exit status."""
     version = dotted(programs.etcd_version(files["etcd"]))
     # Agents are where this address can be reached from.
     here = f"http://{address}:{values['artifact_port']}/"
@@ -422,14 +422,15 @@ def _serving(authority: Authority, addresses: tuple[str, str]) -> Identity:
     from etcdmesos.adapters.certificates.authority import NotAccepted
 
     now = datetime.now(UTC).timestamp()
-    # Who listens on all addresses is asked on this machine, too.
+    # A scheduler that listens on all addresses also has local clients.
     here = (socket.gethostname(), socket.getfqdn(), "localhost", "127.0.0.1", "::1")
     contents = partial(of_scheduler, now=now, lifetime=authority.until - now)
     try:
         authority.try_out(contents(places=addresses[1:]))
     except NotAccepted as error:
         raise BadUsage(
-            f"-admin-tls: the authority of -ca-cert-file may not sign for {addresses[1]}: {error}"
+            f"-admin-tls: the CA in -ca-cert-file is not allowed to sign for {addresses[1]}: "
+            f"{error}"
         ) from None
     issued = authority.issue(authority.fitting(contents(places=(*addresses, *here))))
     return Identity(
@@ -517,8 +518,8 @@ def _programs(values: dict[str, Any]) -> dict[str, Path]:
     restorer = programs.restorer(values, etcd, version)
     if restorer is None:
         log.warning(
-            "no etcdutl (before 3.5: etcdctl) beside etcd or on PATH: this cluster cannot be "
-            "reseeded if it loses its quorum"
+            "no etcdutl (before 3.5: etcdctl) found next to etcd or on PATH: this cluster cannot "
+            "be reseeded if it loses its quorum"
         )
     return {
         EXECUTOR: programs.binary(
@@ -566,15 +567,15 @@ def _addresses(values: dict[str, Any], detector: MasterDetector) -> tuple[str, s
 
 
 class _Moved:
-    """Ends a scheduler that found its address by way of ZooKeeper, as no master was there yet, if
-    agents know this machine by another one.  So it is after a power cut, on machines with several
-    networks; the next start takes the right one."""
+    """Stops a scheduler that chose the wrong address.  While no master is up, as after a power cut,
+    the address comes from the route to ZooKeeper.  On a machine with several networks, agents may
+    need another one.  The next start chooses correctly."""
 
     def __init__(
         self, values: dict[str, Any], reached: str, detector: MasterDetector, post: Post[Event]
     ) -> None:
         self.why = ""
-        """Why it ends; "" while it does not."""
+        """Why the scheduler stops; "" while it runs."""
         self._reached, self._post = reached, post
         found = not values["advertise_address"] and reached != values["address"].strip("[]")
         if found and isinstance(detector, ZooKeeperMaster):
@@ -588,7 +589,9 @@ class _Moved:
         with contextlib.suppress(EtcdMesosError):
             now = _address_towards(master) if reached else ""
             if now != reached and not ip_address(now).is_loopback:
-                self.why = f"agents reach this machine at {now}, and not at {reached}: start again"
+                self.why = (
+                    f"agents reach this machine at {now}, not at {reached}: restart the scheduler"
+                )
                 self._post(StopAsked())
 
 
@@ -602,8 +605,8 @@ def _own_address(values: dict[str, Any], detector: MasterDetector) -> str:
 
 
 def _address_towards_any(hosts: Iterable[str]) -> str:
-    """The address from which this machine reaches one of `hosts`, best another machine: nobody else
-    could reach us at that towards ourselves."""
+    """The address from which this machine reaches one of `hosts`, preferably a remote one: other
+    machines cannot reach us at a loopback address."""
     found, failure = [], None
     for host in hosts:
         try:

@@ -1,4 +1,4 @@
-"""The scheduler's flags, and what can't be right about them.  Starts nothing."""
+"""The scheduler's flags and their validation.  Starts nothing."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def _constraints(text: str) -> str:
 
 
 def _role(text: str) -> str:
-    """`text`, if Mesos takes it for a role.  Raises ValueError."""
+    """`text`, if it is a valid Mesos role.  Raises ValueError."""
     if error := role_error(text):
         raise ValueError(error)
     return text
@@ -61,154 +61,162 @@ DOMAIN = re.compile(rf"(?=.{{1,240}}$){_LABEL}(\.{_LABEL})*")
 
 
 def _domain(text: str) -> str:
-    """`text`, if DNS can have such a domain.  Raises ValueError."""
+    """`text`, if it is a valid DNS domain.  Raises ValueError."""
     if not DOMAIN.fullmatch(text):
-        raise ValueError(f"'{text:.80}' must be a domain of letters, digits, '-' and '.'")
+        raise ValueError(
+            f"'{text:.80}' must be a domain name that contains only letters, digits, '-' and '.'"
+        )
     return text.lower()
 
 
 FLAGS = (
     *f.group(
-        "The cluster",
+        "Cluster",
         master_flags.CLUSTER_NAME,
-        f.Flag("cluster-size", f.whole_number, None, "number of members, 1 to 7, "
-               "preferably odd; a new number resizes the cluster", unset=str(USUAL_SIZE)),
+        f.Flag("cluster-size", f.whole_number, None, "number of members, 1 to 7, preferably odd; "
+               "changing it resizes the cluster", unset=str(USUAL_SIZE)),
         master_flags.FRAMEWORK_NAME,
     ),
     *f.group(
-        "Mesos, and the framework there",
+        "Mesos",
         master_flags.MASTER,
         master_flags.PRINCIPAL,
         master_flags.SECRET_FILE,
         *tls_flags.MESOS,
         f.Flag("mesos-role", _role, "*", "role to receive offers for"),
-        f.Flag("mesos-user", f.text, "", "user that members run as", unset="that of this program"),
+        f.Flag("mesos-user", f.text, "", "user that members run as", unset="the scheduler's user"),
         f.Flag("mesos-offer-refuse-seconds", f.duration, 15.0, "how long Mesos waits "
                "before it offers a declined agent again"),
-        f.Flag("failover-timeout-seconds", f.duration, WEEK, "how long the cluster may run "
-               "without any scheduler; then Mesos kills it"),
+        f.Flag("failover-timeout-seconds", f.duration, WEEK, "how long the cluster may run without "
+               "a scheduler before Mesos kills it"),
         f.Flag("framework-weburi", f.address, "", "link to this framework in Mesos' "
                "web interface", unset="the admin interface"),
     ),
     *f.group(
-        "The record of the cluster",
-        f.Flag("zk-framework-persist", f.address, "", "where the record is kept: "
-               "zk://host:port,host:port/path, or file:///path for one machine", unset="in memory "
-               "only"),
+        "The record (the scheduler's stored state)",
+        f.Flag("zk-framework-persist", f.address, "", "where to store the record: "
+               "zk://host:port,host:port/path, or file:///path on a single machine",
+               unset="in memory only"),
         master_flags.ZK_AUTHENTICATION_FILE,
         *tls_flags.ZOOKEEPER,
-        f.Flag("zk-session-timeout-seconds", f.duration, 10.0, "how long ZooKeeper "
-               "waits for a scheduler that has fallen silent, before another one takes over"),
+        f.Flag("zk-session-timeout-seconds", f.duration, 10.0, "how long ZooKeeper waits for an "
+               "unresponsive scheduler before a standby takes over"),
     ),
     *f.group(
-        "Where members run, and how large they may be",
+        "Member placement and resources",
         f.Flag("single-instance-per-slave", f.boolean, True, "run at most one member on an agent"),
-        f.Flag("constraints", _constraints, (), "which agents may run members, written as "
-               "in Marathon: hostname:LIKE:node-.*,@zone:GROUP_BY:3", True, True),
-        f.Flag("container-image", image_name, "", "Docker image that members run in, with the "
-               "Mesos containerizer; it needs sh and tar, but not etcd", unset="none"),
-        f.Flag("sandbox-cpu-limit", f.number, 1.0, "CPUs of a member"),
-        f.Flag("sandbox-mem-limit", f.mebibytes, 2048.0, "memory of a member, in MiB or as 2GB"),
-        f.Flag("sandbox-disk-limit", f.mebibytes, 4096.0, "disk of a member, in MiB or as 4GB; "
-               "etcd's quota is at most a quarter of it"),
-        f.Flag("volume-size", f.mebibytes, 0.0, "keep the data of new members on persistent "
-               "volumes of this size, in MiB or as 4GB; etcd's quota is at most a quarter of it. "
-               "Needs -mesos-role", unset="the data is in sandboxes"),
-        f.Flag("volume-type", f.OneOf(tuple(kind.value for kind in VolumeType)), "root", "where "
-               "volumes are: on the disk of the agent's work directory (root), on another disk "
-               "that they share (path), or each on a disk of its own (mount)",
+        f.Flag("constraints", _constraints, (), "which agents may run members, in Marathon's "
+               "syntax: hostname:LIKE:node-.*,@zone:GROUP_BY:3", True, True),
+        f.Flag("container-image", image_name, "", "Docker image to run members in, using the Mesos "
+               "containerizer; it must contain sh and tar, but does not need etcd", unset="none"),
+        f.Flag("sandbox-cpu-limit", f.number, 1.0, "CPUs per member"),
+        f.Flag("sandbox-mem-limit", f.mebibytes, 2048.0, "memory per member, in MiB or with a unit "
+               "(2GB)"),
+        f.Flag("sandbox-disk-limit", f.mebibytes, 4096.0, "disk space per member, in MiB or with a "
+               "unit (4GB); etcd's quota is at most a quarter of this"),
+        f.Flag("volume-size", f.mebibytes, 0.0, "store the data of new members on persistent "
+               "volumes of this size, in MiB or with a unit (4GB); etcd's quota is at most a "
+               "quarter of this.  Requires -mesos-role", unset="data is stored in sandboxes"),
+        f.Flag("volume-type", f.OneOf(tuple(kind.value for kind in VolumeType)), "root", "where to "
+               "create volumes: on the disk of the agent's work directory (root), on a separate "
+               "shared disk (path), or each on a dedicated disk (mount)",
                needs="volume-size"),
     ),
     *f.group(
         "etcd",
-        f.Flag("etcd-option", f.text, (), "NAME=VALUE, given to etcd as --NAME=VALUE", True),
-        f.Flag("etcd-credentials-file", f.text, "", "file with user:password of an etcd user with "
-               "the role root; needed as soon as etcd's authentication is enabled"),
-        f.Flag("auto-compaction-retention", f.auto_compaction, "", "how long etcd keeps "
-               "history: 30m, 12h, or 0 for ever", unset="1h for a new cluster; unchanged for an "
-               "existing one"),
-        f.Flag("auto-defrag", f.boolean, False, "defragment members that are near their quota, "
-               "and also compact all history when etcd refuses writes (NOSPACE); otherwise run "
-               "etcd-mesos-ctl defrag"),
-        f.Flag("compare-interval", f.duration, 600.0, "time between two comparisons of the "
-               "members' data, which find corruption; 0 for none, not even around backups"),
-        f.Flag("plain-metrics", f.boolean, False, "new members have one more port, for /metrics "
-               "and /health alone, which asks for no certificate and speaks no TLS"),
+        f.Flag("etcd-option", f.text, (), "NAME=VALUE, passed to etcd as --NAME=VALUE", True),
+        f.Flag("etcd-credentials-file", f.text, "", "file with the user:password of an etcd user "
+               "that has the root role; required when etcd's authentication is enabled"),
+        f.Flag("auto-compaction-retention", f.auto_compaction, "", "how long etcd keeps history, "
+               "such as 30m or 12h; 0 keeps it forever",
+               unset="1h for a new cluster; unchanged for an existing one"),
+        f.Flag("auto-defrag", f.boolean, False, "defragment members that are near their quota, and "
+               "also compact all history when etcd rejects writes (NOSPACE); if false, run "
+               "etcd-mesos-ctl defrag yourself"),
+        f.Flag("compare-interval", f.duration, 600.0, "how often to compare the members' data to "
+               "detect corruption; 0 disables all comparisons, including those made for backups"),
+        f.Flag("plain-metrics", f.boolean, False, "give new members an extra port that serves only "
+               "/metrics and /health, without TLS or client certificates"),
         f.Flag("rolling-update", f.OneOf(tuple(one.value for one in RollingUpdate)), "manual",
-               "when members are updated, one by one, to the present flags, etcd and executor: "
-               "after etcd-mesos-ctl rollout start (manual), at once (auto), or never (off)"),
-        f.Flag("allow-mixed-versions", f.boolean, False, "let etcd 3.5 join members with 3.4 "
-               "although authentication is enabled; set no passwords until all members run 3.5"),
+               "when to update members, one at a time, to the current flags, etcd and executor: "
+               "after etcd-mesos-ctl rollout start (manual), immediately (auto), or never (off)"),
+        f.Flag("allow-mixed-versions", f.boolean, False, "let etcd 3.5 members join 3.4 members "
+               "even if authentication is enabled; do not set passwords until all members run 3.5"),
     ),
     *f.group(
-        "TLS, for members and their clients",
-        f.Flag("ca-cert-file", f.text, "", "certificate of the cluster's authority, made by "
-               "etcd-mesos-ctl ca init; with it, members use TLS"),
-        f.Flag("ca-key-file", f.text, "", "the authority's private key"),
-        f.Flag("tls-optional", f.boolean, False, "new members also accept clients without TLS: "
-               "for moving a running cluster to TLS, or back"),
-        f.Flag("certificate-lifetime", f.duration, LIFETIME, "how long members' certificates are "
-               "valid; they are renewed after a third of it", needs="ca-cert-file"),
+        "TLS for members and clients",
+        f.Flag("ca-cert-file", f.text, "", "certificate of the cluster's CA, created by "
+               "etcd-mesos-ctl ca init; enables TLS for members"),
+        f.Flag("ca-key-file", f.text, "", "private key of the CA"),
+        f.Flag("tls-optional", f.boolean, False, "let new members also accept clients without TLS; "
+               "use this while you move a running cluster to or from TLS"),
+        f.Flag("certificate-lifetime", f.duration, LIFETIME, "how long member certificates are "
+               "valid; they are renewed after a third of this time", needs="ca-cert-file"),
         f.Flag("certificate-domain", _domain, "", "DNS domain of the members, such as "
                "etcd-mycluster.mesos; their certificates include it", needs="ca-cert-file"),
     ),
     *f.group(
-        "When members fail",
-        f.Flag("member-timeout", f.duration, 60.0, "how long a member may be unreachable or silent "
-               "before it is replaced"),
-        f.Flag("probe-interval-seconds", f.duration, 2.0, "time between two health checks"),
+        "Failure detection and recovery",
+        f.Flag("member-timeout", f.duration, 60.0, "how long a member may be unreachable or "
+               "unresponsive before it is replaced"),
+        f.Flag("probe-interval-seconds", f.duration, 2.0, "time between health checks"),
         f.Flag("probe-timeout-seconds", f.duration, 2.0, "how long a member may take to answer "
                "a health check"),
-        f.Flag("auto-reseed", f.boolean, True, "when a majority is lost, start a new cluster "
-               "from the best survivor automatically; otherwise run etcd-mesos-ctl reseed"),
-        f.Flag("reseed-timeout", f.duration, 240.0, "how long a majority must be lost before "
-               "that; there is no wait if no second cluster can serve"),
+        f.Flag("auto-reseed", f.boolean, True, "when a majority is lost, automatically start a new "
+               "cluster from the best surviving member; if false, run etcd-mesos-ctl reseed "
+               "yourself"),
+        f.Flag("reseed-timeout", f.duration, 240.0, "how long a majority must be lost before an "
+               "automatic reseed; there is no wait if the lost members cannot form a second "
+               "cluster"),
         f.Flag("reseed-policy", f.OneOf(tuple(policy.value for policy in ReseedPolicy)), "timeout",
-               "if members that Mesos has given up may still serve: timeout reseeds anyway, "
-               "proven waits for etcd-mesos-ctl reseed"),
+               "what to do if members that Mesos has declared lost may still be serving: reseed "
+               "anyway (timeout), or wait for etcd-mesos-ctl reseed (proven)"),
     ),
     *f.group("Backups", *backup_flags.FLAGS),
     *f.group("Restoring", *backup_flags.RESTORE_FLAGS),
-    *f.group("Taking in a living cluster", *adoption.FLAGS),
+    *f.group("Adopting a running cluster", *adoption.FLAGS),
     *f.group(
-        "Ports and logs",
-        f.Flag("address", f.text, "", "address to listen on, 0.0.0.0 for all; agents must be able "
-               "to reach it",
-               unset="the one used to reach the master"),
-        f.Flag("advertise-address", f.text, "", "address at which others reach this scheduler, if "
-               "it is another one, as for a container whose ports are published by its host",
-               unset="that of -address"),
-        f.Flag("advertise-admin-port", f.whole_number, 0, "port at which others reach -admin-port",
-               unset="the same"),
-        f.Flag("advertise-artifact-port", f.whole_number, 0, "port at which agents reach "
-               "-artifact-port", unset="the same"),
-        f.Flag("admin-port", f.whole_number, 23400, "port of the admin HTTP interface, 0 for any"),
-        f.Flag("admin-token-file", f.text, "", "file with the token that changes over the admin "
-               "interface need, or with a line name:token for each operator; without a file, all "
-               "changes are refused"),
+        "Addresses, ports and logs",
+        f.Flag("address", f.text, "", "address to listen on, or 0.0.0.0 for all interfaces; agents "
+               "must be able to reach it",
+               unset="the address used to reach the master"),
+        f.Flag("advertise-address", f.text, "", "address that other hosts use to reach this "
+               "scheduler; set it if it differs from -address, for example in a container with "
+               "published ports",
+               unset="same as -address"),
+        f.Flag("advertise-admin-port", f.whole_number, 0, "port that other hosts use to reach "
+               "-admin-port",
+               unset="same as -admin-port"),
+        f.Flag("advertise-artifact-port", f.whole_number, 0, "port that agents use to reach "
+               "-artifact-port", unset="same as -artifact-port"),
+        f.Flag("admin-port", f.whole_number, 23400, "port of the admin HTTP interface; 0 picks a "
+               "free port"),
+        f.Flag("admin-token-file", f.text, "", "file with the token that authorizes changes "
+               "through the admin interface, or with one name:token line per operator; without "
+               "this file, all changes are rejected"),
         f.Flag("admin-tls", f.boolean, False, "serve the admin interface over HTTPS, with a "
-               "certificate from the authority of -ca-cert-file"),
-        f.Flag("artifact-port", f.whole_number, 12300, "port that agents fetch programs from, 0 "
-               "for any"),
+               "certificate signed by the CA in -ca-cert-file"),
+        f.Flag("artifact-port", f.whole_number, 12300, "port that agents fetch programs from; 0 "
+               "picks a free port"),
         LOG_DIR,
         LOG_FORMAT,
     ),
     *f.group(
         "Programs that agents fetch",
-        f.Flag("artifact-dir", f.text, "", "folder for the programs that members used "
-               "before a rollout, so that etcd-mesos-ctl rollout undo can bring them back",
+        f.Flag("artifact-dir", f.text, "", "folder in which to keep the programs that members ran "
+               "before a rollout, so that etcd-mesos-ctl rollout undo can restore them",
                unset="none are kept"),
-        f.Flag("etcd-bin", f.text, "", "path of etcd", unset="beside this program, then on PATH"),
-        f.Flag("etcdctl-bin", f.text, "", "path of etcdctl", unset="beside etcd, or on PATH"),
-        f.Flag("etcdutl-bin", f.text, "", "path of etcdutl", unset="beside etcd, or on PATH"),
-        f.Flag("executor-bin", f.text, "", "path of the executor", unset="beside this program"),
+        f.Flag("etcd-bin", f.text, "", "path to etcd", unset="next to this program, then on PATH"),
+        f.Flag("etcdctl-bin", f.text, "", "path to etcdctl", unset="next to etcd, then on PATH"),
+        f.Flag("etcdutl-bin", f.text, "", "path to etcdutl", unset="next to etcd, then on PATH"),
+        f.Flag("executor-bin", f.text, "", "path to the executor", unset="next to this program"),
     ),
     *f.group(
-        "One-time tasks, to be run by hand",
-        f.Flag("uninstall", f.text, "", "uninstall the cluster of this name, then exit: end its "
-               "tasks and its framework, and delete its record"),
-        f.Flag("forget-cluster", f.text, "", "put aside the record of the cluster of this name, "
-               "whose framework Mesos has removed, then exit"),
+        "One-time manual tasks",
+        f.Flag("uninstall", f.text, "", "uninstall the named cluster and exit; this stops its "
+               "tasks, removes its framework and deletes its record"),
+        f.Flag("forget-cluster", f.text, "", "archive the record of the named cluster and exit; "
+               "use this after Mesos has removed the cluster's framework"),
         f.Flag("rebuild-record", f.boolean, False, "rebuild a lost record from the cluster's tasks "
                "and etcd's member list"),
     ),
@@ -257,7 +265,7 @@ def parse(arguments: Sequence[str], environment: Mapping[str, str]) -> dict[str,
             raise BadUsage(f"-{name} must not be negative")
     for name, least in LEAST_SECONDS.items():
         if (said := values[name.replace("-", "_")]) < least:
-            raise BadUsage(f"-{name} must be at least {least:g} s, and is {said:g} s")
+            raise BadUsage(f"-{name} must be at least {least:g} s, but is {said:g} s")
     _check_address(values["advertise_address"])
     for name in ("admin-port", "artifact-port", "advertise-admin-port", "advertise-artifact-port"):
         if not 0 <= values[name.replace("-", "_")] <= 65535:
@@ -274,10 +282,10 @@ def parse(arguments: Sequence[str], environment: Mapping[str, str]) -> dict[str,
     values["secret"] = master_flags.secret_of(values)
     master_flags.read_certificates(values)
     if bool(values["ca_cert_file"]) != bool(values["ca_key_file"]):
-        raise BadUsage("-ca-cert-file and -ca-key-file: give both, or none")
+        raise BadUsage("-ca-cert-file and -ca-key-file must be set together")
     values["authority"] = _authority(values) if values["ca_cert_file"] else None
     if values["admin_tls"] and not values["ca_cert_file"]:
-        raise BadUsage("-admin-tls needs -ca-cert-file, whose authority signs its certificate")
+        raise BadUsage("-admin-tls needs -ca-cert-file: that CA signs the admin certificate")
     if values["tls_optional"] and not values["ca_cert_file"]:
         raise BadUsage("-tls-optional needs -ca-cert-file: without it members never use TLS")
     values["etcd_user"] = etcd_credentials(values) if values["etcd_credentials_file"] else None
@@ -290,7 +298,7 @@ def parse(arguments: Sequence[str], environment: Mapping[str, str]) -> dict[str,
 
 
 def _check_address(told: str) -> None:
-    """Raises BadUsage unless others may be told `told`: a host's name or IP address."""
+    """Raises BadUsage unless `told` is a host name or IP address that can be advertised."""
     host = told.removeprefix("[").removesuffix("]")
     try:
         usable = not ipaddress.ip_address(host).is_unspecified
@@ -298,15 +306,15 @@ def _check_address(told: str) -> None:
         usable = DOMAIN.fullmatch(host) is not None
     if told and not usable:
         raise BadUsage(
-            f"-advertise-address={told:.200}: must be a host's name or IP address, without a port"
+            f"-advertise-address={told:.200}: must be a host name or IP address, without a port"
         )
 
 
 def _authority(values: Mapping[str, Any]) -> Authority:
     """The cluster's certificate authority.
 
-    Raises BadUsage and Unavailable, also when members would refuse each other's certificates of it,
-    if there are to be any.
+    Raises BadUsage and Unavailable, also if this run starts members and they would reject each
+    other's certificates.
     """
     from etcdmesos.adapters.certificates.authority import Authority, NotAccepted  # takes a while
 
@@ -326,8 +334,9 @@ def _authority(values: Mapping[str, Any]) -> Authority:
         authority.try_out(trial)
     except NotAccepted as error:
         raise BadUsage(
-            f"-ca-cert-file={certificate}: members would refuse each other's certificates of this "
-            f"authority: {error}; it must sign for servers, for clients, and for {trial.names[-1]}"
+            f"-ca-cert-file={certificate}: members would reject each other's certificates from "
+            f"this CA: {error}; the CA must be allowed to sign for servers, for clients, and for "
+            f"{trial.names[-1]}"
         ) from None
     return authority
 
@@ -345,7 +354,7 @@ def _check_folder(place: str) -> None:
 
 
 def _present_user() -> str:
-    """Who runs this process.  Raises BadUsage when there is only a number."""
+    """The name of the current user.  Raises BadUsage if the uid has no name."""
     # $LOGNAME may be whoever started us as another user, so it is only for numbers without a name.
     with contextlib.suppress(KeyError):
         return pwd.getpwuid(os.getuid()).pw_name
@@ -353,11 +362,11 @@ def _present_user() -> str:
         return getpass.getuser()
     except (KeyError, OSError):
         raise BadUsage(
-            f"-mesos-user is missing: this process runs as user {os.getuid()}, which has no name "
-            "that tasks could run as"
+            f"-mesos-user is missing: this process runs as user {os.getuid()}, which has no name, "
+            "and Mesos needs a user name to run tasks"
         ) from None
 
 
 def etcd_credentials(values: Mapping[str, Any]) -> tuple[str, str]:
-    """Name and password at etcd, as the file has them now.  Raises BadUsage."""
+    """The etcd user and password that are in the file now.  Raises BadUsage."""
     return read_user("etcd-credentials-file", values["etcd_credentials_file"])

@@ -40,7 +40,7 @@ OURS = re.compile(
 )
 """etcd options that the framework sets or relies on: identity, URLs, data directory, cluster."""
 NO_USERS_BY_CERTIFICATE = "client-cert-auth=false"
-"""Members with TLS demand a certificate all the same, but take nobody for a user by its name."""
+"""Members with TLS still require a certificate, but do not treat its common name as a user."""
 
 
 def run_mode(values: Mapping[str, Any]) -> RunMode:
@@ -50,7 +50,9 @@ def run_mode(values: Mapping[str, Any]) -> RunMode:
     for flag in ("uninstall", "forget-cluster"):
         named = values[flag.replace("-", "_")]
         if named and named != name:
-            raise BadUsage(f"-{flag}={named}, but -cluster-name={name}: both must name the cluster")
+            raise BadUsage(
+                f"-{flag}={named}, but -cluster-name={name}: both must name the same cluster"
+            )
     asked = {
         RunMode.UNINSTALL: values["uninstall"],
         RunMode.FORGET: values["forget_cluster"],
@@ -58,7 +60,7 @@ def run_mode(values: Mapping[str, Any]) -> RunMode:
     }
     run_modes = [one for one, given in asked.items() if given]
     if len(run_modes) > 1:
-        raise BadUsage("-uninstall, -forget-cluster and -rebuild-record: give only one of them")
+        raise BadUsage("-uninstall, -forget-cluster and -rebuild-record: set only one of them")
     return run_modes[0] if run_modes else RunMode.RUN
 
 
@@ -114,7 +116,8 @@ def volumes(values: Mapping[str, Any]) -> VolumeSettings | None:
         return None
     if role == "*":
         raise BadUsage(
-            "-volume-size needs -mesos-role=ROLE: Mesos reserves nothing for the default role"
+            "-volume-size needs -mesos-role=ROLE: Mesos cannot reserve resources for the default "
+            "role"
         )
     return VolumeSettings(
         size=size,
@@ -151,7 +154,7 @@ def etcd_options(values: Mapping[str, Any]) -> tuple[tuple[str, ...], int]:
             raise BadUsage(f"-etcd-option={option}: must be NAME=VALUE")
         if name == "listen-metrics-urls":
             raise BadUsage(
-                f"-etcd-option={option}: give -plain-metrics instead, as Mesos offers the port"
+                f"-etcd-option={option}: use -plain-metrics instead, because Mesos assigns the port"
             )
         if OURS.fullmatch(name) and f"{name}={value}" != NO_USERS_BY_CERTIFICATE:
             raise BadUsage(f"-etcd-option={option}: {name} is set by the framework")
@@ -210,34 +213,34 @@ def warnings(values: Mapping[str, Any]) -> list[str]:
     given, used = values["failover_timeout_seconds"], failover_timeout(values)
     if given < used:
         lines.append(
-            f"-failover-timeout-seconds={given:g} is raised to {used:g}: Mesos would end the "
-            "cluster before another scheduler could take over"
+            f"-failover-timeout-seconds={given:g} is raised to {used:g}: otherwise Mesos would "
+            "kill the cluster before another scheduler could take over"
         )
     given, used = values["member_timeout"], FRESH_INTERVALS * values["probe_interval_seconds"]
     if given < used:
         lines.append(
-            f"-member-timeout={given:g} is raised to {used:g}: a member is not known to be silent "
-            f"before it was asked {FRESH_INTERVALS} times, by -probe-interval-seconds"
+            f"-member-timeout={given:g} is raised to {used:g}: it takes {FRESH_INTERVALS} health "
+            "checks to detect an unresponsive member (see -probe-interval-seconds)"
         )
     given, used = values["reseed_timeout"], reseed_timeout(values)
     if given < used:
         lines.append(
-            f"-reseed-timeout={given:g} is raised to {used:g}: with this election-timeout of etcd, "
-            "an election could look like a lost quorum"
+            f"-reseed-timeout={given:g} is raised to {used:g}: with the configured etcd "
+            "election-timeout, an election could look like a lost quorum"
         )
     given, used = values["certificate_lifetime"], certificate_lifetime(values)
     if values["ca_cert_file"] and given < used:
         lines.append(
-            f"-certificate-lifetime={given:g} is raised to {used:g}: certificates must outlast the "
-            "time for which Mesos keeps members without a scheduler"
+            f"-certificate-lifetime={given:g} is raised to {used:g}: certificates must stay valid "
+            "for as long as Mesos keeps members running without a scheduler"
         )
     lines += readable_by_all(values)
     lines += master_flags.warnings_about_passwords(values)
     record = values["zk_framework_persist_zookeeper"]
     if record is not None and not record.user:
         lines.append(
-            "no -zk-authentication-file: anybody who reaches ZooKeeper can overwrite the record of "
-            "this cluster"
+            "no -zk-authentication-file: any client that can reach ZooKeeper can overwrite the "
+            "record of this cluster"
         )
     if not values["zk_framework_persist"]:
         lines.append(
@@ -256,13 +259,13 @@ def warnings_about_etcd(version: tuple[int, ...], values: Mapping[str, Any]) -> 
         )
     if values["etcd_credentials_file"] and (version < (3, 4, 22) or (3, 5) <= version < (3, 5, 6)):
         lines.append(
-            "with users on, a member of this etcd that takes another one's place may refuse every "
-            "token, or lose writes: use 3.4.22, 3.5.6 or newer (etcd issues 13134 and 14571)"
+            "in this etcd version, a replacement member may reject every token or lose writes when "
+            "authentication is enabled: use 3.4.22, 3.5.6 or newer (etcd issues 13134 and 14571)"
         )
     if values["tls_optional"] and version < (3, 5):
         lines.append(
-            "with -tls-optional members with etcd 3.4 may answer over TLS alone, and on a machine "
-            "with a single CPU they always do: upgrade to 3.5 first"
+            "with -tls-optional, etcd 3.4 members may respond only over TLS (always, on a machine "
+            "with a single CPU): upgrade to 3.5 first"
         )
     return lines
 
@@ -283,7 +286,7 @@ def warnings_about_address(given: str, address: str, here: str) -> list[str]:
 
 
 def in_the_clear(values: Mapping[str, Any]) -> str:
-    """To whom members and this scheduler talk without TLS."""
+    """The connections of members and this scheduler that do not use TLS."""
     with_zookeeper = values["zk_framework_persist_zookeeper"] or values["master_zookeeper"]
     spoken = {
         "etcd": not values["ca_cert_file"],

@@ -53,7 +53,7 @@ def read_user(flag: str, path: str) -> tuple[str, str]:
     """Name and password out of a file that holds `user:password`.  Raises BadUsage."""
     user, colon, password = read_secret(flag, path).partition(":")
     if not (user and colon and password) or "\n" in password or user.startswith(COMMENT):
-        raise BadUsage(f"-{flag}={path}: must hold user:password, in one line")
+        raise BadUsage(f"-{flag}={path}: must contain user:password on one line")
     return user, password
 
 
@@ -73,9 +73,9 @@ def read_secret_of(principal: str, flag: str, path: str) -> str:
         for one in several if isinstance(several, list) else [told]:
             if isinstance(one, dict) and one.get("principal") == principal and one.get("secret"):
                 return str(one["secret"])
-        raise BadUsage(f"-{flag}={path}: is JSON without a secret of the principal {principal}")
+        raise BadUsage(f"-{flag}={path}: the JSON has no secret for the principal {principal}")
     if "\n" in text:
-        raise BadUsage(f"-{flag}={path}: must hold the secret alone, in one line")
+        raise BadUsage(f"-{flag}={path}: must contain only the secret, on one line")
     return text
 
 
@@ -119,19 +119,19 @@ class SecretFile(Generic[T]):
 # as all schedulers of a cluster share them.
 
 SHORTEST = 16
-"""Characters; what is shorter can be guessed."""
+"""Characters; a shorter token can be guessed."""
 
 
 def read_token(flag: str, path: str) -> str:
     """The token in the file `path`.  Raises BadUsage, naming `flag`; its text holds no token."""
-    how = "it must hold the token that the schedulers have in their -admin-token-file"
+    how = "it must contain a token from the schedulers' -admin-token-file"
     return checked_token(read_secret(flag, path, how), f"-{flag}={path}")
 
 
 def read_tokens(flag: str, path: str) -> dict[str, str]:
-    """The tokens in the file `path` by the name of whoever has them: lines of `name:token`, or one
+    """The tokens in the file `path` by operator name: lines of `name:token`, or one
     token without a name, which is "" then.  Raises BadUsage, as `read_token` does."""
-    how = f"make one with (umask 077; openssl rand -hex 32 >{path})"
+    how = f"create it with (umask 077; openssl rand -hex 32 >{path})"
     lines = [line.strip() for line in read_secret(flag, path, how).split("\n") if line.strip()]
     found = dict[str, str]()
     for line in lines:
@@ -143,8 +143,8 @@ def read_tokens(flag: str, path: str) -> dict[str, str]:
             return {"": checked_token(line, f"-{flag}={path}")}
         if not named or name in found:
             raise BadUsage(
-                f"-{flag}={path}: each of its lines must be name:token, with another name and a "
-                f"token of at least {SHORTEST} characters"
+                f"-{flag}={path}: each line must be name:token, with a unique name and a token of "
+                f"at least {SHORTEST} characters"
             )
         found[name] = checked_token(token, f"-{flag}={path}, {name}")
     return found
@@ -193,11 +193,11 @@ def checked_token(text: str, origin: str) -> str:
     """`text`, if it can be a token.  Raises BadUsage, naming `origin`."""
     token = text.strip()
     if "\n" in token:
-        raise BadUsage(f"{origin}: holds several lines: give a file with your own token alone")
+        raise BadUsage(f"{origin}: contains several lines: use a file with only your own token")
     visible = token.isascii() and token.isprintable() and " " not in token
     if not visible or len(token) < SHORTEST:
         raise BadUsage(
-            f"{origin}: must hold a token of at least {SHORTEST} ASCII characters without spaces"
+            f"{origin}: must contain a token of at least {SHORTEST} ASCII characters without spaces"
         )
     return token
 
@@ -218,7 +218,9 @@ def readable_by_all(values: Mapping[str, Any]) -> list[str]:
         with suppress(OSError):  # nothing may have needed it yet
             if Path(path).stat().st_mode & stat.S_IROTH:
                 flag = key.replace("_", "-")
-                lines.append(f"everybody on this machine can read -{flag}={path}: chmod o= {path}")
+                lines.append(
+                    f"every user of this machine can read -{flag}={path}: run chmod o= {path}"
+                )
     return lines
 
 

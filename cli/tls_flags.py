@@ -13,14 +13,14 @@ MESOS = (
         "mesos-ca-file",
         f.text,
         "",
-        "authority of the masters' certificates; with it, HTTPS is used",
-        unset="for https://, the authorities that this machine trusts",
+        "CA certificate for verifying the Mesos masters; enables HTTPS",
+        unset="for https://, the CAs that this machine trusts",
     ),
-    f.Flag("mesos-cert-file", f.text, "", "client certificate, if the masters ask for one"),
-    f.Flag("mesos-key-file", f.text, "", "its private key"),
+    f.Flag("mesos-cert-file", f.text, "", "client certificate, if the masters require one"),
+    f.Flag("mesos-key-file", f.text, "", "private key for -mesos-cert-file"),
 )
 ZOOKEEPER = (
-    f.Flag("zk-ca-file", f.text, "", "authority of ZooKeeper's certificates; with it, TLS is used"),
-    f.Flag("zk-cert-file", f.text, "", "client certificate, if ZooKeeper asks for one"),
-    f.Flag("zk-key-file", f.text, "", "its private key"),
+    f.Flag("zk-ca-file", f.text, "", "CA certificate for verifying ZooKeeper; enables TLS"),
+    f.Flag("zk-cert-file", f.text, "", "client certificate, if ZooKeeper requires one"),
+    f.Flag("zk-key-file", f.text, "", "private key for -zk-cert-file"),
 )

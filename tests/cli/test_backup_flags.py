@@ -130,7 +130,10 @@ def test_the_moment_of_a_new_cluster() -> None:
 @pytest.mark.parametrize(
     ("arguments", "says"),
     [
-        (["-restore-from=file:///x", "-restore-at=soon"], "-restore-at: 'soon' is not a moment"),
+        (
+            ["-restore-from=file:///x", "-restore-at=soon"],
+            "-restore-at: 'soon' is not a point in time",
+        ),
         (["-restore-from=latest"], "-restore-from=latest: must be the address of a backup"),
         ([f"-restore-from=https://a:planted@h/c/{NAME}"], f"***@h/c/{NAME}: contains credentials"),
         (

@@ -41,8 +41,8 @@ def test_several_public_keys_may_be_given() -> None:
     [
         ([PUBLIC], "is not an age public key"),
         ([PUBLIC + KEY.public[:-1]], "is not an age public key"),
-        ([PUBLIC + KEY.private], "was given a private key: give the public key"),
-        ([PRIVATE + KEY.private], "was given a private key: give the path"),
+        ([PUBLIC + KEY.private], "is a private key: use the public key"),
+        ([PRIVATE + KEY.private], "is a private key: use the path"),
         ([PRIVATE + "nothing"], "No such file"),
         ([PRIVATE + "public"], "is not an age private key"),
         ([PRIVATE + "typo"], "is not an age private key"),

@@ -120,7 +120,7 @@ def test_a_member_that_would_run_and_serve_nobody(version, authority) -> None:
     """The options are named, and not what is beside them."""
     number = tuple(map(int, version.split(".")))
     for options, who, said in (
-        (["--enable-grpc-gateway=false"], None, "answer"),
+        (["--enable-grpc-gateway=false"], None, "not an etcd response"),
         (["--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA"], authority, "is missing"),
     ):
         with pytest.raises(BadUsage, match=f"^-etcd-option={options[0][2:]}: .*{said}"):
@@ -149,7 +149,7 @@ def test_a_machine_without_room_for_a_trial_does_without(
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     number = tuple(map(int, VERSIONS[-1].split(".")))
     etcd_trial.check_member(binary(VERSIONS[-1]), number, [], DERIVED, authority)
-    assert [r.message for r in caplog.records] == ["etcd could not be tried out on this machine"]
+    assert [r.message for r in caplog.records] == ["could not test etcd on this machine"]
 
 
 def test_an_etcd_given_by_a_relative_path() -> None:

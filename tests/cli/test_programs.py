@@ -45,14 +45,14 @@ def test_a_program_that_cannot_be_run(tmp_path: Path) -> None:
     file = tmp_path / "etcd"
     file.write_text("x")
     file.chmod(0o644)
-    with pytest.raises(BadUsage, match="this user may not read and run it"):
+    with pytest.raises(BadUsage, match="must be readable and executable by this user"):
         programs.binary("etcd-bin", str(file), "etcd", tmp_path)
 
 
 def test_no_program_at_all(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It is said where it was looked for."""
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(BadUsage, match=f"there is no file {tmp_path}/etcd or on PATH"):
+    with pytest.raises(BadUsage, match=f"file not found at {tmp_path}/etcd or on PATH"):
         programs.binary("etcd-bin", "", "etcd", tmp_path)
 
 

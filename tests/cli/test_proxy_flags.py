@@ -50,7 +50,7 @@ def test_what_is_given() -> None:
         ("-listen-client-urls=https://h:1", "must be http://host:port"),
         ("-listen-client-urls=http://h", "must be http://host:port"),
         ("-listen-client-urls=http://h:x", "must be http://host:port"),
-        ("-listen-client-urls=http://a:1,http://b:1", "give only one address"),
+        ("-listen-client-urls=http://a:1,http://b:1", "only one address is allowed"),
         ("-admin-urls=ftp://h:1", "-admin-urls: not an admin URL"),
         ("-zk-session-timeout-seconds=0", "-zk-session-timeout-seconds"),
         ("-mesos-authentication-secret-file=/nonexistent", "-mesos-authentication-principal"),
@@ -65,7 +65,7 @@ def test_what_is_refused(flag: str, says: str) -> None:
 def test_the_old_proxy_ended_with_3_6() -> None:
     """It is said what to take instead."""
     values = parse("-front=v2-proxy")
-    with pytest.raises(BadUsage, match=r"etcd 3\.6 and newer have none; use gateway"):
+    with pytest.raises(BadUsage, match=r"not available in etcd 3\.6 and newer; use gateway"):
         proxy.front_of(values, Path("/nonexistent"), (3, 6, 0))
 
 
@@ -83,5 +83,5 @@ def test_a_read_only_machine_wants_a_folder_for_the_front(
 ) -> None:
     """And is told so in a line; a full disk may pass, so a supervisor is to try again."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
-    with pytest.raises(Unavailable, match=r"No such file.*: give -data-dir"), proxy._folder(""):
+    with pytest.raises(Unavailable, match=r"No such file.*: set -data-dir"), proxy._folder(""):
         pass

@@ -214,7 +214,7 @@ def constraints(*names: x509.GeneralName) -> x509.NameConstraints:
 def test_an_authority_that_cannot_sign_for_members(tmp_path, extension, said) -> None:
     """Otherwise members refuse each other for ever, and only their logs say why."""
     certificate, key = authority(extension)
-    with pytest.raises(BadUsage, match=f"^-ca-cert-file=.*members would refuse.*{said}"):
+    with pytest.raises(BadUsage, match=f"^-ca-cert-file=.*members would reject.*{said}"):
         parse(tmp_path, pem(certificate), private_pem(key))
 
 
@@ -253,7 +253,7 @@ def test_an_authority_for_members_alone(tmp_path) -> None:
     assert places(signed.certificate.encode()) == ["10.1.2.3", contents.names[0]]
     serving = _serving(signing["authority"], ("0.0.0.0", "10.1.2.3"))
     assert places(serving.certificate) == ["0.0.0.0", "10.1.2.3", "127.0.0.1", "::1"]
-    with pytest.raises(BadUsage, match=r"^-admin-tls: .* may not sign for node1: permitted"):
+    with pytest.raises(BadUsage, match=r"^-admin-tls: .* not allowed to sign for node1: permitted"):
         _serving(signing["authority"], ("0.0.0.0", "node1"))
 
 
@@ -289,7 +289,7 @@ def test_the_flag_of_a_wrong_file_is_named(tmp_path) -> None:
     for file, content in (("ca.crt", MADE.certificate), ("other.key", private_pem(new_key()))):
         (tmp_path / file).write_bytes(content)
     given = (f"-mesos-ca-file={tmp_path}/ca.crt", f"-mesos-cert-file={tmp_path}/ca.crt")
-    for key, said in (("other.key", "does not belong to"), ("none", "No such file")):
+    for key, said in (("other.key", "does not match"), ("none", "No such file")):
         arguments = ["-master=127.0.0.1:5050", *given, f"-mesos-key-file={tmp_path}/{key}"]
         with pytest.raises(BadUsage, match=f"^-mesos-key-file={tmp_path}/{key}: {said}"):
             flags.parse(arguments, {})
@@ -315,7 +315,7 @@ def test_comments_are_no_part_of_a_user(tmp_path, content) -> None:
 @pytest.mark.parametrize("content", ["# root:pw", "# a\n# root:pw", "a:b\nc:d"])
 def test_a_user_that_is_none_or_two(tmp_path, content) -> None:
     """It is refused, not guessed."""
-    with pytest.raises(BadUsage, match=r"must hold user:password|is a comment"):
+    with pytest.raises(BadUsage, match=r"must contain user:password|is a comment"):
         flags.parse(["-master=m:1", f"-etcd-credentials-file={secret_file(tmp_path, content)}"], {})
 
 
@@ -369,7 +369,7 @@ def certified(folder: Path, *, as_user: bool = False) -> list[str]:
 
 def test_a_proxy_with_a_certificate_that_its_front_does_not_take(tmp_path) -> None:
     """etcd would end at once, again and again."""
-    with pytest.raises(BadUsage, match=r"own\.crt: is for etcd's user shop"):
+    with pytest.raises(BadUsage, match=r"own\.crt: names the etcd user shop"):
         proxy.parse(["-master=m:1", *certified(tmp_path, as_user=True)], {})
 
 

@@ -243,7 +243,7 @@ def test_an_address_that_agents_cannot_reach(
         ("-forget-cluster=other", "-forget-cluster=other, but -cluster-name="),
         ("-master=zk://h:2181", "-master: a path other than /"),
         ("-master=zk1:2181,zk2:2181/mesos", "begins with zk://"),
-        ("-master=zk://h:2181/mesos,i:2181/mesos", "give the path once"),
+        ("-master=zk://h:2181/mesos,i:2181/mesos", "specify the path once"),
         ("-zk-framework-persist=zk://h:x/p", "-zk-framework-persist: each server"),
         ("-zk-framework-persist=/p", "-zk-framework-persist=/p: must be zk://host:port/path, or"),
         (
@@ -251,7 +251,7 @@ def test_an_address_that_agents_cannot_reach(
             "-reseed-timeout: 'soon' is not a time: use a number of seconds, or add a unit as",
         ),
         ("-reseed-timeout=5M", "'5M' is not a time"),
-        ("-reseed-timeout=3ms", "-reseed-timeout must be at least 5 s, and is 0.003 s"),
+        ("-reseed-timeout=3ms", "-reseed-timeout must be at least 5 s, but is 0.003 s"),
         (
             "-sandbox-mem-limit=much",
             "-sandbox-mem-limit: 'much' is not a size: use a number of MiB, or add a unit",
@@ -291,7 +291,7 @@ def test_a_bad_value_is_one_line(argument: str, said: str) -> None:
 
 def test_one_operation_at_a_time() -> None:
     """The operator's word is said for one thing; and it names the cluster as -cluster-name does."""
-    assert "give only one of them" in refused("-cluster-name=x", "-uninstall=x", "-rebuild-record")
+    assert "set only one of them" in refused("-cluster-name=x", "-uninstall=x", "-rebuild-record")
     assert settings().run_mode is RunMode.RUN
     assert settings("-rebuild-record").run_mode is RunMode.REBUILD
     assert settings("-cluster-name=x", "-uninstall=x").run_mode is RunMode.UNINSTALL
@@ -346,7 +346,7 @@ def test_users_are_known_by_certificates_unless_that_is_switched_off() -> None:
 
 def test_the_port_for_metrics_has_a_flag() -> None:
     """Mesos offers ports, so none can be chosen by hand."""
-    assert "give -plain-metrics" in refused("-etcd-option=--listen-metrics-urls=http://0.0.0.0:1")
+    assert "use -plain-metrics" in refused("-etcd-option=--listen-metrics-urls=http://0.0.0.0:1")
 
 
 def test_other_options_reach_etcd() -> None:
@@ -547,7 +547,7 @@ def test_a_record_that_anybody_may_overwrite_is_warned_of() -> None:
     """Once; with credentials, or a record on disk, it is not so."""
     (line,) = scheduler_settings.warnings(parse("-zk-framework-persist=zk://zk1/etcd"))
     assert line.startswith(
-        "no -zk-authentication-file: anybody who reaches ZooKeeper can overwrite"
+        "no -zk-authentication-file: any client that can reach ZooKeeper can overwrite"
     )
 
 
@@ -564,7 +564,7 @@ def test_zookeeper_credentials_come_from_a_file(tmp_path: Path) -> None:
     persist = values["zk_framework_persist_zookeeper"]
     assert (persist.user, persist.password) == ("me", "se:cret")
     file.write_text("no colon here")
-    with pytest.raises(BadUsage, match="must hold user:password") as caught:
+    with pytest.raises(BadUsage, match="must contain user:password") as caught:
         parse(f"-zk-authentication-file={file}")
     assert "no colon" not in str(caught.value)
 
@@ -585,7 +585,7 @@ def test_a_user_at_etcd_that_is_none(content: str, tmp_path: Path) -> None:
     file = tmp_path / "user"
     file.write_text(content)
     line = refused(f"-etcd-credentials-file={file}")
-    assert line == f"-etcd-credentials-file={file}: must hold user:password, in one line"
+    assert line == f"-etcd-credentials-file={file}: must contain user:password on one line"
 
 
 @pytest.mark.parametrize(
@@ -593,7 +593,7 @@ def test_a_user_at_etcd_that_is_none(content: str, tmp_path: Path) -> None:
     [
         (("-zk-ca-file=/nowhere",), "-zk-ca-file=/nowhere: No such file"),
         (("-zk-ca-file=/dev/null",), "-zk-ca-file=/dev/null: holds no PEM certificate"),
-        (("-zk-cert-file=x",), "give both, or none"),
+        (("-zk-cert-file=x",), "must be set together"),
         (("-zk-cert-file=x", "-zk-key-file=y"), "-zk-cert-file needs -zk-ca-file"),
     ],
 )
@@ -609,7 +609,7 @@ def test_secrets_that_everybody_can_read(tmp_path: Path) -> None:
     values = parse(f"-etcd-credentials-file={file}", "-zk-framework-persist=file:///x")
     file.chmod(0o644)
     (line,) = scheduler_settings.warnings(values)
-    assert line.endswith(f"can read -etcd-credentials-file={file}: chmod o= {file}")
+    assert line.endswith(f"can read -etcd-credentials-file={file}: run chmod o= {file}")
     file.chmod(0o640)
     assert scheduler_settings.warnings(values) == []
 

@@ -94,14 +94,14 @@ def test_an_unusable_file_is_logged_once(tmp_path: Path, caplog: pytest.LogCaptu
     file.write_text(f"{ONE}\n{OTHER}")
     assert [dict(tokens.items()) for _ in range(2)] == 2 * [{"": ONE}]
     (logged,) = (vars(one) for one in caplog.records if "secret file" in one.message)
-    assert logged["reason"].startswith(f"-admin-token-file={file}: each of its lines")
+    assert logged["reason"].startswith(f"-admin-token-file={file}: each line")
     assert ONE not in str(logged)
 
 
 def test_a_missing_file_is_made_by_schedulers_alone(tmp_path: Path) -> None:
     """An operator who made a new token would have the wrong one."""
     file = str(tmp_path / "tokens")
-    with pytest.raises(BadUsage, match="make one with"):
+    with pytest.raises(BadUsage, match="create it with"):
         read_tokens("admin-token-file", file)
-    with pytest.raises(BadUsage, match="the token that the schedulers have in their -admin-token"):
+    with pytest.raises(BadUsage, match="a token from the schedulers' -admin-token"):
         read_token("token-file", file)
