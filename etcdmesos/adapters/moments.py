@@ -65,10 +65,10 @@ def moment(text: str, *, now: float | None = None, zone: tzinfo | None = None) -
     if match := _TIME.fullmatch(text):
         return _clock_time(match, now, zone)
     if _duration(text) is not None:
-        raise ValueError(f"'{text:.40}' is a duration: for that long ago, write -{text:.40}")
+        raise ValueError(f"'{text:.40}' is a duration: for a time in the past, write -{text:.40}")
     if _DATE.fullmatch(text):
         raise ValueError(f"'{text}' has no time of day: write '{text} 14:02:30'")
-    raise ValueError(f"'{text:.60}' is not a moment: give {FORMS}")
+    raise ValueError(f"'{text:.60}' is not a point in time: use {FORMS}")
 
 
 def bound(text: str, *, now: float | None = None) -> Typed:
@@ -145,7 +145,7 @@ def _unclear(text: str, first: float, second: float, zone: tzinfo | None) -> str
         _offset(datetime.fromtimestamp(at, UTC).astimezone(zone)) for at in sorted((first, second))
     )
     return (
-        f"'{text}' {what} in this machine's time zone, as the clocks were changed: add the offset "
+        f"'{text}' {what} in this machine's time zone because of a clock change: add the offset "
         f"{one} or {other}"
     )
 

@@ -76,11 +76,11 @@ def test_the_ends_of_a_period_may_be_durations_and_dates() -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("", "is not a moment"),
-        ("yesterday", "is not a moment"),
-        ("-5", "is not a moment"),
-        ("--5m", "is not a moment"),
-        ("14:02 CET", "is not a moment"),
+        ("", "is not a point in time"),
+        ("yesterday", "is not a point in time"),
+        ("-5", "is not a point in time"),
+        ("--5m", "is not a point in time"),
+        ("14:02 CET", "is not a point in time"),
         ("0", "the first one is 1"),
         ("9" * 5000, "there is no revision"),
         ("10m", "write -10m"),

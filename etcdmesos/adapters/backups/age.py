@@ -59,7 +59,7 @@ class PrivateKeys:
 
     read: Callable[[], Sequence[str]] = field(default=tuple, repr=False)
     """Called for each decryption, so a changed file takes effect at once.  May raise BadUsage."""
-    advice: str = "give -backup-private-key-file"
+    advice: str = "set -backup-private-key-file"
     """What the operator must do if there are none."""
 
 
@@ -93,7 +93,7 @@ def decrypt(
     damaged header cannot be told from a wrong key.
     """
     wanted = f"{name} {NEEDS_KEY}" + (f" for {' or '.join(recipients)}" if recipients else "")
-    wrong = NoKey(f"{wanted}: add it to -backup-private-key-file, which has only other keys")
+    wrong = NoKey(f"{wanted}: add it to -backup-private-key-file, which has no matching key")
     try:
         private = keys.read()
     except BadUsage as error:

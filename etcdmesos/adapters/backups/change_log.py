@@ -65,7 +65,7 @@ class ChangeLog:
         if self._content(backup, extent) != content:
             with contextlib.suppress(TargetFailed):
                 folder.delete(extent.file)
-            raise TargetFailed(f"{path_of(backup, extent)} was changed on its way to the target")
+            raise TargetFailed(f"{path_of(backup, extent)} was damaged during the upload")
 
     def _content(self, backup: str, extent: Extent) -> bytes:
         content = bytearray()

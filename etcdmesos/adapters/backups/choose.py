@@ -66,14 +66,14 @@ class TargetUrl:
         path = unquote(parts.path).rstrip("/")
         if parts.scheme == "file":
             if parts.netloc not in ("", "localhost") or not path:
-                raise BadUsage("must be file:///path, a folder that scheduler and agents share")
+                raise BadUsage("must be file:///path, a folder that the scheduler and agents share")
             return cls(scheme="file", host="", path=path)
         if not parts.hostname:
-            raise BadUsage("names no host" if parts.scheme != "s3" else "names no bucket")
+            raise BadUsage("has no host" if parts.scheme != "s3" else "has no bucket name")
         if "," in parts.hostname:
-            raise BadUsage("names several hosts, which only hdfs:// may")
+            raise BadUsage("has several hosts, which only hdfs:// supports")
         if parts.scheme == "s3" and port:
-            raise BadUsage("s3:// names a bucket: -backup-s3-endpoint says where the server is")
+            raise BadUsage("s3:// takes a bucket name: set the server with -backup-s3-endpoint")
         name = bracketed(parts.hostname)
         host = f"{name}:{port}" if port else name
         if parts.scheme == "s3":
@@ -122,7 +122,7 @@ class Access:
             lines = "one line" if most == 1 else "two lines"
             raise BadUsage(f"must have at most {lines} for {self.url.scheme}://")
         if self.url.scheme == "s3" and self.secrets and not all(self.key_and_secret()):
-            raise BadUsage("must hold KEY:SECRET for s3://")
+            raise BadUsage("must contain KEY:SECRET for s3://")
 
     def key_and_secret(self) -> tuple[str, str]:
         """S3's two, "" where there are none."""

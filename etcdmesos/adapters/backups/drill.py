@@ -87,7 +87,9 @@ def rehearse(
     Raises NotRestorable if the backup is at fault, and other EtcdMesosErrors if it is not.
     """
     if tools.too_old_for(manifest.etcd_version):
-        raise NotTried(f"it is of etcd {manifest.etcd_version}: give -etcd-bin of that version")
+        raise NotTried(
+            f"it was taken with etcd {manifest.etcd_version}: set -etcd-bin to that version"
+        )
 
     logged, broken = 0, ""
 
@@ -156,7 +158,7 @@ def _restored(
 ) -> Iterator[tuple[Scratch, float]]:
     """The scratch etcd, and how many seconds `fetch` took to write the snapshot."""
     if tools.restorer is None:
-        raise NotTried("there is no etcdutl (before 3.5: etcdctl) beside etcd or on PATH")
+        raise NotTried("there is no etcdutl (before 3.5: etcdctl) next to etcd or on PATH")
     etcd, tool = tools.etcd.resolve(), tools.restorer.resolve()
     with private_folder(tools.folder, size) as folder:
         began = time.monotonic()
@@ -180,8 +182,8 @@ def _has_hash(hasher: Hasher, expected: DataHash | None) -> bool:
     if found == expected or found.scope != expected.scope or hasher.is_unreliable(found):
         return found == expected
     raise NotRestorable(
-        f"has other data than the members had: its hash at revision {expected.revision} is "
-        f"{found.value}, and a majority reported {expected.value}"
+        f"differs from the members' data: its hash at revision {expected.revision} is "
+        f"{found.value}, but a majority reported {expected.value}"
     )
 
 

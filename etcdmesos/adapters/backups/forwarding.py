@@ -158,4 +158,4 @@ class _Upload:
 
     def _go_on(self) -> None:
         if self._stopped.is_set():
-            raise UploadFailed("it was stopped")
+            raise UploadFailed("the upload was stopped")

@@ -184,7 +184,7 @@ class Library:
             for block in blocks:
                 found.take(block)
         if not found.sound:
-            raise Damaged(f"{name} is damaged: it does not end in its own hash")
+            raise Damaged(f"{name} is damaged: its integrity hash is missing or wrong")
         return Content(size=found.size, sha256=found.sha256)
 
     def count(self, manifest: Manifest, *, seconds: float) -> None:
@@ -249,8 +249,8 @@ def _compare(name: str, found: Content, expected: Manifest | names.Encryption) -
     """Raises Damaged unless size and hash are as expected."""
     if (found.size, found.sha256) != (expected.size, expected.sha256):
         raise Damaged(
-            f"{name} is damaged: {found.size} bytes of SHA-256 {found.sha256[:12]}… "
-            f"came back instead of {expected.size} of {expected.sha256[:12]}…"
+            f"{name} is damaged: read {found.size} bytes with SHA-256 {found.sha256[:12]}…, "
+            f"expected {expected.size} bytes with {expected.sha256[:12]}…"
         )
 
 

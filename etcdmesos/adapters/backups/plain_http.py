@@ -86,7 +86,7 @@ class HttpTarget:
                 damaged = True
         if damaged:
             # Not the same as none: what it names must not be forgotten.
-            raise TargetFailed(f"reading its index: {self._prefix}{INDEX} cannot be understood")
+            raise TargetFailed(f"reading its index: {self._prefix}{INDEX} cannot be parsed")
         return ()
 
     @contextlib.contextmanager

@@ -22,7 +22,7 @@ from etcdmesos.backups.manifest import origin_in
 from etcdmesos.backups.moment import Moment
 from etcdmesos.errors import EtcdMesosError
 
-OTHER_USERS = "users or roles had changed since the backup, and are restored as they were in it"
+OTHER_USERS = "users or roles changed after the backup, and those changes are not restored"
 
 
 @frozen(kw_only=True)
@@ -114,12 +114,14 @@ def move_back(snapshot: Path, to: Path, at: Moment) -> Written:
     """Write a snapshot that has no change log at an earlier revision of its history.  Raises
     NotInSnapshot and OSError."""
     if not at.revision:
-        raise NotInSnapshot("has no change log to find a time in: give a revision")
+        raise NotInSnapshot(
+            "has no change log, so it cannot be restored to a time: specify a revision"
+        )
     try:
         facts = facts_of(snapshot)
         if not facts.compacted <= at.revision <= facts.revision:
             held = f"{max(1, facts.compacted)} to {facts.revision}"
-            raise NotInSnapshot(f"has revisions {held}, and not {at.revision}")
+            raise NotInSnapshot(f"has revisions {held}, but not {at.revision}")
         return rewrite(snapshot, to, until=at.revision)
     except (NotReadable, MissingRevision) as error:
         raise NotInSnapshot(f"cannot be read: {error}") from None

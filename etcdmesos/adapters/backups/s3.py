@@ -128,7 +128,7 @@ def _found_credentials() -> Any:
         found = Session().get_credentials()
     if found is None:
         raise TargetFailed(
-            "no S3 credentials: give -backup-credentials-file, or set them as for the AWS tools"
+            "no S3 credentials: set -backup-credentials-file, or configure them for the AWS tools"
         )
     return found
 
@@ -146,8 +146,8 @@ def _aws_tools() -> Iterator[None]:
         raise TargetFailed(f"{error}: save it as UTF-8 without a byte-order mark") from None
     except (BotoCoreError, ClientError) as error:
         raise TargetFailed(
-            f"the AWS tools' settings give no S3 credentials ({type(error).__name__}): "
-            "`aws sts get-caller-identity`, run by the same user, says why"
+            f"the AWS configuration provides no S3 credentials ({type(error).__name__}): run `aws "
+            "sts get-caller-identity` as the same user to see why"
         ) from None
 
 
@@ -271,11 +271,11 @@ class S3Target:
 
     def _begin(self, file: str) -> str:
         """The id of a new upload, which is written down."""
-        what = f"beginning the upload of {file}"
+        what = f"starting the upload of {file}"
         answer = self._call("POST", file, what, {"uploads": ""})
         upload = _parsed(answer, "InitiateMultipartUploadResult").findtext("{*}UploadId")
         if not upload:
-            raise TargetFailed(f"{what}: the answer is not S3's")
+            raise TargetFailed(f"{what}: not a valid S3 response")
         try:
             self.write(file + _UPLOAD, upload.encode())
         except TargetFailed:
@@ -284,7 +284,7 @@ class S3Target:
         return upload
 
     def _abort(self, file: str, upload: str) -> None:
-        what = f"ending the upload of {file}"
+        what = f"aborting the upload of {file}"
         self._call("DELETE", file, what, {"uploadId": upload}, welcome=(200, 204, 404))
         self.delete(file + _UPLOAD)
 
@@ -380,9 +380,9 @@ def _parsed(body: bytes, kind: str) -> ElementTree.Element:
     try:
         root = ElementTree.fromstring(body)  # noqa: S314 - from the server that has our backups
     except ElementTree.ParseError as error:
-        raise TargetFailed("the answer is not S3's") from error
+        raise TargetFailed("not a valid S3 response") from error
     if root.tag.rpartition("}")[2] != kind:
-        raise TargetFailed(f"the answer is not S3's, but <{printable(root.tag)[:40]}>")
+        raise TargetFailed(f"not a valid S3 response: got <{printable(root.tag)[:40]}>")
     return root
 
 

@@ -52,7 +52,7 @@ _OF_THE_MACHINE = (
     "input/output error",
     "permission denied",
 )
-_REMEDY = "give another -scratch-dir (for etcd-mesos-ctl: -work-dir)"
+_REMEDY = "use another -scratch-dir (for etcd-mesos-ctl: -work-dir)"
 _BY_A_SIGNAL = "ended with status -"
 
 
@@ -76,7 +76,7 @@ def private_folder(parent: Path | None, size: int) -> Iterator[Path]:
         free, needed = shutil.disk_usage(parent).free, 2 * size + WAL_BYTES
         if free < needed:
             raise NotTried(
-                f"{parent} has {free >> 20} MiB free, and {needed >> 20} MiB are needed: {_REMEDY}"
+                f"{parent} has {free >> 20} MiB free, but {needed >> 20} MiB are needed: {_REMEDY}"
             )
         with tempfile.TemporaryDirectory(prefix=_PREFIX, dir=parent) as name, _locked(Path(name)):
             (Path(name) / "locked").touch()

@@ -246,8 +246,8 @@ def what_to_set(status: int) -> str:
 
 
 _TO_SET = {
-    401: "put what it takes into -backup-credentials-file, or -restore-credentials-file",
-    409: "it may make no folders, as WebDAV has it: make the cluster's there first",
+    401: "put valid credentials into -backup-credentials-file or -restore-credentials-file",
+    409: "a WebDAV server does not create missing folders: create the cluster's folder first",
 }
 
 
@@ -257,7 +257,9 @@ def _moved_to(answer: Response) -> str:
     with contextlib.suppress(ValueError):
         to = urlsplit(answer.headers.get("location", ""))
         if 300 <= answer.status < 400 and to.scheme and to.hostname:
-            return f"this address leads to {to.scheme}://{printable(to.netloc.rpartition('@')[2])}"
+            return (
+                f"this address redirects to {to.scheme}://{printable(to.netloc.rpartition('@')[2])}"
+            )
     return ""
 
 
@@ -325,7 +327,7 @@ class DirectoryTarget:
             left = os.statvfs(self._folder)
         room = left.f_bavail * left.f_frsize
         if room < size:
-            raise TargetFailed(f"it has room for {room} bytes, but {size} are needed")
+            raise TargetFailed(f"the target has {room} bytes free, but {size} are needed")
         return UploadTarget(
             means=Means.FILE, parts=(str(self._folder / file),), part_bytes=ANY_SIZE
         )
@@ -350,7 +352,7 @@ class DirectoryTarget:
         except TimeoutError:
             self._listings[self._folder] = listing
             raise TargetFailed(
-                f"{self._folder} did not answer within {LISTING_SECONDS:g} s: is its server there?"
+                f"{self._folder} did not answer within {LISTING_SECONDS:g} s: check its file server"
             ) from None
 
     def _names(self) -> tuple[str, ...]:

@@ -21,7 +21,7 @@ class LogBroken(Unsound):
     """A segment is damaged or missing; `last` is the newest revision before it."""
 
     def __init__(self, name: str, fault: str, last: int, at: float) -> None:
-        offer = f"the last moment before it is revision {last}, as of {iso_ms(at)}"
+        offer = f"the last restorable point before it is revision {last}, as of {iso_ms(at)}"
         super().__init__(name, f"{fault}; {offer}")
         self.fault = fault
         self.last = last

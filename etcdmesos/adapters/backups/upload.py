@@ -73,7 +73,7 @@ def send(
     its receiver was not told that it is.
     """
     if size > way.part_bytes * len(way.parts):
-        raise UploadFailed(f"the snapshot has {size} bytes, more than the target takes")
+        raise UploadFailed(f"the snapshot has {size} bytes, more than the target accepts")
     source = _Source(blocks)
     if way.means is Means.FILE:
         _write(Path(way.parts[0]), source, size, limits)
@@ -133,7 +133,7 @@ def _copy(blocks: Iterator[bytes], file: IO[bytes]) -> str:
             file.write(block)
         except OSError as error:
             what = os.strerror(error.errno).lower() if error.errno else type(error).__name__
-            raise UploadFailed(f"holding a part in the sandbox: {what}") from error
+            raise UploadFailed(f"buffering part of the upload in the sandbox: {what}") from error
     return base64.b64encode(computed.digest()).decode()
 
 
@@ -213,7 +213,9 @@ class _Put:
                 answer.body(_ANSWER_BYTES)
                 return answer.headers.get("etag", "")
             why = said(answer.body(_ANSWER_BYTES)) or what_to_set(answer.status)
-            line = f"the target refuses it with {answer.status}" + (f" ({why})" if why else "")
+            line = f"the target rejected the upload with {answer.status}" + (
+                f" ({why})" if why else ""
+            )
             raise (_Busy if may_pass(answer.status, why) else UploadFailed)(line)
 
     def _blocks(self, part: IO[bytes]) -> Iterator[bytes]:
@@ -242,7 +244,7 @@ def _write(path: Path, source: _Source, size: int, limits: Limits) -> None:
             for block in source.take(size):
                 stream.write(block)
                 if time.monotonic() > deadline:
-                    raise UploadFailed("it took too long")
+                    raise UploadFailed("the upload took too long")
             source.end()
             stream.flush()
             os.fsync(stream.fileno())
@@ -278,7 +280,7 @@ class _Source:
         while length:
             block = self._held or next(self._blocks, b"")
             if not block:
-                raise UploadFailed("the snapshot is shorter than etcd said")
+                raise UploadFailed("the snapshot is shorter than etcd reported")
             block, self._held = block[:length], block[length:]
             length -= len(block)
             yield block
@@ -286,7 +288,7 @@ class _Source:
     def end(self) -> None:
         """Have the source come to its own end, where it may find that something was wrong."""
         if self._held or next(self._blocks, b""):
-            raise UploadFailed("the snapshot is longer than etcd said")
+            raise UploadFailed("the snapshot is longer than etcd reported")
 
 
 # The port
@@ -352,7 +354,7 @@ class BackupUpload(Port):
             return self._send_kept(command, command.kept, limits, stop)
         health = Gateway(command.client_url, limits.idle, who=self._who).status()
         if not health.serving_voter:
-            raise UploadFailed("etcd is not a voter with a leader")
+            raise UploadFailed("the member is not a voter, or has no leader")
         snapshot = LiveSnapshot(
             command.client_url,
             idle_seconds=limits.idle,
@@ -399,7 +401,7 @@ class BackupUpload(Port):
 
         def go_on() -> None:
             if stop.is_set():
-                raise UploadFailed("it was stopped")
+                raise UploadFailed("the upload was stopped")
             news.add(0)
 
         def watched() -> Iterator[bytes]:

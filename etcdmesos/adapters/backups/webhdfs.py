@@ -99,7 +99,7 @@ class WebHdfsTarget:
                     pieces.feed(block)
                 pieces.finish()
             except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
-                raise TargetFailed(f"{what}: the answer is not WebHDFS'") from error
+                raise TargetFailed(f"{what}: not a valid WebHDFS response") from error
         return tuple(names)
 
     def _none_if_new(self, answer: Response, what: str) -> tuple[str, ...]:
@@ -151,7 +151,7 @@ class WebHdfsTarget:
         try:
             return not body or json.loads(body)["boolean"] is True  # a NameNode sends no body
         except (ValueError, KeyError, TypeError, RecursionError) as error:
-            raise TargetFailed(f"{what}: the answer is not WebHDFS'") from error
+            raise TargetFailed(f"{what}: not a valid WebHDFS response") from error
 
     def delete(self, file: str) -> None:
         with self._asked("DELETE", file, f"deleting {file}", (200,), SHORT, op="DELETE"):
@@ -231,7 +231,7 @@ def _is_complete_file(status: Any) -> bool:
 def _location_in(answer: Response, what: str) -> str:
     if location := answer.headers.get("location", ""):
         return location
-    raise TargetFailed(f"{what}: the NameNode names no DataNode")
+    raise TargetFailed(f"{what}: the NameNode returned no DataNode")
 
 
 def _unless_standby(body: bytes) -> str:
@@ -241,5 +241,5 @@ def _unless_standby(body: bytes) -> str:
     if any(one in said for one in NOT_ACTIVE):
         raise NotActive(said)
     if "InvalidToken" in said:
-        return f"{said}; put a new one into -backup-credentials-file"
+        return f"{said}; put a new token into -backup-credentials-file"
     return said

@@ -149,13 +149,11 @@ class Authority:
             raise BadUsage(f"-ca-key-file={key_file}: must be an ECDSA or an RSA key")
         owned = [one for one in trusted if one.public_key() == key.public_key()]
         if not owned:
-            raise BadUsage(f"-ca-key-file={key_file}: does not belong to {certificate_file}")
+            raise BadUsage(f"-ca-key-file={key_file}: does not match {certificate_file}")
         # An authority that was renewed may have several for one key.
         certificate = max(owned, key=lambda one: one.not_valid_after_utc)
         if not _may_sign(certificate):
-            raise BadUsage(
-                f"-ca-cert-file={certificate_file}: is no certificate of an authority (CA:TRUE)"
-            )
+            raise BadUsage(f"-ca-cert-file={certificate_file}: is not a CA certificate (CA:TRUE)")
         names = dict.fromkeys(map(_short, (certificate, *sorted(trusted, key=_short))))
         return cls(
             certificates=certificates,
@@ -189,9 +187,7 @@ class Authority:
             check(identity, self.certificates)
         except ssl.SSLCertVerificationError as error:
             if error.verify_code == _NOT_YET_VALID:
-                said = (
-                    "the authority's certificate is not valid yet: is this machine's clock right?"
-                )
+                said = "the CA certificate is not valid yet: check this machine's clock"
                 raise Unavailable(said) from None
             raise NotAccepted(error.verify_message) from None
         except ssl.SSLError as error:
@@ -278,7 +274,7 @@ def _public_key(pem: bytes) -> PublicKey:
     try:
         key = serialization.load_pem_public_key(pem)
     except (ValueError, UnsupportedAlgorithm):
-        raise BadPublicKey("it is not a public key in PEM") from None
+        raise BadPublicKey("it is not a public key in PEM format") from None
     if not isinstance(key, PublicKey):
         raise BadPublicKey("it is neither an ECDSA nor an RSA key")
     return key

@@ -219,7 +219,7 @@ def _validity(certificates: bytes) -> tuple[float, float]:
 
 def _unusable(error: Exception, authorities: str, certificate: str, key: str) -> str:
     if isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH":
-        return f"{key}: does not belong to {certificate}"
+        return f"{key}: does not match {certificate}"
     reason = (isinstance(error, ssl.SSLError) and error.reason) or error
     return f"{certificate or authorities}: cannot be used: {reason}"
 

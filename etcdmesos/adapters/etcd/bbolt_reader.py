@@ -42,7 +42,7 @@ class Reader:
         self._descriptor = descriptor
         self.meta = last_transaction(descriptor)
         if self.meta.pages * self.meta.page_size > os.fstat(descriptor).st_size:
-            raise bbolt.damaged("it ends too early")
+            raise bbolt.damaged("it is truncated")
         self._buckets = {
             name: (at + value_at, value)
             for at, leaf in self._leaves_below(self.meta.root)
@@ -87,7 +87,7 @@ class Reader:
         """So many bytes from this offset."""
         found = os.pread(self._descriptor, size, at)
         if len(found) != size:
-            raise bbolt.damaged("it ends too early")
+            raise bbolt.damaged("it is truncated")
         return found
 
     def _leaves_below(self, root: int, backwards: bool = False) -> Iterator[tuple[int, bytes]]:

@@ -163,7 +163,7 @@ def secured(url: str, who: Who | None, options: tuple[Any, ...]) -> Iterator[dic
         yield {"grpc_options": options}
         return
     if who is None:
-        raise BadUsage(f"{url} needs a client certificate, and there is none")
+        raise BadUsage(f"{url} needs a client certificate, but none is configured")
     identity = who()
     with ExitStack() as files:
         told = {"ca_cert": files.enter_context(in_memory(identity.authorities))}
@@ -276,7 +276,7 @@ def list_members(client_url: str, timeout: float, who: Who) -> MemberList:
     return MemberList(
         cluster_id=f"{answer.header.cluster_id:016x}",
         members=tuple(sorted(members, key=lambda member: member.id)),
-        refusal="users are on",
+        refusal="authentication is enabled",
     )
 
 
@@ -330,7 +330,9 @@ def _judge(code: grpc.StatusCode, details: str, timeout: float) -> None:
     # resets the stream.
     too_late = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
     if code in too_late or details == "context deadline exceeded":
-        raise GatewayError(Outcome.UNKNOWN, f"no quorum committed within {timeout:g} s", number)
+        raise GatewayError(
+            Outcome.UNKNOWN, f"no quorum confirmed the request within {timeout:g} s", number
+        )
     if code is grpc.StatusCode.UNAVAILABLE:
         found = _REFUSED_BY_NETWORK.search(details)
         reason = found[0].lower() if found else " ".join(details.split())[-200:]

@@ -21,7 +21,7 @@ class Facts(NamedTuple):
 def facts_in(reader: Reader) -> Facts:
     """Raises NotReadable and OSError."""
     if buckets.KEYS not in reader.buckets:
-        raise bbolt.NotReadable("the file has no keys of etcd 3")
+        raise bbolt.NotReadable("the file has no etcd v3 keys")
     compactions = (buckets.SCHEDULED_COMPACTION, buckets.FINISHED_COMPACTION)
     meta, auth = dict(reader.entries(buckets.META)), dict(reader.entries(buckets.AUTH))
     compacted = max(buckets.revision_in(meta[name]) if name in meta else 0 for name in compactions)

@@ -132,14 +132,14 @@ class Finder:
         member = FoundMember(
             id=entry.id, name=entry.name, peer_urls=entry.peer_urls, learner=entry.learner
         )
-        failure = "it advertises no address for clients"
+        failure = "it advertises no client URL"
         # Many members advertise http://localhost:2379: an address that was given is better.
         for url in [known[entry.id]] if entry.id in known else entry.client_urls:
             answer = self._status(url)
             if isinstance(answer, MemberHealth) and answer.member_id == entry.id:
                 member = self._measured(evolve(member, health=answer, client_url=url))
                 break
-            another = "another member answers there"
+            another = "another member answers at this address"
             failure = f"{url}: {answer if isinstance(answer, GatewayError) else another}"
         else:
             member = evolve(member, failure=failure)
@@ -219,4 +219,4 @@ def _has_users(gateway: Gateway) -> bool:
 def _remedy(url: str, error: GatewayError) -> str:
     """A hint for a port that accepts a plain connection, but does not speak gRPC on it."""
     unspoken = str(error) in (CUT, NOT_GRPC) or "connection reset" in str(error)
-    return " (if it uses TLS, give https://)" if unspoken and url.startswith("http:") else ""
+    return " (if it uses TLS, use an https:// URL)" if unspoken and url.startswith("http:") else ""

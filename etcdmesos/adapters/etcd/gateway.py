@@ -285,18 +285,18 @@ def _answer(status: int, body: bytes) -> dict[str, Any]:
     except ValueError:
         answer = None
     if status == 400 and body.startswith(_FOR_A_USER):
-        remedy = "give one without, as etcd-mesos-ctl client-cert makes them"
+        remedy = "etcd-mesos-ctl client-cert creates one without it"
         raise TakesNoUser(Outcome.REFUSED, f"{HAS_A_COMMON_NAME}: {remedy}")
     if not isinstance(answer, dict):
         # A proxy's 502 says nothing about what happened behind it.
         outcome = Outcome.UNKNOWN if status >= 500 else Outcome.NOT_ETCD
-        raise GatewayError(outcome, f"HTTP status {status}, not an answer of etcd")
+        raise GatewayError(outcome, f"HTTP status {status}, not an etcd response")
     if status == 200:
         return answer
     code, message = answer.get("code"), str(answer.get("message") or answer.get("error") or "")
     if not isinstance(code, int) or not message:
         outcome = Outcome.UNKNOWN if status >= 500 else Outcome.NOT_ETCD
-        raise GatewayError(outcome, f"HTTP status {status}, not an answer of etcd")
+        raise GatewayError(outcome, f"HTTP status {status}, not an etcd response")
     raise error_of_etcd(code, message)
 
 
@@ -360,7 +360,7 @@ def _read(build: Callable[[], T]) -> T:
     try:
         return build()
     except (KeyError, TypeError, ValueError, AttributeError) as error:
-        reason = f"not an answer of etcd's gateway: {error!r}"
+        reason = f"not an etcd gateway response: {error!r}"
         raise GatewayError(Outcome.NOT_ETCD, reason) from error
 
 
@@ -371,7 +371,7 @@ def _number(answer: dict[str, Any], name: str) -> int:
 def _hexadecimal(decimal: Any) -> str:
     number = int(decimal)
     if not 0 <= number <= _ID_MAX:
-        raise ValueError(f"not an id of etcd: {number}")
+        raise ValueError(f"not a valid etcd id: {number}")
     return f"{number:016x}"
 
 

@@ -36,8 +36,8 @@ STREAM = 1
 UNIX = "unix://"
 REFUSED = "refused: "
 """Begins the text of an error that etcd itself has sent."""
-CUT = "the connection was cut within the stream"
-NOT_GRPC = "the answer is not gRPC"
+CUT = "the connection was lost in the middle of the stream"
+NOT_GRPC = "the response is not gRPC"
 
 
 class StreamFailed(EtcdMesosError):
@@ -119,7 +119,7 @@ def _secured(connection: socket.socket, host: str, who: Who | None) -> socket.so
     """The connection with TLS.  Raises StreamFailed and OSError."""
     if who is None:
         connection.close()
-        raise NoConnection("it needs a client certificate, and there is none")
+        raise NoConnection("it needs a client certificate, but none is configured")
     identity = who()
     return identity.http2_context.wrap_socket(
         connection, server_hostname=identity.server_name or host
@@ -178,7 +178,7 @@ def _messages(connection: socket.socket, http2: H2Connection, deadline: float) -
             raise
         yield from whole_messages(held, MESSAGE_BYTES_MAX)
         if ended and held:
-            raise StreamFailed("the stream ended within a message")
+            raise StreamFailed("the stream ended in the middle of a message")
         if ended:
             return
         connection.sendall(http2.data_to_send())
@@ -214,7 +214,7 @@ def _refuse_complaints(headers: dict[Any, Any]) -> None:
     """Raises StreamFailed for what says that something is wrong."""
     status = headers.get(":status", "200")
     if status != "200":
-        raise StreamFailed(f"HTTP status {status}, not an answer of etcd")
+        raise StreamFailed(f"HTTP status {status}, not an etcd response")
     if (code := headers.get("grpc-status", "0")) != "0":
         said = unquote(headers.get("grpc-message", "")) or f"code {code}"
         raise Rejected(int(code) if code.isdecimal() else _UNKNOWN, " ".join(said.split()))
@@ -225,7 +225,7 @@ def whole_messages(held: bytearray, longest: int) -> Iterator[bytes]:
     while len(held) >= _PREFIX.size:
         compressed, length = _PREFIX.unpack_from(held)
         if compressed or length > longest:
-            raise (StreamFailed if compressed else MessageTooLong)("the answer is not etcd's")
+            raise (StreamFailed if compressed else MessageTooLong)("not an etcd response")
         end = _PREFIX.size + length
         if len(held) < end:
             return
@@ -262,7 +262,7 @@ class Message:
                 else:
                     raise IndexError
         except IndexError:
-            raise StreamFailed("the answer is not etcd's") from None
+            raise StreamFailed("not an etcd response") from None
 
     def number(self, field: int) -> int:
         """As an unsigned number; 0 if it is missing."""

@@ -55,7 +55,7 @@ class Hasher:
                 return
         raise GatewayError(
             Outcome.REFUSED,
-            f"it would apply no writes for {took:.0f} s: give it more memory or CPU",
+            f"hashing would block the member's writes for {took:.0f} s: give it more memory or CPU",
         )
 
     def hash_at(self, revision: int) -> DataHash:

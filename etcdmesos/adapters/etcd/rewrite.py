@@ -124,7 +124,7 @@ def _verified(path: Path) -> Database:
         Reader(file.fileno())  # says so if the file is no snapshot at all
         size = os.fstat(file.fileno()).st_size - HASH_BYTES
         if _hash_of(file.fileno(), size).digest() != os.pread(file.fileno(), HASH_BYTES, size):
-            raise bbolt.damaged("it does not end in its own hash")
+            raise bbolt.damaged("its integrity hash is missing or wrong")
     return Database(path)
 
 

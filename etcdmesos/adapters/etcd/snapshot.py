@@ -146,7 +146,7 @@ class LiveSnapshot:
         if received != self.size:
             raise SnapshotFailed(f"etcd sent {received} bytes of {self.size}")
         if told != computed.digest():
-            raise SnapshotFailed("the snapshot does not match the hash it ends in")
+            raise SnapshotFailed("the snapshot does not match its integrity hash")
         computed.update(told)
         self.sha256 = computed.hexdigest()
         yield ready

@@ -211,5 +211,5 @@ class Watch:
 def _explained(error: EtcdMesosError, *, has_user: bool) -> EtcdMesosError:
     if not (isinstance(error, GatewayError) and error.lacks_access):
         return error
-    remedy = "check its password and root role" if has_user else "give it -etcd-credentials-file"
-    return WatchFailed(f"the scheduler may not watch all keys ({error}): {remedy}")
+    remedy = "check its password and root role" if has_user else "set -etcd-credentials-file"
+    return WatchFailed(f"the scheduler is not allowed to watch all keys ({error}): {remedy}")

@@ -42,7 +42,7 @@ from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
-NO_CERTIFICATE = "speaks TLS: give the authority's certificate, and one of your own with its key"
+NO_CERTIFICATE = "uses TLS: provide the CA certificate, a client certificate and its key"
 MEMBER_WITHIN = 1.0
 """Seconds a member has to answer."""
 FIRST_PAUSE, LONGEST_PAUSE, LONGEST_PAUSE_WHILE_UNKNOWN = 1.0, 30.0, 10.0
@@ -131,7 +131,7 @@ class ClusterFinder:
         self._counts, self._told, self._corrupt = word.cluster_id, word.by_id, word.corrupt
         if word.reseeding:
             raise NotFound(
-                f"the scheduler is replacing the cluster by a new one: {word.why}", outdated=True
+                f"the scheduler is replacing the cluster with a new one: {word.why}", outdated=True
             )
         return word.client_urls
 
@@ -209,7 +209,7 @@ class ClusterFinder:
             self._why_no_hints = (
                 f"framework {name} at the Mesos master {master} has no running member yet"
                 if listed
-                else f"the Mesos master {master} knows no framework {name}"
+                else f"the Mesos master {master} has no framework {name}"
             )
         self._master_at = self._clock() + self._pause
 
@@ -280,13 +280,11 @@ def ask_scheduler(url: str, cluster_name: str, who: Who | None = None) -> Announ
     except (BadUsage, NotSent, AnswerLost) as error:
         raise NoWord(str(error)) from error
     except (ValueError, RecursionError) as error:
-        raise NoWord(
-            f"what listens at {url!r:.200} {str(error) or 'is not a scheduler'}"
-        ) from error
+        raise NoWord(f"the server at {url!r:.200} {str(error) or 'is not a scheduler'}") from error
     if word is None:
         leader = admin_of(stats.get("holder"))
         instead = f"{scheme}://{leader}" if leader else ""
-        raise NoWord(f"the scheduler at {address} stands by", instead=instead)
+        raise NoWord(f"the scheduler at {address} is a standby", instead=instead)
     return word
 
 

@@ -146,7 +146,7 @@ async def _chunks(artifact: _Artifact) -> AsyncIterator[bytes]:
         descriptor = artifact.content.fileno()
         chunk = await asyncio.to_thread(os.pread, descriptor, _CHUNK_BYTES, position)
         if not chunk:
-            raise OSError("the copy of an artifact was cut short")
+            raise OSError("the copy of an artifact is truncated")
         position += len(chunk)
         yield chunk
 
@@ -258,7 +258,7 @@ class Relay:
                 yield block
         except EtcdMesosError as error:
             log.warning(
-                "a backup broke off while an executor fetched it", extra={"reason": str(error)}
+                "an executor's download of a backup was interrupted", extra={"reason": str(error)}
             )
             return
         with self._lock:

@@ -110,7 +110,7 @@ class Response:
 
     def blocks(self) -> Iterator[bytes]:
         """The body from beginning to end.  Raises RequestFailed unless all of it came."""
-        with _failures("the answer is not complete", self._deadline):
+        with _failures("the response is not complete", self._deadline):
             while block := self._response.read1(BLOCK_BYTES):
                 yield block
             if self._response.length:
@@ -122,7 +122,7 @@ class Response:
         for block in self.blocks():
             body += block
             if len(body) > most:
-                raise BadAnswer(f"the answer is longer than {most} bytes")
+                raise BadAnswer(f"the response is longer than {most} bytes")
         return bytes(body)
 
     def excerpt(self) -> str:
@@ -205,7 +205,9 @@ def reason_of(error: Exception) -> str:
         return f"its certificate is not trusted: {error.verify_message}"
     if isinstance(error, ssl.SSLEOFError):
         # Since TLS 1.3 our certificate is judged after the handshake, and the verdict may be lost.
-        return "TLS: cut off without an error, as for a certificate that is not accepted"
+        return (
+            "TLS: connection closed without an error, possibly because the certificate was rejected"
+        )
     if isinstance(error, ssl.SSLError) and error.reason:
         return f"TLS: {error.reason.lower().replace('_', ' ')}"
     if isinstance(error, socket.gaierror):
@@ -251,7 +253,7 @@ class _Deadline:
     def missed(self) -> str:
         """Which of the limits was, after what did not happen."""
         if time.monotonic() < self._until:
-            return f": nothing moved for {self._limits.idle:g} s"
+            return f": no data was transferred for {self._limits.idle:g} s"
         return f" within {self._limits.whole or max(0.1, round(self._limits.total, 1)):g} s"
 
 
@@ -308,7 +310,7 @@ def _prepared(
             client.putheader(name, value)
     except (http.client.HTTPException, ValueError):
         # It quotes what it does not like, which may be a secret.
-        raise NotConnected("the address or a header has characters not allowed there") from None
+        raise NotConnected("the address or a header contains invalid characters") from None
     return client
 
 
@@ -381,7 +383,7 @@ def _socket_to(host: str | None, port: int, deadline: _Deadline) -> Iterator[soc
     except (socket.gaierror, UnicodeError) as error:
         # Another server may have named it, as NameNodes name DataNodes.
         if getattr(error, "errno", None) == socket.EAI_AGAIN:
-            raise NotConnected(f"no name server tells where {host!r:.100} is") from error
+            raise NotConnected(f"no name server answered the lookup of {host!r:.100}") from error
         raise NotConnected(f"the host name {host!r:.100} is not known") from error
     # A name that is known has at least one address, so this is not what is raised.
     failure = OSError()
@@ -463,11 +465,11 @@ def _failure(
     error: Exception, what: str, deadline: _Deadline, kind: type[RequestFailed]
 ) -> RequestFailed:
     if deadline.cancellation.cancelled:
-        return kind("given up")
+        return kind("cancelled")
     if isinstance(error, TimeoutError):
         return kind(what + deadline.missed())
     if isinstance(error, ConnectionResetError | BrokenPipeError | http.client.IncompleteRead):
         return kind("the connection was cut before the answer was complete")
     if isinstance(error, OSError):
         return kind(reason_of(error))
-    return BadAnswer("the answer is not HTTP")
+    return BadAnswer("the response is not HTTP")

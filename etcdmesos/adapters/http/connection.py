@@ -102,7 +102,7 @@ class Door(socket.socket):
         self._clients = {number: one for number, one in self._clients.items() if one.there}
         if len(self._clients) < MOST_CONNECTIONS:
             return True
-        self.say("connections are closed, as too many are open", last=address)
+        self.say("closing connections because too many are open", last=address)
         others = self._clients.values()
         idle = [one for one in others if one.asks_nothing]
         if not (idle or self._patience.spares_answers):

@@ -128,7 +128,7 @@ class _Body:
         except TimeoutError:
             raise BrokeOff(f"the executor sent nothing for {IDLE_SECONDS:g} s") from None
         except (ClientDisconnect, CancelledError):
-            raise BrokeOff("the connection to the executor was cut") from None
+            raise BrokeOff("the connection to the executor was lost") from None
         except RuntimeError:
             reading.close()
             raise BrokeOff("the scheduler is stopping") from None

@@ -115,7 +115,7 @@ class HttpServer:
         self._server.should_exit = True
         self._thread.join(_CLOSE_SECONDS)
         if self._thread.is_alive():
-            log.error("an HTTP handler does not end", extra={"port": self._port})
+            log.error("an HTTP handler did not finish", extra={"port": self._port})
         self._door.close()
 
     def _serve(self) -> None:
@@ -126,7 +126,7 @@ class HttpServer:
             # uvicorn's word for an application that does not start; it has logged why.
             pass
         except Exception:
-            log.exception("the HTTP server ended in an error", extra={"port": self._port})
+            log.exception("the HTTP server stopped with an error", extra={"port": self._port})
         finally:
             self._ready.set()
 
@@ -158,7 +158,7 @@ class _Server(uvicorn.Server):
         if isinstance(error, OSError) and error.errno in EXHAUSTED:
             # The loop tries again every second.
             self._door.say(
-                "no connection can be accepted", reason=os.strerror(error.errno or 0).lower()
+                "cannot accept connections", reason=os.strerror(error.errno or 0).lower()
             )
         else:
             loop.default_exception_handler(context)

@@ -74,9 +74,9 @@ class PrincipalRefused(StreamEnded):
 
     def __init__(self) -> None:
         super().__init__(
-            "Mesos does not change a registered cluster's principal: give the former one with "
-            "-mesos-authentication-principal, or restart the masters while the agents are stopped "
-            "(tasks keep running)"
+            "Mesos cannot change a registered cluster's principal: set "
+            "-mesos-authentication-principal to the previous principal, or restart the masters "
+            "while the agents are stopped (tasks keep running)"
         )
 
 
@@ -179,7 +179,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         except StreamEnded as error:
             ended = error
         except Exception:
-            logger.exception("the Mesos subscription ended in an internal error")
+            logger.exception("the Mesos subscription failed with an internal error")
         finally:
             with self._lock:
                 self._started = self._subscribed = False
@@ -235,7 +235,9 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             except StreamEnded as ended:
                 if self._events.established:
                     raise
-                raise StreamEnded(f"{refused}; without one: {ended}") from ended
+                raise StreamEnded(
+                    f"{refused}; retrying without a principal also failed: {ended}"
+                ) from ended
 
     def _read_from(self, address: MasterAddress, deadline: float) -> None:
         """Raises StreamEnded or Redirected, never returns."""

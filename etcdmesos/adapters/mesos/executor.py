@@ -89,7 +89,7 @@ def _identity(environment: Mapping[str, str]) -> Identity:
     """Raises BadUsage."""
     verifies = _says(environment, "VERIFY_SERVER_CERT") or _says(environment, "VERIFY_CERT")
     if verifies and not environment.get(f"{_TLS}CA_FILE"):
-        raise BadUsage(f"{_TLS}VERIFY_SERVER_CERT is set, and {_TLS}CA_FILE is not")
+        raise BadUsage(f"{_TLS}VERIFY_SERVER_CERT is set, but {_TLS}CA_FILE is not")
     return Identity(
         authorities=_file(environment, "CA_FILE", certificates_in) if verifies else b"",
         certificate=_file(environment, "CERT_FILE", certificates_in),
@@ -176,7 +176,7 @@ class MesosExecutor(Port):
             self._subscription = AgentSubscription(command, self._post, self._stamps)
             self._subscription.start()
         except (OSError, RuntimeError, BadUsage) as error:
-            self._post(Disconnected(reason=f"could not begin to subscribe: {error}"))
+            self._post(Disconnected(reason=f"could not start the subscription: {error}"))
 
     def _send(self, command: Command, subscription: AgentSubscription | None) -> Event:
         if subscription is None:
@@ -342,7 +342,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
         raise StreamEnded(f"the agent sent ERROR: {event.get('message', '')}")
 
     def on_shutdown(self) -> None:
-        self._post(ShutdownAsked(by="the agent says so"))
+        self._post(ShutdownAsked(by="requested by the agent"))
 
     # Calls
 

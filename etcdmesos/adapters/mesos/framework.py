@@ -57,7 +57,7 @@ class FixedMaster:
 
 def _is_timeout(_instance: object, _attribute: object, value: float) -> None:
     if not (math.isfinite(value) and value >= 0):
-        raise BadUsage(f"a failover time-out of {value} seconds is not possible")
+        raise BadUsage(f"a failover timeout of {value} seconds is invalid")
 
 
 @frozen(kw_only=True)
@@ -186,7 +186,7 @@ class ZooKeeperMaster:
             return None
         masters = sorted(name for name in names if _MASTER.fullmatch(name))
         if not masters:
-            self._why_none = f"no Mesos master leads: none is registered {where}"
+            self._why_none = f"no leading Mesos master: none is registered {where}"
             return None
         znode = f"{self._path}/{masters[0]}"
         try:

@@ -85,9 +85,7 @@ class MasterAddress:
         if match is None or not 1 <= port <= 65535:
             # Before an @ there may be a password, as in ZooKeeper's addresses.
             shown = repr(re.sub(".*@", "***@", text)[:200])
-            hint = (
-                "; an address in ZooKeeper begins with zk://" if "," in text or "/" in text else ""
-            )
+            hint = "; a ZooKeeper address begins with zk://" if "," in text or "/" in text else ""
             raise BadUsage(f"the Mesos master {shown} is not host:port{hint}")
         return cls(match[1].strip("[]"), port, secure)
 
@@ -141,7 +139,7 @@ def remedy(status: int) -> str:
     """What to do about an answer of a master that will not change by itself; "" for others."""
     if status != 401:
         return ""
-    return f" (it wants a principal and a secret that it knows: give {CREDENTIAL_FLAGS})"
+    return f" (it requires a valid principal and secret: set {CREDENTIAL_FLAGS})"
 
 
 def perhaps_https(address: MasterAddress, said: str) -> str:
@@ -149,7 +147,7 @@ def perhaps_https(address: MasterAddress, said: str) -> str:
     is not it."""
     if address.secure or not re.search("reset|closed|cut|broke|not an HTTP", said):
         return ""
-    return f" (if it uses HTTPS: give -master=https://{address}, or -mesos-ca-file with zk://)"
+    return f" (if it uses HTTPS, set -master=https://{address}, or -mesos-ca-file with zk://)"
 
 
 def untrusted(said: str) -> str:
@@ -159,7 +157,7 @@ def untrusted(said: str) -> str:
         return ""
     if "mismatch" in said:
         return " (its certificate must be issued for this name or address)"
-    return " (give -mesos-ca-file with the CA that signed it)"
+    return " (set -mesos-ca-file to the CA that signed it)"
 
 
 @contextlib.contextmanager

@@ -191,7 +191,7 @@ class MasterReader:
                     )
                 reading.feed(block)
         except RequestFailed as error:
-            reason = f"the state of {address} ended after {received} bytes: {error}"
+            reason = f"the state of {address} was truncated after {received} bytes: {error}"
             raise Unreadable(reason) from error
 
 
@@ -213,7 +213,7 @@ _CLOSE_SECONDS = 2.0
 
 _REFUSALS = {
     401: "it rejects -mesos-authentication-principal and its secret",
-    403: "its ACL access_sandboxes must allow it",
+    403: "its ACL access_sandboxes must allow this request",
     404: "the file is gone",
 }
 """What the answers of agents mean, and what can be done about them."""
@@ -338,7 +338,7 @@ class Sandboxes:
         except (RequestFailed, BadUsage) as error:
             raise _no_answer(agent, error) from error
         except (AttributeError, KeyError, RecursionError, TypeError, ValueError) as error:
-            raise Unreadable(f"the answer of agent {agent.place} cannot be read") from error
+            raise Unreadable(f"the response from agent {agent.place} cannot be read") from error
 
 
 def _no_answer(agent: MasterAddress, error: Exception) -> Unreadable:

@@ -199,7 +199,7 @@ class MesosScheduler(Port):
         try:
             subscription.start()
         except (OSError, RuntimeError) as error:
-            events.ended(f"could not begin to subscribe: {error}")
+            events.ended(f"could not start the subscription: {error}")
 
     # Calls
 
@@ -232,12 +232,12 @@ class MesosScheduler(Port):
             try:
                 subscription.call(method, *arguments)
             except (NotSent, AnswerLost) as error:
-                logger.debug("a call was not taken", extra={"reason": str(error)})
+                logger.debug("a call was not accepted", extra={"reason": str(error)})
 
         try:
             self._worker.do(call)
         except WorkerClosed:
-            logger.debug("closed: no more answers")
+            logger.debug("the adapter is closed: dropping a call")
 
 
 def _call(subscription: Subscription | None, command: Command, reader: MasterReader) -> Event:
@@ -305,7 +305,7 @@ def _call(subscription: Subscription | None, command: Command, reader: MasterRea
         case Teardown():
             call(subscription.send_call, "TEARDOWN")
         case _:
-            raise NotSent(f"the Mesos adapter does not carry out {type(command).__name__}")
+            raise NotSent(f"the Mesos adapter does not support {type(command).__name__}")
     return CommandDone(command=command)
 
 

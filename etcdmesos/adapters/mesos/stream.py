@@ -165,7 +165,7 @@ class EventStream(Connection):  # type: ignore[misc]
             said = f"the {self.peer} at {self._address} closed the connection"
             raise StreamEnded(said + self._perhaps_https(said))
         if not accepted:
-            said = f"{self._address} sent something that is not an HTTP answer"
+            said = f"{self._address} sent something that is not an HTTP response"
             raise StreamEnded(said + self._perhaps_https(said))
 
     def _perhaps_https(self, said: str) -> str:
@@ -176,7 +176,7 @@ class EventStream(Connection):  # type: ignore[misc]
     def state(self) -> str:
         """How far it has come, for the reason of a time-out."""
         if not self._parser.is_headers_complete():
-            return f"{self._address} accepted the connection and answered nothing"
+            return f"{self._address} accepted the connection but did not respond"
         if self._stream_id is None:
             return self._refused()
         return f"{self._address} sent no SUBSCRIBED"

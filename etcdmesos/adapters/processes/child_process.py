@@ -114,7 +114,7 @@ class ChildProcess:
         `variables` are added to its environment, which prevails.  Raises CannotStart.
         """
         if self._closed.is_set():
-            raise CannotStart("this program is closing")
+            raise CannotStart("this program is shutting down")
         try:
             with open(self._log, "ab") as output:
                 begins_at = output.tell()
@@ -150,7 +150,9 @@ class ChildProcess:
             if self._process is not None:
                 os.kill(self._process.pid, signal.SIGKILL)
         if not self._reaped.wait(CLOSE_WITHIN):
-            log.error("a child is not reaped", extra={"child": self._name, "after": CLOSE_WITHIN})
+            log.error(
+                "a child process was not reaped", extra={"child": self._name, "after": CLOSE_WITHIN}
+            )
 
     def _fork(
         self, command: Sequence[str], output: int, variables: Mapping[str, str]
@@ -182,7 +184,7 @@ class ChildProcess:
             try:
                 shorten(self._log)
             except OSError:
-                log.exception("a log could not be shortened", extra={"child": self._name})
+                log.exception("a log could not be truncated", extra={"child": self._name})
 
 
 _PROXIES = ("http_proxy", "https_proxy", "all_proxy", "no_proxy")

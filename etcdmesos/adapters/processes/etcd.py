@@ -105,7 +105,7 @@ class EtcdProcess(Port):
         elif self._child.signal(command.run, command.signal):
             self._post(CommandDone(command=command))
         else:
-            self._post(CommandFailed(command=command, reason="etcd has already ended"))
+            self._post(CommandFailed(command=command, reason="etcd has already exited"))
 
     def _ask_version(self) -> None:
         try:
@@ -226,7 +226,7 @@ def _make(directory: Path, command: Prepare) -> None:
         ) from error
     if (free := room.f_bavail * room.f_frsize) < command.room_bytes:
         raise CannotStart(
-            f"the disk has {free >> 20} MiB free, and the quota is {command.room_bytes >> 20} MiB"
+            f"the disk has {free >> 20} MiB free, but the quota is {command.room_bytes >> 20} MiB"
         )
 
 
@@ -298,7 +298,7 @@ def etcd_version(binary: str) -> str:
         raise CannotStart(f"{binary} --version: {reason_of(error)}") from error
     match = _VERSION.search(said.stdout.decode(errors="replace"))
     if match is None:
-        raise CannotStart(f"{binary} is not etcd: --version prints something else")
+        raise CannotStart(f"{binary} is not etcd: unexpected output from --version")
     version = f"{match[1]}.{match[2]}.{match[3]}"
     if (int(match[1]), int(match[2])) < OLDEST[:2]:
         oldest = dotted(OLDEST[:2])

@@ -71,7 +71,7 @@ class FrontProcess(Port):
         elif self._child.signal(command.run, command.signal):
             self._post(CommandDone(command=command))
         else:
-            self._post(CommandFailed(command=command, reason="the front has already ended"))
+            self._post(CommandFailed(command=command, reason="the front has already exited"))
 
     def _carry_out(self, command: Command, /) -> Event:
         if isinstance(command, CheckFront):

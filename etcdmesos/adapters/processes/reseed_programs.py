@@ -73,7 +73,7 @@ class Programs:
     def go_on(self) -> None:
         """Raises Cancelled when what is under way is to end."""
         if self._cancelled.is_set():
-            raise Cancelled("stopped before it was done")
+            raise Cancelled("stopped before it finished")
 
     def close(self) -> None:
         """Kill what runs and wait until it is reaped."""
@@ -89,8 +89,8 @@ class Programs:
             if self._cancelled.is_set() or time.monotonic() > deadline:
                 self._kill(end)
                 if self._cancelled.is_set():
-                    raise Cancelled("stopped before it was done")
-                raise CannotStart(f"{program.name} did not end within {seconds:g} s")
+                    raise Cancelled("stopped before it finished")
+                raise CannotStart(f"{program.name} did not exit within {seconds:g} s")
             ended = _wait(end, _LOOK_EVERY)
             if isinstance(ended, Ended) and ended.wait_status == 0:
                 return
@@ -144,10 +144,10 @@ class Programs:
 
         def stop() -> None:
             self._child.signal(self._runs, signal.SIGTERM)
-            said = ended(STOP_WITHIN) or f"did not end within {STOP_WITHIN:g} s"
+            said = ended(STOP_WITHIN) or f"did not exit within {STOP_WITHIN:g} s"
             # Once all is written, etcd ends by the signal that it was sent.
             if not (over and isinstance(over[0], Ended) and over[0].wait_status in _AT_PEACE):
-                raise CannotStart(f"the copy's etcd {said}")
+                raise CannotStart(f"the temporary etcd {said}")
 
         try:
             yield Running(client_url, ended, stop)
@@ -171,7 +171,7 @@ class Programs:
         try:
             self._child.do(keep)
         except WorkerClosed:
-            raise CannotStart("the executor is closing") from None
+            raise CannotStart("the executor is shutting down") from None
         return end
 
     def _kill(self, end: End) -> None:

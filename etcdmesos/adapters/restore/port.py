@@ -206,7 +206,9 @@ class RestorePort(Port):
         except NotTried as error:
             if command.trial is Trial.REQUIRED:
                 raise
-            log.warning("the backup is restored without a trial", extra={"reason": str(error)})
+            log.warning(
+                "restoring the backup without testing it first", extra={"reason": str(error)}
+            )
             return False
         return True
 
@@ -223,7 +225,7 @@ class RestorePort(Port):
         source, file = command.source, named(command.source.path)
         try:
             if str(file) in command.refused:
-                raise NoSuchBackup("there is no older one")
+                raise NoSuchBackup("there is no older backup")
             if (logged := self._check_with_log(command, file)) is not None:
                 return logged
             backup = backup_at(file, _wall_clock, command.refused)

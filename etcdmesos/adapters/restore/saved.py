@@ -129,7 +129,7 @@ def _of_file(path: Path, content: IO[bytes], revision: int) -> Snapshot:
     for block in _blocks(content.fileno()):
         found.take(block)
     if not found.sound:
-        raise NotSaved("is not a complete snapshot: it does not end in its own hash")
+        raise NotSaved("is not a complete snapshot: its integrity hash is missing or wrong")
     point = Point(
         name=str(path),
         revision=revision,

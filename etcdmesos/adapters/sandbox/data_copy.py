@@ -151,11 +151,11 @@ def _serving(
             if (status := gateway.status()).leader:
                 return status
         except GatewayError:
-            log.debug("the copy does not answer yet")
+            log.debug("the temporary etcd does not answer yet")
         if said := ended(COPY_LOOK_EVERY):
-            raise CannotStart(f"the copy's etcd: {said}")
+            raise CannotStart(f"the temporary etcd: {said}")
         go_on()
-    raise CannotStart(f"the copy did not serve within {within:.0f} s")
+    raise CannotStart(f"the temporary etcd did not serve within {within:.0f} s")
 
 
 # What an executor fetches into its sandbox: the tool that restores a snapshot, and snapshots.
@@ -190,9 +190,9 @@ def obtain(tool: Tool, sandbox: Path, cancelled: threading.Event) -> Path:
         except RequestFailed as error:
             if time.monotonic() + pause > deadline:
                 raise NotInSandbox(f"{tool.url} cannot be fetched: {error}") from error
-            log.info("asked again", extra={"seconds": pause, "reason": str(error)})
+            log.info("retrying the download", extra={"seconds": pause, "reason": str(error)})
         if cancelled.wait(pause):
-            raise Cancelled("ended before it was done")
+            raise Cancelled("stopped before it finished")
         pause = min(2 * pause, AGAIN_MOST)
 
 
@@ -208,7 +208,7 @@ def fetch_ahead(tool: Tool, sandbox: Path, closing: threading.Event) -> None:
 
 def _ahead(tool: Tool, sandbox: Path) -> Path:
     if not tool.name.isalnum():
-        raise NotInSandbox(f"not the name of a tool: {tool.name!r}")
+        raise NotInSandbox(f"invalid tool name: {tool.name!r}")
     return sandbox / tool.name
 
 
@@ -216,14 +216,14 @@ def _tool(tool: Tool, cancelled: threading.Event) -> Iterator[bytes]:
     """The blocks; raises at the end unless they were the ones."""
     parts = urlsplit(tool.url)
     if parts.scheme != "http" or not parts.hostname:
-        raise NotInSandbox(f"not an address to fetch {tool.name} from: {tool.url}")
+        raise NotInSandbox(f"invalid download URL for {tool.name}: {tool.url}")
     received, computed = 0, hashlib.sha256()
     with request("GET", tool.url, limits=LIMITS) as answer:
         if answer.status != 200:
             raise NotInSandbox(f"{tool.url} answered {answer.status}")
         for block in answer.blocks():
             if cancelled.is_set():
-                raise Cancelled("stopped before it was done")
+                raise Cancelled("stopped before it finished")
             received += len(block)
             if received > _BYTES_MAX:
                 raise NotInSandbox(f"{tool.url} is longer than {_BYTES_MAX} bytes")
@@ -263,14 +263,14 @@ def _snapshot(
         go_on()
         computed.take(block)
         if computed.size > command.size:
-            raise NotInSandbox(f"the backup is longer than its {command.size} bytes")
+            raise NotInSandbox(f"the backup is longer than the expected {command.size} bytes")
         yield block
     if computed.size != command.size:
         raise NotInSandbox(f"the backup ends after {computed.size} of {command.size} bytes")
     if computed.sha256 != command.sha256:
         raise NotInSandbox(f"the backup is damaged: its SHA-256 is {computed.sha256}")
     if not computed.sound:
-        raise NotInSandbox("the backup is damaged: it does not end in its own hash")
+        raise NotInSandbox("the backup is damaged: its integrity hash is missing or wrong")
 
 
 def relayed(what: str, address: str, seconds: float, idle_seconds: float) -> Generator[bytes]:

@@ -45,7 +45,7 @@ def write_extended(
     except BadSegment as error:
         raise NotInSandbox(f"{_WHAT} {error}") from None
     except MissingRevision as error:
-        raise NotInSandbox(f"{_WHAT} broke off before revision {error.missing}") from None
+        raise NotInSandbox(f"{_WHAT} ends before revision {error.missing}") from None
     except NotReadable as error:
         raise NotInSandbox(f"{command.snapshot.path} cannot be read: {error}") from None
     finally:

@@ -309,21 +309,19 @@ def find(own: OwnData, ours: Path, name: str) -> Path:
     agents = _agents_above(first)
     if agents is not None and there is not None and not agents.exists():
         raise DataOutOfSight(
-            f"it was in {own.sandbox}, and is not below {there.parent} either, which is the "
-            "agent's --work_dir now: move all of the former one there"
+            f"it is no longer in {own.sandbox}, and is not under the agent's current --work_dir, "
+            f"{there.parent}: move the contents of the previous work directory there"
         )
     on_volume = (ours / "data").is_symlink()
     if agents is not None and there is None and not on_volume:
         raise DataOutOfSight(
-            f"it is in {own.sandbox}, which this container cannot see: if its agent gave it an "
-            "image (--default_container_info), name that image in -container-image"
+            f"it is in {own.sandbox}, which this container cannot see: if the agent applies a "
+            "default image (--default_container_info), set -container-image to that image"
         )
     for sandbox in (*_sandboxes(first, there), ours):  # which may have a volume
         if damage := _damage(sandbox / "data" / name):
-            raise DataOutOfSight(
-                f"{sandbox}/data/{name} is there, but its log is damaged: {damage}"
-            )
-    raise NoSuchData(f"{first} has no data of {name}")
+            raise DataOutOfSight(f"{sandbox}/data/{name} exists, but its log is damaged: {damage}")
+    raise NoSuchData(f"{first} has no data for {name}")
 
 
 def _agents_above(sandbox: Path) -> Path | None:

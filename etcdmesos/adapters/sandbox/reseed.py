@@ -115,7 +115,7 @@ class ContainerDisk:
         over = self.make(wanted, room, all_or_nothing=True)
         if over > 0 and self._enforced:
             sandbox = self._disk == self._sandbox
-            what = "sandbox may have" if sandbox else "volume has"
+            what = "sandbox is limited to" if sandbox else "volume has"
             flag = "-sandbox-disk-limit" if sandbox else "-volume-size"
             raise NotInSandbox(
                 f"the {what} {room.limit >> 20} MiB ({flag}), and another {over >> 20} MiB are "
@@ -313,7 +313,9 @@ class Reseed(Port):
             found = old_entry(data)
         except UnreadableLog as error:
             return LogSearched(obstacle=f"its log cannot be read: {error}")
-        return LogSearched(obstacle=f"entry {found} of its log is of the v2 API" if found else "")
+        return LogSearched(
+            obstacle=f"entry {found} of its log is a v2 API request" if found else ""
+        )
 
     # The stopped member
 

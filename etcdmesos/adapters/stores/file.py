@@ -71,7 +71,7 @@ class FileStore:
             # Also when it was there before, and whatever the umask took away.
             self._folder.chmod(0o700)
         except OSError as error:
-            raise BadUsage(f"cannot keep the record in {self._folder}: {_words(error)}") from error
+            raise BadUsage(f"cannot store the record in {self._folder}: {_words(error)}") from error
 
     def hold(self) -> None:
         """Be the one acting scheduler on this record until `close()` or the end of the process.
@@ -201,7 +201,7 @@ class FileStore:
             _sync_folder(self._folder)
         except OSError as error:
             raise SaveUnknown(
-                f"{self._file} was replaced, but perhaps not durably: {_words(error)}"
+                f"{self._file} was replaced, but the change may not be durable: {_words(error)}"
             ) from error
 
     def _take_away(self, act: Callable[[], object]) -> None:
@@ -214,7 +214,7 @@ class FileStore:
             _sync_folder(self._folder)
         except OSError as error:
             raise SaveUnknown(
-                f"{self._file} is gone, but perhaps not durably: {_words(error)}"
+                f"{self._file} was removed, but the change may not be durable: {_words(error)}"
             ) from error
 
     @contextlib.contextmanager

@@ -85,7 +85,7 @@ class MemoryStore:
         self._refuse_if_closed()
         with self._place.lock:
             if self._place.data is None:
-                raise StoreUnavailable("there is no record to put aside")
+                raise StoreUnavailable("there is no record to archive")
             self._place.aside.append(self._place.data)
             self._empty()
             return f"aside {len(self._place.aside)}"

@@ -118,7 +118,8 @@ class ZooKeeperStore:
         data, framework_id = encode(record), record.framework_id.encode()
         if len(data) > RECORD_BYTES_MAX:
             raise StoreUnavailable(
-                f"the record has {len(data)} bytes, but ZooKeeper takes only {RECORD_BYTES_MAX}"
+                f"the record has {len(data)} bytes, but ZooKeeper accepts at most "
+                f"{RECORD_BYTES_MAX}"
             )
         seen, acl = self._seen, self._session.acl
         if seen is None:
@@ -312,13 +313,16 @@ class RecordGuard:
                 ask(
                     partial(KazooClient.set_acls_async, path=znode, acls=acl, version=stat.aversion)
                 )
-                log.warning("others could change this znode until now", extra={"znode": znode})
+                log.warning(
+                    "restricted the ACL of a znode that any client could change",
+                    extra={"znode": znode},
+                )
             except NoNodeError:
                 continue
             except NoAuthError:
-                yield f"{znode} is open to everybody, and this user may not change its ACL"
+                yield f"{znode} is world-writable, and this user cannot change its ACL"
             except KazooException as error:
-                yield f"{znode} is open to everybody: ZooKeeper answered {type(error).__name__}"
+                yield f"{znode} is world-writable: ZooKeeper answered {type(error).__name__}"
 
 
 def _lets_all_change(entry: ACL) -> bool:

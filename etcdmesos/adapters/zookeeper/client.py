@@ -122,7 +122,7 @@ def forbidden(error: Exception) -> bool:
 def words(error: Exception, as_whom: str = "see -zk-authentication-file") -> str:
     """kazoo's exceptions have no text of their own.  `as_whom` says how to ask as another user."""
     if forbidden(error):
-        return f"ZooKeeper's access control does not allow this user to do so: {as_whom}"
+        return f"ZooKeeper's access control denied the request for this user: {as_whom}"
     if isinstance(error, KazooException):
         return f"ZooKeeper answered {type(error).__name__}"
     return str(error)
@@ -152,13 +152,13 @@ class ZooKeeperUrl:
             raise BadUsage(f"not a ZooKeeper URL ({form}): {shown}")
         authority, slash, rest = text.removeprefix("zk://").partition("/")
         if re.search(r",[^,/]*:\d+(/|$)", rest):
-            raise BadUsage(f"give the path once, after the last server ({form}): {shown}")
+            raise BadUsage(f"specify the path once, after the last server ({form}): {shown}")
         credentials, _, servers = authority.rpartition("@")
         user, colon, password = credentials.partition(":")
         if "@" in authority and not (user and colon and password):
             raise BadUsage(f"credentials must be user:password ({form}): {shown}")
         if not slash or not rest.strip("/"):
-            raise BadUsage(f"a path other than / is missing ({form}): {shown}")
+            raise BadUsage(f"a path other than / is required ({form}): {shown}")
         hosts = tuple(_host(one.strip(), shown) for one in servers.split(","))
         path = re.sub("/+", "/", f"/{rest}").removesuffix("/")
         return cls(hosts, znode_path(path, shown), user, password)
@@ -234,7 +234,7 @@ class ZooKeeperSession:
     def _note_granted(self, seconds: float) -> None:
         if seconds != self._granted_seconds:
             logger.warning(
-                "ZooKeeper changed the session time-out: it allows 2 to 20 of its ticks",
+                "ZooKeeper changed the session timeout: it allows 2 to 20 times its tickTime",
                 extra={"asked": self._asked_seconds, "granted": seconds},
             )
         self._granted_seconds = seconds
@@ -352,7 +352,7 @@ class ZooKeeperSession:
             # Its flag that says so is still set when another thread has just begun.
             thread = self._client._connection._connection_routine
             if not self._closed and (thread is None or not thread.is_alive()):
-                logger.warning("the ZooKeeper client had ended and is started again")
+                logger.warning("the ZooKeeper client stopped and is being restarted")
                 self._client.start_async()
 
 
@@ -506,6 +506,6 @@ class Lookout:
             try:
                 pause = self._look()
             except Exception:
-                logger.exception("a look at ZooKeeper failed with an internal error")
+                logger.exception("reading from ZooKeeper failed with an internal error")
                 pause = _PAUSE_AFTER_ERROR
             self._awake.wait(pause)

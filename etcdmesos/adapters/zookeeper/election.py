@@ -98,7 +98,7 @@ class Election:
             for znode in (*own, self._path, folder):
                 self._session.ask(methodcaller("delete_async", znode))
         except NotEmptyError:
-            logger.debug("another scheduler, or a record that was put aside, is still there")
+            logger.debug("another scheduler or an archived record still exists")
         except (AnswerLost, NotConnected, KazooException) as error:
             logger.warning(
                 "znodes could not be deleted", extra={"path": folder, "reason": repr(error)}

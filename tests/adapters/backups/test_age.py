@@ -70,7 +70,7 @@ def test_damage_is_always_noticed_and_never_taken_for_a_wrong_key(at: int, flip:
 
 @pytest.mark.parametrize("recipients", [(), (OTHER.public,)])
 def test_a_missing_or_wrong_key_is_named_as_such(recipients: tuple[str, ...]) -> None:
-    for keys, advice in ((age.NO_KEYS, "give -backup-private-key-file"), (OURS, "only other keys")):
+    for keys, advice in ((age.NO_KEYS, "set -backup-private-key-file"), (OURS, "no matching key")):
         with pytest.raises(age.NoKey, match=f"^x is encrypted .*{advice}") as raised:
             list(age.decrypt([sealed(b"data", OTHER)], keys, "x", recipients))
         assert KEY.private not in str(raised.value)

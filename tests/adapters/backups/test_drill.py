@@ -129,7 +129,7 @@ def test_restores_the_change_log_too_and_names_a_bad_segment(source):
 
 def test_fails_for_a_changed_value(source):
     overwrite(source.database, b"balance=1000", b"balance=9000")
-    assert "has other data than the members had" in source.drill(source.backup()).failure
+    assert "differs from the members' data" in source.drill(source.backup()).failure
 
 
 def test_fails_if_etcd_cannot_start(source):
@@ -157,7 +157,7 @@ def test_does_not_blame_the_backup_for_this_machine(source):
     assert "MiB are needed" in source.drill(evolve(manifest, size=2**60)).reason
     assert "-scratch-dir" in source.drill(manifest, folder=source.folder / "missing").reason
     assert "no etcdutl" in source.drill(manifest, restorer=None).reason
-    assert "of etcd 3.9.0" in source.drill(evolve(manifest, etcd_version="3.9.0")).reason
+    assert "with etcd 3.9.0" in source.drill(evolve(manifest, etcd_version="3.9.0")).reason
 
 
 @pytest.mark.parametrize("source", VERSIONS[-1:], indirect=True)

@@ -179,7 +179,10 @@ def test_a_changed_byte_is_damage(folder: Target, tmp_path: Path, at: int) -> No
 
 @pytest.mark.parametrize(
     ("fault", "value", "reason"),
-    [("refuse", 507, "the target refuses it with 507"), ("truncate_to", 1000, "1000 bytes")],
+    [
+        ("refuse", 507, "the target rejected the upload with 507"),
+        ("truncate_to", 1000, "1000 bytes"),
+    ],
 )
 def test_a_backup_that_the_target_does_not_keep_does_not_count(fault, value, reason, tmp_path):
     sent = snapshot_like(20_000_000)  # more than the sockets hold
@@ -210,7 +213,7 @@ def test_an_upload_that_breaks_off_leaves_nothing(folder: Target) -> None:
         prepared = here.prepare()
         with pytest.raises(upload.UploadFailed):
             upload.send(iter([SNAPSHOT]), 2 * len(SNAPSHOT), prepared.way, LIMITS)
-        assert "the connection to the executor was cut" in here.verify(prepared).reason
+        assert "the connection to the executor was lost" in here.verify(prepared).reason
         assert folder.files() == ()
 
 

@@ -91,7 +91,7 @@ def test_a_folder_whose_server_is_gone_is_told_of(tmp_path, monkeypatch) -> None
     shared = target(f"file://{tmp_path}", tmp_path.name, "")
     shared.write("x.json", b"{}")
     for _ in range(3):
-        with pytest.raises(TargetFailed, match="is its server there"):
+        with pytest.raises(TargetFailed, match="check its file server"):
             shared.files()
     assert len(asked) == 1
     monkeypatch.setattr(targets, "LISTING_SECONDS", 60.0)

@@ -146,7 +146,9 @@ def test_tokens_are_renewed_and_new_ones_taken_from_the_file(
     target = opener(place, CLUSTER)()
     goes_round(target, "x.db")
     NameNode.ways.tokens = {"second"}
-    with pytest.raises(TargetFailed, match="is expired; put a new one into -backup-credentials-f"):
+    with pytest.raises(
+        TargetFailed, match="is expired; put a new token into -backup-credentials-f"
+    ):
         target.files()
     file.write_text("")  # is being written
     with pytest.raises(TargetFailed, match="is expired"):
@@ -198,6 +200,6 @@ def test_an_address_that_is_no_webhdfs_says_so(tmp_path: Path) -> None:
 
     with (
         file_server(tmp_path / "hdfs", Web) as server,
-        pytest.raises(TargetFailed, match="listing the folder: the answer is not WebHDFS'"),
+        pytest.raises(TargetFailed, match="listing the folder: not a valid WebHDFS response"),
     ):
         target_of(access(address(server))).files()

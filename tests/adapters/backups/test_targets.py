@@ -245,7 +245,7 @@ def test_a_server_that_has_moved_is_named() -> None:
     with peer(answering(moved)) as url, pytest.raises(TargetFailed) as failed:
         target_of(access(f"{url}/x")).files()
     assert str(failed.value).endswith(
-        "refused with 301 (this address leads to https://store.test:8443)"
+        "refused with 301 (this address redirects to https://store.test:8443)"
     )
 
 
@@ -259,14 +259,16 @@ def test_a_page_to_log_in_at_is_no_empty_target() -> None:
             access(f"hdfs://{url.removeprefix('http://')}/x"),
             access(f"{url}/x"),
         ):
-            with pytest.raises(TargetFailed, match=r"not S3's, but <html>|not WebHDFS'|understood"):
+            with pytest.raises(
+                TargetFailed, match=r"S3 response: got <html>|not a valid WebHDFS|parsed"
+            ):
                 target_of(place).files()
 
 
 def test_a_server_that_makes_no_folders_needs_one() -> None:
     """WebDAV's answer to a PUT into a folder that is not there."""
     with peer(answering(b"HTTP/1.1 409 Conflict\r\nContent-Length: 4\r\n\r\nhtml")) as url:
-        assert "make the cluster's there first" in _refusal(access(f"{url}/x"))
+        assert "create the cluster's folder first" in _refusal(access(f"{url}/x"))
 
 
 def test_an_index_that_cannot_be_read_is_not_an_empty_one(tmp_path: Path) -> None:
@@ -346,7 +348,7 @@ def test_what_is_restored_comes_as_it_was_sent(
         assert here.checks() == BackupDamaged(
             source=Source(),
             name=newest.name,
-            reason="is damaged: it does not end in its own hash",
+            reason="is damaged: its integrity hash is missing or wrong",
         )
         assert here.sound(None, newest.name).name == older.name
 

@@ -153,11 +153,11 @@ def test_parts_are_as_long_as_the_way_in_says(
 @pytest.mark.parametrize(
     ("fault", "amount", "reason"),
     [
-        ("refuse", 403, "refuses it with 403"),
-        ("refuse", 503, "refuses it with 503"),
+        ("refuse", 403, "rejected the upload with 403"),
+        ("refuse", 503, "rejected the upload with 503"),
         ("cut_after", 1 << 20, "cut"),
-        ("full_after", 1 << 20, "refuses it with 507"),
-        ("stall_after", 1 << 20, "nothing moved for 3 s"),
+        ("full_after", 1 << 20, "rejected the upload with 507"),
+        ("stall_after", 1 << 20, "no data was transferred for 3 s"),
     ],
 )
 def test_a_target_that_fails_gets_no_backup_and_the_next_one_is_whole(
@@ -224,7 +224,7 @@ def test_what_is_larger_than_the_way_in_is_not_begun(
 ) -> None:
     _, way = way_of(server)
     executor.send(etcd, evolve(way, part_bytes=1000))
-    assert "more than the target takes" in executor.failure()
+    assert "more than the target accepts" in executor.failure()
     assert not [request for request in server.requests if FILE in request]
 
 

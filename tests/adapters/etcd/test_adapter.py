@@ -237,7 +237,7 @@ def test_without_a_majority_status_answers_and_progress_fails_in_time(
     for _ in range(24):
         hasty.adapter.submit(command)
     reasons = {reason(hasty.next()) for _ in range(24)}
-    assert reasons == {"no quorum committed within 4 s"}
+    assert reasons == {"no quorum confirmed the request within 4 s"}
     assert time.monotonic() - began < 4 * HASTE, "one after the other"
 
 
@@ -254,7 +254,7 @@ def test_a_hanging_member_does_not_slow_the_others(three: EtcdCluster, probes: P
     assert all(isinstance(event, MemberProbed | ProgressMade) for event in prompt)
     hasty = Probes(probe_timeout=0.3, progress_timeout=0.4)
     assert reason(hasty.health(hanging)) == "no answer within 0.3 s"
-    assert reason(hasty.progress(hanging)) == "no quorum committed within 0.4 s"
+    assert reason(hasty.progress(hanging)) == "no quorum confirmed the request within 0.4 s"
     hasty.adapter.close()
     hanging.signal(signal.SIGCONT)
     assert [_asked(probes.next()) for _ in range(2)] == [hanging.name] * 2

@@ -129,7 +129,7 @@ def test_a_certificate_with_a_common_name(tmp_path: Path, version: str) -> None:
         one = found(member, finder)
         assert (one.quota, one.v2, one.unmeasured) == (2 << 30, V2Api.OFF, "")
         assert one.options["max-request-bytes"] == "1572864"
-        with pytest.raises(GatewayError, match="give https://"):
+        with pytest.raises(GatewayError, match="use an https:// URL"):
             finder.find([member.client_url.replace("https:", "http:")])
         files = {"cacert": "old.crt", "cert": "root.crt", "key": "root.key"}
         flags = (f"--{flag}={tmp_path / name}" for flag, name in files.items())

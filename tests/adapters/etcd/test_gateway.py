@@ -165,11 +165,23 @@ def test_nobody_listens() -> None:
 @pytest.mark.parametrize(
     ("answer", "outcome", "reason"),
     [
-        (b"SSH-2.0-OpenSSH_9.2\r\n", Outcome.NOT_ETCD, "the answer is not HTTP"),
-        (b"HTTP/1.1 404 Not Found\r\n\r\n", Outcome.NOT_ETCD, "HTTP status 404, not an answer of"),
-        (b"HTTP/1.1 502 Bad Gateway\r\n\r\n", Outcome.UNKNOWN, "HTTP status 502, not an answer of"),
-        (b"HTTP/1.1 200 OK\r\n\r\n<html>", Outcome.NOT_ETCD, "HTTP status 200, not an answer of"),
-        (b"HTTP/1.1 200 OK\r\n\r\n{}", Outcome.NOT_ETCD, "not an answer of etcd's gateway"),
+        (b"SSH-2.0-OpenSSH_9.2\r\n", Outcome.NOT_ETCD, "the response is not HTTP"),
+        (
+            b"HTTP/1.1 404 Not Found\r\n\r\n",
+            Outcome.NOT_ETCD,
+            "HTTP status 404, not an etcd response",
+        ),
+        (
+            b"HTTP/1.1 502 Bad Gateway\r\n\r\n",
+            Outcome.UNKNOWN,
+            "HTTP status 502, not an etcd response",
+        ),
+        (
+            b"HTTP/1.1 200 OK\r\n\r\n<html>",
+            Outcome.NOT_ETCD,
+            "HTTP status 200, not an etcd response",
+        ),
+        (b"HTTP/1.1 200 OK\r\n\r\n{}", Outcome.NOT_ETCD, "not an etcd gateway response"),
         (
             b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{",
             Outcome.UNKNOWN,
@@ -204,7 +216,7 @@ def test_who_refuses_a_certificate_for_its_common_name_is_not_silent() -> None:
     with peer(answering(b"HTTP/1.1 400 Bad Request\r\n\r\n" + said)) as url:
         failed = str(refusal(Gateway(url, PATIENCE).status))
     assert refuses(failed)
-    assert "give one without" in failed
+    assert "creates one without it" in failed
 
 
 def test_ids_keep_their_leading_zeros_and_what_is_zero_is_left_out() -> None:

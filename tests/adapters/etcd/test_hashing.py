@@ -64,7 +64,7 @@ def test_ignores_another_cluster_and_a_dead_member(cluster):
 
 def test_skips_members_whose_writes_would_wait_too_long(cluster):
     found = hashed(cluster, stall=0.0)
-    assert (found.hashes, "would apply no writes" in found.failures["m2"]) == ({}, True)
+    assert (found.hashes, "would block the member's writes" in found.failures["m2"]) == ({}, True)
 
 
 def test_members_never_differ_while_a_client_deletes_and_compacts(cluster):

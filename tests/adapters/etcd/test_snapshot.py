@@ -129,7 +129,7 @@ def test_a_wrong_hash_is_found_before_the_hash_is_given() -> None:
     with peer(serving(Answer(data=stream(in_pieces(32 * 1024), bytes(32))))) as url:
         given: list[bytes] = []
         with LiveSnapshot(url, idle_seconds=60.0, seconds=60.0) as snapshot:
-            with pytest.raises(SnapshotFailed, match="does not match the hash"):
+            with pytest.raises(SnapshotFailed, match="does not match its integrity hash"):
                 given.extend(snapshot)
         assert sum(map(len, given)) < snapshot.size
 
@@ -138,7 +138,7 @@ def test_a_wrong_hash_is_found_before_the_hash_is_given() -> None:
 def test_a_stream_that_is_cut_is_no_snapshot(kept: int) -> None:
     """Whether it is the connection, or etcd that calls it complete."""
     whole = b"".join(stream(in_pieces(32 * 1024)))
-    assert "cut" in failure(serving(Answer(data=[whole[:kept]], trailers=None)))
+    assert "was lost" in failure(serving(Answer(data=[whole[:kept]], trailers=None)))
     assert failure(serving(Answer(data=[whole[:kept]])))
 
 
@@ -164,8 +164,10 @@ def test_etcds_own_complaint_is_passed_on() -> None:
 )
 def test_what_is_no_etcd_is_called_so(data: bytes) -> None:
     """Whatever it sends."""
-    assert "the answer is not etcd's" in failure(serving(Answer(data=[data])))
-    assert "cut within the stream" in failure(answering(b"HTTP/1.1 400 Bad Request\r\n\r\n"))
+    assert "not an etcd response" in failure(serving(Answer(data=[data])))
+    assert "lost in the middle of the stream" in failure(
+        answering(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+    )
 
 
 def test_an_etcd_that_stands_still_is_given_up() -> None:

@@ -253,9 +253,11 @@ def test_says_why_it_cannot_watch(etcd: Etcd) -> None:
     assert "another cluster answers" in str(failure(etcd.watch(1, cluster_id="1" * 16)))
     etcd.add_user("other")
     etcd.enable_users()
-    assert "give it -etcd-credentials-file" in str(failure(etcd.watch(1, user="")))
+    assert "set -etcd-credentials-file" in str(failure(etcd.watch(1, user="")))
     for user in ("other", "unknown"):
-        assert "may not watch all keys (etcdserver: " in str(failure(etcd.watch(1, user=user)))
+        assert "not allowed to watch all keys (etcdserver: " in str(
+            failure(etcd.watch(1, user=user))
+        )
     assert etcd.taken == []
 
 

@@ -49,8 +49,8 @@ def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
         (answer(6), None, True, "sent revision 6 instead of 7"),
         (answer(7, cluster=8), None, False, "another cluster answers"),
         (answer(canceled=True, cancel_reason="bored"), None, False, "bored"),
-        (framed(b"\xff"), None, False, "not etcd's"),
-        (answer(7)[:-1], None, False, "the connection was cut"),
+        (framed(b"\xff"), None, False, "not an etcd response"),
+        (answer(7)[:-1], None, False, "the connection was lost"),
         (b"", {}, False, "the member ended the stream"),
         (b"", {"grpc-status": "14", "grpc-message": "stopping"}, False, "stopping"),
     ],
@@ -73,4 +73,4 @@ def test_reports_a_server_that_is_not_grpc() -> None:
             pass
 
     taken, error = outcome(serve)
-    assert (taken, str(error)) == ([], "the answer is not gRPC")
+    assert (taken, str(error)) == ([], "the response is not gRPC")

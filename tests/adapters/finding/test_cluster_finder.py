@@ -126,7 +126,7 @@ def test_who_has_no_certificate_is_told_to_get_one(
 ) -> None:
     """Members with TLS answer nobody else; that theirs is not trusted would not say so."""
     word = scheduler(servers, etcd, members=[{"clientURL": "https://127.0.0.1:1"}])
-    with pytest.raises(NotFound, match=r"https://127\.0\.0\.1:1: speaks TLS: give the authority"):
+    with pytest.raises(NotFound, match=r"https://127\.0\.0\.1:1: uses TLS: provide the CA"):
         finder(master(servers), word).find()
 
 
@@ -234,7 +234,7 @@ def test_a_cluster_that_is_reseeded_is_not_to_be_used(
     looking = finder(master(servers), word)
     found = looking.find()
     word.bodies["/stats"] |= {"phase": "reseeding", "why": "holds"}
-    with pytest.raises(NotFound, match="is replacing the cluster by a new one: holds") as caught:
+    with pytest.raises(NotFound, match="is replacing the cluster with a new one: holds") as caught:
         looking.find()
     assert caught.value.outdated
     word.bodies["/stats"] |= {"phase": "healthy"}
@@ -259,7 +259,7 @@ def test_a_scheduler_without_a_cluster_changes_nothing(
 @pytest.mark.parametrize(
     ("bodies", "why"),
     [
-        ({SUMMARY: {"slaves": [], "frameworks": []}}, "knows no framework etcd-c"),
+        ({SUMMARY: {"slaves": [], "frameworks": []}}, "has no framework etcd-c"),
         (
             {TASKS: {"tasks": []}},
             "framework etcd-c at the Mesos master .* has no running member yet",
@@ -335,7 +335,7 @@ def test_certificates_that_are_being_renewed_are_read_again_next_time() -> None:
     """The certificate is there a moment before its key."""
 
     def who() -> Identity:
-        raise BadUsage("key.pem: does not belong to cert.pem")
+        raise BadUsage("key.pem: does not match cert.pem")
 
     wanted = Wanted(
         cluster_name="c", framework_name="etcd-c", admin_urls=(f"https://127.0.0.1:{free_port()}",)

@@ -147,7 +147,7 @@ def test_a_mesos_and_a_zookeeper_with_tls(
         found = discovery.discover(secure, "c", **by_mesos, **by_zookeeper)
         assert found == discovery.discover(mesos.address, "c", **by_mesos)
         assert found.cluster_id == id_of(etcd)
-        with pytest.raises(discovery.NotFound, match=r"certificate.*give mesos_ca_file"):
+        with pytest.raises(discovery.NotFound, match=r"certificate.*set mesos_ca_file"):
             discovery.discover(f"https://{mesos.address}", "c", wait_seconds=0)
     with pytest.raises(BadUsage, match="the CA certificate is also required"):
         discovery.Discovery("127.0.0.1:1", mesos_cert_file="own.crt")

@@ -80,7 +80,7 @@ def test_who_asks_over_tls_is_answered_however_many_shake_no_hand(
         with identity.context.wrap_socket(plain, server_hostname=HOST) as client:
             assert b"200 OK" in answer(client)
         assert [client.recv(1) for client in crowd[:40]] == [b""] * 40
-    assert said(caplog) == ["connections are closed, as too many are open"]
+    assert said(caplog) == ["closing connections because too many are open"]
 
 
 def test_a_handshake_that_does_not_come_to_an_end_is_cut(identity) -> None:
@@ -111,4 +111,4 @@ def test_a_process_without_descriptors_says_so_once(caplog, monkeypatch) -> None
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, limits)
         assert all(b"200 OK" in answer(client) for client in clients)
-    assert said(caplog) == ["no connection can be accepted"]
+    assert said(caplog) == ["cannot accept connections"]

@@ -60,7 +60,7 @@ def secured(serve):
 
 @pytest.mark.parametrize(
     ("begin", "says"),
-    [(b"HTTP/1.1 200 OK\r\nX: ", "no answer"), (HEAD, "the answer is not complete")],
+    [(b"HTTP/1.1 200 OK\r\nX: ", "no answer"), (HEAD, "the response is not complete")],
 )
 @pytest.mark.parametrize("scheme", ["http", "https"])
 def test_the_limit_is_for_the_whole(scheme, begin, says, monkeypatch):
@@ -142,7 +142,7 @@ def test_a_name_is_looked_up_again_after_a_lack_of_threads(monkeypatch):
 
 def test_a_server_that_stalls_is_given_up_before_the_limit_for_the_whole():
     with peer(lambda connection: connection.recv(65536) and connection.recv(1)) as url:
-        with pytest.raises(RequestFailed, match=r"^no answer: nothing moved for 0.2 s$"):
+        with pytest.raises(RequestFailed, match=r"^no answer: no data was transferred for 0.2 s$"):
             fetched(url, limits=Limits(idle=0.2, total=60.0))
 
 
@@ -202,9 +202,9 @@ def test_another_thread_ends_it(scheme, sent, monkeypatch):
 
     with peer(secured(serve) if scheme == "https" else serve) as url:
         url = url.replace("http", scheme)
-        with pytest.raises(RequestFailed, match="given up"):
+        with pytest.raises(RequestFailed, match="cancelled"):
             fetched(url, cancellation=cancellation)
-        with pytest.raises(NotConnected, match="given up"):
+        with pytest.raises(NotConnected, match="cancelled"):
             fetched(url, cancellation=cancellation)
 
 

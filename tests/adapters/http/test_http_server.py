@@ -274,7 +274,7 @@ def test_who_asks_is_answered_however_many_ask_nothing(
             client.sendall(b"GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")
             assert b"200 OK" in until_cut(client)
         assert [until_cut(client) for client in crowd[:50]] == [b""] * 50
-    said = [r for r in caplog.records if r.message.startswith("connections are closed")]
+    said = [r for r in caplog.records if r.message.startswith("closing connections")]
     assert len(said) == 1
 
 

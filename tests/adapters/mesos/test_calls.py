@@ -195,7 +195,7 @@ def test_a_launch_of_nothing_fails(
 def test_a_command_of_another_port_fails(subscribed: MesosScheduler, posted: Posted) -> None:
     """Submitting never raises."""
     subscribed.submit(ProbeMember(member="etcd-1", client_url="http://127.0.0.1:1"))
-    assert "does not carry out ProbeMember" in posted.next(CommandFailed).reason
+    assert "does not support ProbeMember" in posted.next(CommandFailed).reason
 
 
 @pytest.mark.parametrize(

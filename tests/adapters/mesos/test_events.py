@@ -336,7 +336,7 @@ def test_error_on_an_established_subscription(
         (b"5\r\n100\n{\r\n", "closed the connection"),
         (b"ff\r\n100\n{", "closed the connection"),
         (b"0\r\n\r\n", "ended the event stream"),
-        (b"zz\r\n", "not an HTTP answer"),
+        (b"zz\r\n", "not an HTTP response"),
     ],
 )
 def test_the_end_of_a_stream(

@@ -114,7 +114,7 @@ def test_agents_with_certificates_for_their_names_are_asked_by_name(tmp_path):
     ("agent", "status", "why"),
     [
         ("agent-1", 401, "rejects -mesos-authentication-principal"),
-        ("agent-1", 403, "its ACL access_sandboxes must allow it"),
+        ("agent-1", 403, "its ACL access_sandboxes must allow this request"),
         ("agent-1", 404, "the file is gone"),
         ("agent-2", 200, "agent agent-2 is not connected to the master"),
     ],

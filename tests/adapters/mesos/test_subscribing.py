@@ -183,7 +183,7 @@ def test_an_untrusted_certificate_names_the_flag(
 ) -> None:
     with tls_front(master.address, tmp_path) as front:
         schedulers(f"https://{front.address}").submit(NEW)
-        assert "give -mesos-ca-file" in posted.next(Disconnected).reason
+        assert "set -mesos-ca-file" in posted.next(Disconnected).reason
 
 
 def test_a_refusal_whose_body_never_ends(
@@ -225,8 +225,8 @@ def test_200_without_a_stream_id(
 @pytest.mark.parametrize(
     ("garbage", "said"),
     [
-        (b"SSH-2.0-OpenSSH_9.2\r\n\r\n", "not an HTTP answer"),
-        (b"\x00" * 70_000, "not an HTTP answer"),
+        (b"SSH-2.0-OpenSSH_9.2\r\n\r\n", "not an HTTP response"),
+        (b"\x00" * 70_000, "not an HTTP response"),
         (b"", "closed the connection"),
         (b"HTTP/1.1 200 OK\r\nTransfer-", "closed the connection"),
     ],
@@ -267,7 +267,7 @@ def test_a_master_that_accepts_and_says_nothing(
     master.on_subscribe = Peer.hold
     schedulers(master.address, limits=QUICK).submit(NEW)
     reason = posted.next(Disconnected).reason
-    assert reason == f"{master.address} accepted the connection and answered nothing within 0.4 s"
+    assert reason == f"{master.address} accepted the connection but did not respond within 0.4 s"
 
 
 def test_a_stream_without_subscribed(
@@ -365,7 +365,7 @@ def test_a_principal_that_the_framework_had_not(
     ("known", "demands", "said"),
     [
         ("other", False, "restart the masters while the agents are stopped"),
-        ("", True, "without one: {} answered 401"),
+        ("", True, "without a principal also failed: {} answered 401"),
     ],
 )
 def test_a_principal_that_mesos_will_not_change(

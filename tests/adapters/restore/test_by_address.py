@@ -57,4 +57,4 @@ def test_credentials_that_make_no_sense_are_told(tmp_path: Path) -> None:
     with scheduler(None, elsewhere=elsewhere) as here:
         event = here.checks(Source(name="s3://bucket/other/latest"))
     assert isinstance(event, BackupDamaged)
-    assert event.reason == "must hold KEY:SECRET for s3://"
+    assert event.reason == "must contain KEY:SECRET for s3://"

@@ -146,7 +146,7 @@ def test_an_address_is_good_for_one_whole_fetch_and_until_the_restore_ends(
 @pytest.mark.parametrize(
     ("changes", "says"),
     [
-        ({"size": len(CONTENT) - 1}, "is longer than its"),
+        ({"size": len(CONTENT) - 1}, "is longer than the expected"),
         ({"size": len(CONTENT) + 1}, "ends after"),
         ({"sha256": "0" * 64}, "is damaged: its SHA-256"),
     ],

@@ -217,7 +217,7 @@ def test_missing_permissions_are_told_with_the_path(tmp_path: Path) -> None:
     folder.chmod(0o700)
     assert store.load() == RECORD
     tmp_path.chmod(0o500)
-    with pytest.raises(BadUsage, match=r"cannot keep the record in .*other: permission denied"):
+    with pytest.raises(BadUsage, match=r"cannot store the record in .*other: permission denied"):
         FileStore(tmp_path, "other")
     tmp_path.chmod(0o700)
 
@@ -229,7 +229,7 @@ def test_a_rename_that_may_not_be_durable_is_unknown(tmp_path: Path) -> None:
     store.save(RECORD)
     folder = tmp_path / "etcd-test"
     folder.chmod(0o300)
-    with pytest.raises(SaveUnknown, match="perhaps not durably"):
+    with pytest.raises(SaveUnknown, match="may not be durable"):
         store.save(NEXT)
     folder.chmod(0o700)
     with pytest.raises(SaveConflict):

@@ -232,7 +232,7 @@ def test_a_record_that_is_too_large_is_refused_in_words(one: Scheduler) -> None:
     """A server would drop the connection, and the save be unknown for ever."""
     one.store.load()
     one.store.save(evolve(RECORD, cluster_name="x" * (RECORD_BYTES_MAX - 2000)))
-    with pytest.raises(StoreUnavailable, match=r"has \d+ bytes, but ZooKeeper takes only \d+"):
+    with pytest.raises(StoreUnavailable, match=r"has \d+ bytes, but ZooKeeper accepts at most \d+"):
         one.store.save(evolve(RECORD, cluster_name="x" * RECORD_BYTES_MAX))
     one.store.save(NEXT)
 
@@ -252,14 +252,12 @@ def test_who_authenticated_writes_and_everybody_reads(
         assert mine.load() is None
         mine.save(RECORD)
         assert theirs.load() == RECORD
-        with pytest.raises(StoreUnavailable, match="access control does not allow this user"):
+        with pytest.raises(StoreUnavailable, match="access control denied the request"):
             theirs.save(NEXT)
         mine.save(NEXT)
         elsewhere = ZooKeeperStore(sessions[1], path, "another")
         elsewhere.load()
-        with pytest.raises(
-            StoreUnavailable, match="access control does not allow this user"
-        ) as caught:
+        with pytest.raises(StoreUnavailable, match="access control denied the request") as caught:
             elsewhere.save(NEXT)
         assert "secret-1" not in caplog.text + str(caught.value) + repr(sessions)
     finally:

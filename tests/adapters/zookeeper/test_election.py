@@ -344,7 +344,7 @@ def test_who_may_not_stand_is_told_why(stand: Stand) -> None:
     other = stand.scheduler("other")
     refused = other.next()
     assert isinstance(refused, LeadershipLost)
-    assert "access control does not allow this user" in refused.reason
+    assert "access control denied the request" in refused.reason
     owner.ask(lambda client: client.set_acls_async(f"{stand.path}/election", acls=OPEN_ACL_UNSAFE))
     assert other.next() == LeadershipGained()
     owner.close()

@@ -93,7 +93,7 @@ def test_what_may_not_be_closed_is_told(place, user) -> None:
     said.get(timeout=WITHIN)
     told = said.get(timeout=WITHIN)
     assert isinstance(told, RecordExposed)
-    assert told.reason == f"{record} is open to everybody, and this user may not change its ACL"
+    assert told.reason == f"{record} is world-writable, and this user cannot change its ACL"
     user.ask(partial(KazooClient.delete_async, path=record))
     guard.pass_on(LeadershipGained())
     said.get(timeout=WITHIN)
