@@ -134,7 +134,7 @@ def test_a_master_that_allows_only_what_the_manual_names(tmp_path: Path) -> None
         stats = healthy(scheduler)
         assert stats["findings"] == []
 
-        with pytest.raises(discovery.NotFound, match=r"401.*give credentials=discovery\.Cred"):
+        with pytest.raises(discovery.NotFound, match=r"401.*set credentials=discovery\.Cred"):
             discovery.discover(here.master, "mycluster", wait_seconds=0)
         shop = discovery.Credentials(principal="shop", secret="hush")
         found = discovery.discover(here.master, "mycluster", credentials=shop, wait_seconds=LIMIT)

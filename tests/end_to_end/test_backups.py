@@ -156,7 +156,7 @@ def _told(here: Stand) -> None:
     events = json.loads(get(here.admin, "/events")[1])
     told = [one["text"] for one in events if one["kind"] == "backup"]
     assert sum("is complete" in text for text in told) == 3, events
-    assert sum("refuses it with 507" in text for text in told) == 1, told
+    assert sum("rejected the upload with 507" in text for text in told) == 1, told
     metrics = get(here.admin, "/metrics")[1]
     assert "etcd_mesos_backup_count 3.0" in metrics
     assert 'etcd_mesos_findings{name="backup"} 0.0' in metrics
@@ -165,11 +165,11 @@ def _told(here: Stand) -> None:
 def _refused(here: Stand) -> None:
     here.server.faults.refuse = 507
     asked = here.ctl("backup", "now", "-wait")
-    assert (asked.returncode, "refuses it with 507" in asked.stderr) == (1, True)
+    assert (asked.returncode, "rejected the upload with 507" in asked.stderr) == (1, True)
     shown = stats(here.admin)
     assert shown["phase"] == "healthy"
     assert [f["name"] for f in shown["findings"]] == ["backup"]
-    assert "refuses it with 507" in shown["why"]
+    assert "rejected the upload with 507" in shown["why"]
     assert here.backups()["count"] == 2
     here.server.faults.refuse = 0
     assert here.ctl("backup", "now").returncode == 0

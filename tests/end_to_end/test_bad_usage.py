@@ -47,7 +47,7 @@ def refused(program: str, *arguments: str) -> str:
         ("cluster-size", "8", "-cluster-size=8"),
         ("cluster-size", "three", "-cluster-size: 'three'"),
         ("etcd-bin", "/nonexistent/etcd", "-etcd-bin"),
-        ("etcd-bin", "/etc/passwd", "-etcd-bin=/etc/passwd: this user may not read and run it"),
+        ("etcd-bin", "/etc/passwd", "-etcd-bin=/etc/passwd: must be readable and executable"),
         ("etcd-bin", "/bin/true", "-etcd-bin=/bin/true: is not etcd"),
         ("executor-bin", "/nonexistent/executor", "-executor-bin"),
         ("etcd-option", "name=x", "-etcd-option=name=x"),
@@ -98,7 +98,7 @@ def test_a_port_in_use_ends_the_local_command_with_one_line(tmp_path: Path) -> N
     ("flags", "says"),
     [
         (["-mesos=fake"], "-mesos: 'fake' is neither real nor embedded"),
-        (["-mesos=real", "-mesos-library=/nowhere"], "there is no /nowhere/libmesos.so"),
+        (["-mesos=real", "-mesos-library=/nowhere"], "/nowhere/libmesos.so does not exist"),
         pytest.param(
             ["-mesos=real", "-masters=2", "-zk=zk://127.0.0.1:1/mesos"],
             "only the embedded Mesos can have several masters",

@@ -36,7 +36,7 @@ def test_a_mistake_is_found_and_undone(tmp_path: Path) -> None:
             assert "restorable is" in said or "would not be restored" in said
         assert "restorable is" in here.ctl("restore", "-over-living", "-at=9999", status=1)
         answer = get(admin, "/v1/operations/restore/dry-run?at=soon")[1]
-        assert "'soon' is not a moment" in json.loads(answer)["refused"]
+        assert "'soon' is not a point in time" in json.loads(answer)["refused"]
         said = here.ctl("restore", "-over-living", f"-at={moment}", "-dry-run")
         assert f"revision {good} as of {moment}" in said
         assert healthy(here.scheduler)["generation"] == 1

@@ -133,7 +133,7 @@ def test_two_clusters_on_one_master_each_with_its_proxy(tmp_path: Path) -> None:
             proxy(here.master, version, "-cluster-name=mycluster") as ours,
             proxy(here.master, version, "-cluster-name=other") as theirs,
         ):
-            ours.daemon.wait_for_part("knows no framework etcd-mycluster")
+            ours.daemon.wait_for_part("has no framework etcd-mycluster")
             first = here.scheduler("-cluster-size=1")
             second = here.scheduler("-cluster-size=1", "-cluster-name=other", artifact_port=0)
             for name, through, scheduler in (

@@ -70,7 +70,9 @@ def test_a_full_disk_never_deletes_data_that_was_set_aside(agent, sandbox):
 def test_what_never_fits_is_refused(agent, sandbox):
     """The agent would end the container, and the member with it."""
     agent.flags = ENFORCED
-    with pytest.raises(NotInSandbox, match=r"the sandbox may have 66 MiB \(-sandbox-disk-limit\)"):
+    with pytest.raises(
+        NotInSandbox, match=r"the sandbox is limited to 66 MiB \(-sandbox-disk-limit\)"
+    ):
         ContainerDisk(Posted(), sandbox).need(2 * MIB, room(2))
     assert left(sandbox) == [KEPT[2]], "deleting it would not have helped"
 

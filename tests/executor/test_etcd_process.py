@@ -141,7 +141,7 @@ def test_a_container_without_the_agents_address_is_refused(
 
 def test_a_disk_without_room_for_the_quota_is_refused(tmp_path: Path) -> None:
     """Or it would be full before etcd says NOSPACE."""
-    with pytest.raises(CannotStart, match="MiB free, and the quota is"):
+    with pytest.raises(CannotStart, match="MiB free, but the quota is"):
         prepare(evolve(PREPARE, room_bytes=1 << 60), tmp_path)
 
 
@@ -192,7 +192,7 @@ def test_a_process_from_start_to_reaping(process: EtcdProcess, posted: Posted) -
     assert exited.wait_status == -signal.SIGKILL
     assert gone(pid)
     process.submit(SignalEtcd(run=1, signal=signal.SIGTERM))
-    assert posted.next(ev.CommandFailed).reason == "etcd has already ended"
+    assert posted.next(ev.CommandFailed).reason == "etcd has already exited"
 
 
 def test_an_end_is_never_missed(posted: Posted, tmp_path: Path) -> None:

@@ -50,7 +50,7 @@ def test_the_next_snapshot_leaves_requests_of_v2_behind(version: str, tmp_path: 
         found = old_entry(data)
         assert 0 < found < 10
         work.submit(SearchLog(data_directory="m0/data"))
-        assert posted.next(LogSearched).obstacle == f"entry {found} of its log is of the v2 API"
+        assert posted.next(LogSearched).obstacle == f"entry {found} of its log is a v2 API request"
         for n in range(20):
             put(f"\x12\x03PUT\x1a{n}")
         until(lambda: list(data.glob("member/snap/*.snap")), "a snapshot")

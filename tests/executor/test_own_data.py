@@ -198,7 +198,7 @@ def test_another_members_data_is_none(tmp_path: Path, task_of: Tasks) -> None:
         OwnData(sandbox=str(task.sandbox), member_id="00000000000000a1"),
         OwnData(sandbox=str(tmp_path / "collected"), member_id=member_id),
     ):
-        with pytest.raises(NoSuchData, match=f"{own.sandbox} has no data of {NAME}"):
+        with pytest.raises(NoSuchData, match=f"{own.sandbox} has no data for {NAME}"):
             own_data.find(own, tmp_path, NAME)
     assert own_data.find(OwnData(sandbox=str(task.sandbox), member_id=""), tmp_path, NAME)
 
@@ -287,17 +287,17 @@ def test_data_whose_log_is_damaged_is_not_called_gone(tmp_path: Path, task_of: T
     for file in (task.sandbox / DATA / "member/wal").glob("*.wal"):
         os.truncate(file, 0)
     own = OwnData(sandbox=str(task.sandbox), member_id=member_id)
-    with pytest.raises(DataOutOfSight, match=f"{DATA} is there, but .* no hard state"):
+    with pytest.raises(DataOutOfSight, match=f"{DATA} exists, but .* no hard state"):
         own_data.find(own, tmp_path, NAME)
     own = evolve(own, sandbox=str(tmp_path / "collected"))  # and on a volume
-    with pytest.raises(DataOutOfSight, match=f"{DATA} is there, but .* no hard state"):
+    with pytest.raises(DataOutOfSight, match=f"{DATA} exists, but .* no hard state"):
         own_data.find(own, task.sandbox, NAME)
 
 
 def test_a_container_with_an_image_sees_no_other_sandbox(tmp_path: Path) -> None:
     """What it cannot see may be there: the member's data is not called gone."""
     own = OwnData(sandbox=f"{tmp_path}/slaves/S1/frameworks/fw/executors/e/runs/c", member_id="")
-    with pytest.raises(DataOutOfSight, match="gave it an image"):
+    with pytest.raises(DataOutOfSight, match="applies a default image"):
         own_data.find(own, tmp_path, NAME)
     (tmp_path / "slaves").mkdir()  # an agent may create a missing mount as an empty directory
     with pytest.raises(DataOutOfSight, match="-container-image"):
@@ -320,7 +320,7 @@ def test_data_is_found_when_people_have_moved_all_that_an_agent_has(tmp_path: Pa
     first, second, ours = (now / runs.format(name) for name in ("e-1", "e-2", "e-3"))
     own = OwnData(sandbox=str(before / runs.format("e-1")), member_id="")
     ours.mkdir(parents=True)
-    with pytest.raises(DataOutOfSight, match=f"not below {now} either.*move"):
+    with pytest.raises(DataOutOfSight, match=f"not under .*, {now}: move"):
         own_data.find(own, ours, NAME)
     first.mkdir(parents=True)
     (first / MOVED_FILE).write_text(f"{before / runs.format('e-2')}\n")

@@ -63,7 +63,7 @@ def test_from_the_snapshot_to_the_seed_and_back(daemon: Daemon, tool: Tool) -> N
     pid = daemon.run()
     daemon.put("before")
     daemon.agent.message(encode(CheckLog(task_id=TASK, epoch=2)))
-    assert "of the v2 API" in daemon.agent.next_message(type="log_report")["obstacle"]
+    assert "a v2 API request" in daemon.agent.next_message(type="log_report")["obstacle"]
     old = Gateway(daemon.spec.client_url, PATIENCE).status().cluster_id
     common: dict[str, Any] = {"task_id": TASK, "epoch": 2, "generation": 2}
 

@@ -345,7 +345,7 @@ def test_a_copy_that_is_not_wanted_any_more_is_ended(
     until(lambda: (tmp_path / "pid").exists(), "the copy runs")
     work.submit(CancelWork())
     posted.next(ev.CommandDone)
-    assert posted.next(ev.CommandFailed).reason == "stopped before it was done"
+    assert posted.next(ev.CommandFailed).reason == "stopped before it finished"
     pid = int((tmp_path / "pid").read_text())
     with pytest.raises(ProcessLookupError):
         os.kill(pid, 0)
@@ -379,7 +379,7 @@ def test_an_etcd_that_cannot_run_is_no_measure(posted: Posted, tmp_path: Path) -
     """The reason is the system's, and the copy is gone."""
     (tmp_path / DATA).mkdir(parents=True)
     reason = failing(posted, tmp_path, lambda work: work.submit(COPY))
-    assert reason == "the copy's etcd: No such file or directory"
+    assert reason == "the temporary etcd: No such file or directory"
     assert not (tmp_path / COPY.copy_directory).exists()
 
 

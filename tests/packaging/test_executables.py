@@ -383,7 +383,7 @@ def test_a_machine_without_threads_to_spare_is_named():
         )
     assert answer.returncode == 1
     assert answer.stderr.splitlines()[-1] == (
-        "etcd-mesos-executor: this machine allows its user no more threads: "
+        "etcd-mesos-executor: this user has reached the thread limit: "
         "raise the agent's LimitNPROC= or TasksMax="
     )
 

@@ -131,7 +131,7 @@ def test_who_insists_on_a_front_that_merges_watches_is_warned(
     before = evolve(serving(FOLLOWS).model, phase="serving")
     with_users = w.ClusterFound(cluster=evolve(cluster(1, 2, 3), has_users=True))
     log_step(with_users, before, CONTROLLER.step(before, with_users, 1.0))
-    assert "watches of the same key will fall silent" in caplog.text
+    assert "watches on the same key will stop receiving" in caplog.text
 
 
 def test_what_is_waited_for_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:

@@ -120,7 +120,7 @@ def test_each_front_serves_and_ends(
         assert isinstance(ended, FrontExited)
         assert ended.wait_status in (0, 1, -signal.SIGTERM)
         process.submit(SignalFront(run=1, signal=signal.SIGTERM))
-        assert "has already ended" in posted.next(CommandFailed).reason
+        assert "has already exited" in posted.next(CommandFailed).reason
 
 
 @pytest.mark.parametrize("version", VERSIONS)

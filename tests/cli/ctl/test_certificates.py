@@ -91,8 +91,8 @@ def test_an_authority_is_not_overwritten(folder) -> None:
         ("nowhere", "ca.key", "-ca-cert-file=.*: No such file"),
         ("ca.key", "ca.key", "holds no PEM certificate"),
         ("ca.crt", "ca.crt", "holds no PEM private key"),
-        ("ca.crt", "shop.key", "does not belong to"),
-        ("shop.crt", "shop.key", "is no certificate of an authority"),
+        ("ca.crt", "shop.key", "does not match"),
+        ("shop.crt", "shop.key", "is not a CA certificate"),
     ],
 )
 def test_a_wrong_file_is_named(folder, certificate, key, said) -> None:

@@ -221,7 +221,7 @@ def test_keys_are_put_back_as_they_were_at_a_moment(run, stored, first, tmp_path
                 assert found == {k: v for k, v in first.states[revision].items() if k != b"/config"}
                 assert f"revision {revision}" in said
                 assert ("without -at" in said) == (given == ["latest"])
-            assert "give a revision" in refusal(run, *words, f"file://{plain}", "-at=-1m")
+            assert "specify a revision" in refusal(run, *words, f"file://{plain}", "-at=-1m")
 
 
 def test_what_the_log_has_recovered_is_no_lost_write(run, first, tmp_path):

@@ -46,7 +46,7 @@ def test_a_ca_file_turns_https_on(
 
 def test_an_untrusted_certificate_names_the_flag(master: TlsFront, admin: str) -> None:
     for given in ([], [f"-master=https://{master.address}"]):
-        with pytest.raises(Unreadable, match=r"not trusted: .*give -mesos-ca-file"):
+        with pytest.raises(Unreadable, match=r"not trusted: .*set -mesos-ca-file"):
             ctl.run([admin, "clusters", *given], {})
 
 

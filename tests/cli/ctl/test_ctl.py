@@ -293,7 +293,7 @@ def test_nobody_answers() -> None:
         (["uninstall"], "NAME"),
         (["declare-dead", "-dry-run"], "NAME"),
         (["uninstall", "a", "b"], "b"),
-        (["status", "-token-file=/nonexistent/token"], "the token that the schedulers have"),
+        (["status", "-token-file=/nonexistent/token"], "a token from the schedulers'"),
         (["status", "-no-such-flag"], "no-such-flag"),
     ],
 )

@@ -120,7 +120,7 @@ def test_a_record_that_is_not_for_everybody():
     ours = ZooKeeperUrl.parse(shared(1).url(path)).with_credentials("u", "secret")
     with closing(ZooKeeperSession(ours)) as session:
         session.ask(lambda zk: zk.create_async(path, acl=CREATOR_ALL_ACL), wait_seconds=30.0)
-    with pytest.raises(NoAnswer, match=r"access control does not allow .* give zk://USER"):
+    with pytest.raises(NoAnswer, match=r"access control denied .* give zk://USER"):
         status(shared(1).url(path))
     with pytest.raises(NoAnswer, match="no scheduler is running"):
         status(shared(1).url(path).replace("zk://", "zk://u:secret@"))
@@ -133,5 +133,5 @@ def test_no_zookeeper_answers(monkeypatch):
     monkeypatch.setattr(module, "CONNECT_SECONDS", 0.2)
     with pytest.raises(NoAnswer, match=r"zk://u:\*\*\*@127.0.0.1:1/x: no connection to ZooKeeper"):
         status("zk://u:secret@127.0.0.1:1/x")
-    with pytest.raises(BadUsage, match="a path other than / is missing"):
+    with pytest.raises(BadUsage, match="a path other than / is required"):
         status("zk://127.0.0.1:1")
