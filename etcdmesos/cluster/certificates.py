@@ -70,12 +70,13 @@ def objection_to_certificate(event: Event, model: Model) -> str:
     task = member.tasks[-1] if member is not None else None
     if task is None:
         return (
-            f"{event.executor_id} wants a certificate for {request.task_id}, which is no member's "
-            "task"
+            f"{event.executor_id} requested a certificate for {request.task_id}, which is not a "
+            "member's task"
         )
     if (task.id, task.executor_id) != (request.task_id, event.executor_id):
         return (
-            f"{event.executor_id} wants a certificate for {request.task_id}, which it does not run"
+            f"{event.executor_id} requested a certificate for {request.task_id}, which it does not "
+            "run"
         )
     return ""
 

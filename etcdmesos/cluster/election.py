@@ -150,7 +150,7 @@ class Election:
         own = [name for name in queue if name.startswith(self._name)]
         session, mine = yield from self._find_mine(own)
         if self._held_in is not None and (mine is None or session != self._held_in):
-            self._lose("its session with ZooKeeper expired, or its place was removed")
+            self._lose("its session with ZooKeeper expired, or its election znode was deleted")
         if mine is None:
             yield Stand()
             return True
@@ -193,7 +193,7 @@ class Election:
         if holder is None:
             return False
         if self._held_in is not None:
-            self._lose("another scheduler is ahead of it in the queue")
+            self._lose("another scheduler is ahead of it in the election queue")
         if holder != self._holder:
             self._holder = holder
             self._post(LeaderSeen(holder=holder))

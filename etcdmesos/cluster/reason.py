@@ -25,88 +25,92 @@ class Code(enum.Enum):
     """
 
     # This scheduler and what it depends on
-    STANDBY = "standing by: {holder} is the leader"
+    STANDBY = "standing by: {holder} is the active scheduler"
     WAITING_FOR_ELECTION = "standing by: waiting for the election[: {said}]"
-    LEADERSHIP_SUSPENDED = "changing nothing until leadership is confirmed[: {said}]"
+    LEADERSHIP_SUSPENDED = "making no changes until this scheduler is confirmed as active[: {said}]"
     WAITING_FOR_RECORD = "waiting for the record[: {said}]"
     RECORD_UNAVAILABLE = "the record cannot be shown: {said}"
     WAITING_FOR_MASTER = "waiting for the Mesos master[: {said}]"
     WAITING_FOR_MASTER_STATE = "waiting for the state of the Mesos master"
     WAITING_FOR_TASK_STATES = "waiting for the Mesos master to report the state of {tasks}"
     WAITING_FOR_AGENTS = (
-        "waiting for {count:# agent|# agents} to register with the Mesos master again, as members "
-        "may be running there"
+        "waiting for {count:# agent|# agents} to register with the Mesos master again, because "
+        "members may be running there"
     )
     FRAMEWORK_REMOVED = (
-        "Mesos has removed framework {framework} of cluster {cluster} and killed all its tasks: "
-        "-forget-cluster={cluster} puts the record aside, so that a new cluster can be started"
+        "Mesos has removed framework {framework} of cluster {cluster} and killed all its tasks: to "
+        "start a new cluster, first archive the record with -forget-cluster={cluster}"
     )
     FRAMEWORKS_HIDDEN = (
         "the Mesos master hides all frameworks from this scheduler, even its own ({framework}), so "
-        "another cluster of this name may be running: allow the scheduler's principal in the ACL "
-        "view_frameworks"
+        "another cluster of this name may be running: add the scheduler's principal to the "
+        "view_frameworks ACL"
     )
     FRAMEWORK_NAME_TAKEN = (
         "framework {framework} has the same name and running tasks[ ({tasks})]: start the "
-        "scheduler with that cluster's record, or with -rebuild-record if the record is lost; or "
-        "tear that framework down"
+        "scheduler with that cluster's record (or -rebuild-record if it is lost), or tear that "
+        "framework down"
     )
 
     RECORD_OUTDATED = (
-        "the record is older than the cluster: it does not know {tasks}, so nothing is changed; "
-        "put the newest copy back, or have it rebuilt by -rebuild-record"
+        "the record is older than the cluster (it does not list {tasks}), so the scheduler makes "
+        "no changes: restore the newest record, or start the scheduler with -rebuild-record"
     )
 
     CLUSTER_EXISTED = (
-        "not starting an empty cluster, as cluster {cluster} existed before and agents may have "
-        "its data: restore its record, or start the scheduler with -rebuild-record or "
+        "not starting an empty cluster, because cluster {cluster} existed before and agents may "
+        "have its data: restore its record, or start the scheduler with -rebuild-record or "
         "-restore-from; to start empty, first delete this record with -uninstall={cluster}"
     )
     ORIGIN_FLAG_MISSING = (
-        "not starting an empty cluster, as an earlier scheduler was started with {flag}: start "
-        "this one with {flag}, too; to start empty, first delete the record with "
+        "not starting an empty cluster, because an earlier scheduler was started with {flag}: set "
+        "{flag} on this scheduler too; to start empty, first delete the record with "
         "-uninstall={cluster}"
     )
 
-    # What the gate waits for, besides
-    NOT_DECIDED = "that has not been decided"
+    # What the gate also waits for
+    NOT_DECIDED = "the scheduler has not decided on this step yet"
     OPERATION_IN_PROGRESS = "waiting for {operation} to finish"
     ASKING_FOR_COPY = "asking {task} which data it holds"
     STRAY_HAS_NEWEST_COPY = (
-        "{task} is no member any more, but is not stopped, as it has the newest copy of the data "
-        "(revision {revision}): copy it from {path}, and restore it"
+        "{task} is no longer a member, but is left running because it has the newest data "
+        "(revision {revision}): copy the data from {path} and restore it"
     )
     DATA_NEEDS_ROOM = (
-        "{members} can be restarted without any loss: free resources on the agents, or accept the "
-        "loss with etcd-mesos-ctl {command}"
+        "{members} can be restarted without data loss: free resources on the agents, or accept "
+        "losing data with etcd-mesos-ctl {command}"
     )
-    DISKS_FULL = (
-        "{members} will serve again without any loss once there is disk space: free some on {hosts}"
-    )
+    DISKS_FULL = "{members} ran out of disk space, but lost no data: free disk space on {hosts}"
     ETCD_CRASHES = (
-        "etcd keeps failing on {members}, whose data may be intact: repair the cause (see "
+        "etcd keeps failing on {members}, whose data may be intact: fix the cause (see "
         "etcd-mesos-ctl logs), or run etcd-mesos-ctl reseed"
     )
     COPY_NEWER = (
-        "{holder} has revision {has}, and the best copy that can be used only {kept}: repair it, "
-        "or accept the loss with etcd-mesos-ctl reseed -member"
+        "{holder} has revision {has}, but the best usable copy has only revision {kept}: repair "
+        "the newer copy, or accept the loss with etcd-mesos-ctl reseed -member"
     )
     COPY_MAY_BE_NEWER = (
-        "{members} may have writes that {seed} lacks, and gave no snapshot: etcd-mesos-ctl reseed "
-        "goes on without them"
+        "{members} provided no snapshot, but may have writes that {seed} lacks: run etcd-mesos-ctl "
+        "reseed to continue without those writes"
     )
-    COPY_JUST_LOST = "{members} just ended or became unreachable, and may have the newest copy"
-    BACKUP_NEWER = "backup {backup} has revision {revision}, which no survivor has: checking it"
-    LOG_NEWER = "the change log has revision {revision}, and {member} only {has}"
+    COPY_JUST_LOST = "{members} just exited or became unreachable, and may have the newest data"
+    BACKUP_NEWER = (
+        "verifying backup {backup}, whose revision {revision} is newer than any survivor's"
+    )
+    LOG_NEWER = "the change log has revision {revision}, but {member} has only revision {has}"
     LOG_NOT_READ = (
         "reading the change log, which may have writes that {member} lacks[ (the last attempt "
         "failed: {said})]"
     )
     BACKUP_WITH_LOG = "restoring revision {revision} from backup {backup} and the change log"
-    SEED_HAS_WRITES = "{member} is kept as the seed, as clients have written to it"
-    SEED_MAY_HAVE_WRITES = "{member} is kept as the seed, as clients may have written to it"
-    VOLUME_KEPT = "the volume of {member} is kept, as it may have writes that the cluster lacks"
-    VOLUME_MAY_BE_NEEDED = "the volume of {member} is kept until a quorum serves"
+    SEED_HAS_WRITES = "{member} remains the seed member, because clients have written to it"
+    SEED_MAY_HAVE_WRITES = (
+        "{member} remains the seed member, because clients may have written to it"
+    )
+    VOLUME_KEPT = (
+        "the volume of {member} is kept, because it may have writes that the cluster lacks"
+    )
+    VOLUME_MAY_BE_NEEDED = "the volume of {member} is kept until the cluster has quorum"
 
     # The data of former members
     DATA_LOSS = (
@@ -125,15 +129,15 @@ class Code(enum.Enum):
         "{member} may have writes that this cluster lacks: waiting for {hostname} to return"
     )
     LEFTOVER_NEEDS_ROOM = (
-        "{member} may have writes that this cluster lacks: waiting for {hostname} to offer room "
-        "for a task that reads its data"
+        "{member} may have writes that this cluster lacks: waiting for {hostname} to offer "
+        "resources for a task to read its data"
     )
     LEFTOVER_RETURNED = "{member} has returned: stopping its etcd, and reading its data"
     LEFTOVER_UNREADABLE = (
         "{member} may have writes that this cluster lacks, but its data on {hostname}[ in {path}] "
         "cannot be read: {said}"
     )
-    LEFTOVER_KEPT = "{member} is kept, as it may have writes that the cluster lacks"
+    LEFTOVER_KEPT = "{member} is kept, because it may have writes that the cluster lacks"
     DATA_TAKES_ROOM = (
         "{kept}: to make room, delete that data with etcd-mesos-ctl release {arguments}"
     )
@@ -141,11 +145,13 @@ class Code(enum.Enum):
     # A lost record is rebuilt
     REBUILDING_RECORD = "rebuilding the record"
     WAITING_FOR_MEMBER_LIST = (
-        "waiting for etcd's member list, which needs a quorum, from one of {tasks}[: {said}]"
+        "waiting for one of {tasks} to return etcd's member list, which requires quorum[: {said}]"
     )
-    SEVERAL_FRAMEWORKS = "{frameworks} all have tasks of {cluster}: tear down all but one framework"
+    SEVERAL_FRAMEWORKS = (
+        "several frameworks have tasks of cluster {cluster} ({frameworks}): tear down all but one"
+    )
     NO_TASKS_TO_REBUILD_FROM = (
-        "the record cannot be rebuilt: the Mesos master knows no task of cluster {cluster}"
+        "the record cannot be rebuilt: the Mesos master reports no tasks of cluster {cluster}"
     )
     TASKS_NOT_LISTED = "none of {tasks} is on etcd's member list"
     MORE_MEMBERS_THAN_WANTED = (
@@ -165,108 +171,114 @@ class Code(enum.Enum):
         "waiting for offers: there was room for only {placed} of {size} members[ ({excluded})]"
     )
     QUOTA_ENDS = (
-        "the quota of role {role} leaves {amount}, and Mesos offers all of it on one agent: raise "
-        "it, or start with -cluster-size=1, then run etcd-mesos-ctl resize {size}"
+        "role {role} has only {amount} left in its quota, and Mesos offers all of it on one agent: "
+        "raise the quota, or start with -cluster-size=1, then run etcd-mesos-ctl resize {size}"
     )
     BOOTSTRAP_BACKOFF = "waiting before attempt {attempt} to start the cluster"
     WAITING_FOR_MEMBERS = "waiting for the members to serve"
     MEMBERS_APART = (
-        "{members} run and have not found each other: the ports that agents offer must be open to "
-        "the other agents"
+        "{members} are running but have not connected to each other: open the ports that each "
+        "agent offers to the other agents"
     )
-    ATTEMPT_GIVEN_UP = "giving up this attempt"
-    WAITING_FOR_END = "waiting for {members} to end"
+    ATTEMPT_GIVEN_UP = "abandoning this attempt to start the cluster"
+    WAITING_FOR_END = "waiting for {members} to stop"
     ALL_MEMBERS_DIED = "all members died, and none was seen serving"
     TOO_FEW_STARTED = (
-        "only {started} of {size} members started, and not enough of the others still can"
+        "only {started} of {size} members started, and too few of the others can still start"
     )
     START_TIMEOUT = (
-        "only {started} of {size} members started within {seconds:g} s (agents fetch from the "
-        "scheduler's -address and -artifact-port)"
+        "only {started} of {size} members started within {seconds:g} s (check that agents can "
+        "reach the scheduler's -address and -artifact-port)"
     )
     PREVIOUS_ATTEMPT_FAILED = "the previous attempt failed: {because}"
 
-    # A living cluster is taken in from elsewhere, or let go
-    NOT_TAKEN_IN = "the cluster at {urls} is not taken in yet"
-    OUTSIDERS_NOT_FOUND = "it does not answer: {said}"
+    # A running cluster is adopted, or moved out
+    NOT_TAKEN_IN = "the cluster at {urls} has not been adopted yet"
+    OUTSIDERS_NOT_FOUND = "the cluster to adopt does not answer: {said}"
     OUTSIDERS_TOO_MANY = (
-        "it has {count} members, and {size} are wanted: take it in without -cluster-size, and make "
-        "it smaller afterwards; at most 7 can be taken in"
+        "the cluster to adopt has {count} members, but the target size is {size}: adopt it without "
+        "-cluster-size (at most 7 members), and resize it afterwards"
     )
     OUTSIDER_LEARNS = "{member} is a learner: promote or remove it first"
-    OUTSIDER_ALARMED = "{member} raises {alarms}, so etcd refuses writes: repair that first"
-    OUTSIDER_TOO_OLD = "{member} runs etcd {runs}, which knows no learners: upgrade it to 3.4 first"
+    OUTSIDER_ALARMED = (
+        "{member} has raised {alarms}, so etcd refuses writes: resolve the alarm first"
+    )
+    OUTSIDER_TOO_OLD = (
+        "{member} runs etcd {runs}, which does not support learners: upgrade it to 3.4 first"
+    )
     OUTSIDER_OUT_OF_REACH = (
-        "members here could not reach {member} at {url}: give it another peer URL by etcdctl "
+        "new members would be unable to reach {member} at {url}: change its peer URL with etcdctl "
         "member update"
     )
-    OUTSIDERS_SECURE = "its members use TLS: give their authority by -ca-cert-file and -ca-key-file"
+    OUTSIDERS_SECURE = (
+        "the external members use TLS: set -ca-cert-file and -ca-key-file to their CA"
+    )
     OUTSIDERS_OPTION = (
-        "its members run with {option}={theirs}, and new ones would with {given}: give "
+        "the external members use {option}={theirs}, but new members would use {given}: set "
         "-etcd-option={option}={theirs}"
     )
     OUTSIDER_REFUSES_PEERS = (
-        "a handshake with {member} fails with a certificate such as new members get ({said}): "
-        "-ca-cert-file and its --peer-trusted-ca-file must have both CAs, and it must run without "
+        "a TLS handshake with {member} using a new member's certificate failed ({said}): put both "
+        "CAs in -ca-cert-file and in the member's --peer-trusted-ca-file, and run it without "
         "--peer-cert-allowed-cn and --peer-cert-allowed-hostname"
     )
     ADOPTION_STOPPED = (
-        "the adoption has stopped, as {failures} new members in a row failed to join[ ({because})]"
-        ": check etcd-mesos-ctl logs, the old members' logs, and that old members and agents reach "
-        "each other's peer ports; then run etcd-mesos-ctl resume"
+        "the adoption has stopped, because {failures} new members in a row failed to join[ "
+        "({because})]: check etcd-mesos-ctl logs, the external members' logs, and that peer ports "
+        "are open in both directions, then run etcd-mesos-ctl resume"
     )
     OUTSIDERS_TXN_OPS = (
-        "its members run with a max-txn-ops of {least} or more, and new ones would with {given}: "
-        "give their value with -etcd-option=max-txn-ops"
+        "the external members use a max-txn-ops of {least} or more, but new members would use "
+        "{given}: set -etcd-option=max-txn-ops to match"
     )
     OUTSIDERS_QUOTA = (
-        "the quota would shrink from {theirs} to {quota}: raise quota-backend-bytes, and {limit} "
-        "to four times that, or give -adopt-accept=quota"
+        "the quota would shrink from {theirs} to {quota}: raise quota-backend-bytes and set "
+        "{limit} to four times the quota, or set -adopt-accept=quota"
     )
     OUTSIDERS_V2_KEYS = (
-        "keys of the v2 API would be lost, as new members do not serve it: move them to the v3 "
-        "API and delete them, or give -adopt-accept=v2"
+        "v2 keys would be lost, because new members do not serve the v2 API: copy the keys to v3 "
+        "and delete the originals, or set -adopt-accept=v2"
     )
     OUTSIDER_UNMEASURED = (
-        "the quota and the v2 keys of {member} cannot be read ({said}), as happens with "
+        "the quota and the v2 keys of {member} cannot be read ({said}), possibly because of "
         "--listen-client-http-urls: check that {quota} is enough and that no client uses the v2 "
-        "API, then give -adopt-accept=quota,v2"
+        "API, then set -adopt-accept=quota,v2"
     )
-    MOVING_IN = "members here will take the place of {members}"
+    MOVING_IN = "members on Mesos will replace {members}"
     TLS_NOT_ENFORCED = (
-        "-ca-cert-file does not enforce TLS yet: the adopted cluster has none, so new members "
-        "accept clients and peers without it; to enforce it, run etcd-mesos-ctl move-in, then "
-        "etcd-mesos-ctl rollout start"
+        "-ca-cert-file does not enforce TLS yet: new members accept plaintext clients and peers, "
+        "like the adopted cluster; to enforce TLS, run etcd-mesos-ctl move-in, then etcd-mesos-ctl "
+        "rollout start"
     )
     LAST_OUTSIDER = (
-        "{member} still runs outside, for clients that know no other address: once they know the "
-        "others, run etcd-mesos-ctl move-in"
+        "{member} still runs outside Mesos, for clients that use the old addresses: switch them to "
+        "the new members, then run etcd-mesos-ctl move-in"
     )
     MOVING_OUT = (
-        "{members} will leave once members outside have caught up: etcd-mesos-ctl move-out "
-        "NAME=PEER_URL adds one"
+        "{members} will be removed once external members have caught up: add each external member "
+        "with etcd-mesos-ctl move-out NAME=PEER_URL"
     )
     START_OUTSIDER = "waiting for you to start {member}: etcd-mesos-ctl status shows the command"
     MOVED_OUT = (
-        "the cluster has moved out; once all schedulers are stopped, -uninstall={cluster} deletes "
-        "its record, and the next start begins a new cluster"
+        "the cluster has moved out; to start a new cluster, first stop all schedulers and delete "
+        "the record with -uninstall={cluster}"
     )
 
-    # How the cluster is
+    # The state of the cluster
     PAUSED = "paused since {since}[ until {until}][: {said}]"
-    PHASE_OVER = "about to leave this phase"
+    PHASE_OVER = "about to enter the next phase"
     ALL_MEMBERS_HEALTHY = "{size:the only member is|all # members are} healthy"
-    MEMBERS_MISSING = "{serving} of {voters} members are serving[; {wanted} are wanted]"
+    MEMBERS_MISSING = "{serving} of {voters} members are serving[; the target size is {wanted}]"
     NOT_SERVING = "writes have stopped: {serving} of {voters} members agree on a leader"
     SERVING_UNKNOWN = (
-        "etcd may well take writes, which cannot be seen from here: {refusing} of {voters} members "
-        "refuse this scheduler"
+        "cannot tell whether etcd accepts writes: {refusing} of {voters} members refuse this "
+        "scheduler's requests"
     )
     MEMBERS_UNSEEN = (
-        "etcd may well take writes, which cannot be seen from here: Mesos reports {members} as "
-        "healthy, and this scheduler does not get through to them"
+        "cannot tell whether etcd accepts writes: this scheduler cannot reach {members}, which "
+        "Mesos reports as healthy"
     )
-    CHECKING_MEMBERS = "finding out whether the members serve"
+    CHECKING_MEMBERS = "checking whether the members are serving"
     WAITING_FOR_STABLE_LEADER = "waiting for a stable leader"
 
     # What is wrong with a member
@@ -295,44 +307,44 @@ class Code(enum.Enum):
         "{member} was killed for exceeding its memory limit, and was restarted with {raised} MiB "
         "instead of {limit} MiB: raise -sandbox-mem-limit"
     )
-    MEMBER_NOT_PROBED = "{member} has not been probed lately"
-    SEED_STARTING = "{member} is starting as the seed of a new cluster"
+    MEMBER_NOT_PROBED = "{member} has not been probed recently"
+    SEED_STARTING = "{member} is starting as the seed member of a new cluster"
     MEMBER_REFUSES = "{member} is alive, but refuses to report its status ({said})"
     MEMBER_DISTRUSTS = (
-        "{member} is alive, but it and this scheduler do not accept each other's certificates "
+        "{member} is alive, but certificate verification between it and this scheduler fails "
         "({said})"
     )
     MEMBER_OF_OTHER_CLUSTER = "{member} belongs to another cluster ({cluster_id})"
     MEMBER_IS_LEARNER = "{member} is still a learner"
     MEMBER_WITHOUT_LEADER = "{member} has no leader"
-    MEMBER_DISAGREES = "{member} named another leader when last asked ({leader}, term {term})"
+    MEMBER_DISAGREES = "{member} last reported a different leader ({leader}, term {term})"
     MEMBER_BEHIND = "{member} has applied {applied} of {committed} committed entries"
     MEMBER_STUCK = (
-        "{member} has applied nothing for {seconds:g} s: {applied} of {committed} entries"
+        "{member} has been stuck for {seconds:g} s, with {applied} of {committed} entries applied"
     )
     DISK_SLOW = "the disk of {member} on {hostname} is slow: an fsync takes {milliseconds} ms"
     LEADER_DISK_SLOW = "moving leadership to {member}, because the leader's disk is slow"
 
     # What is wrong with the cluster
-    NO_PROGRESS = "etcd does not commit writes ({said})"
-    ALARM_NOSPACE = "{member} raises NOSPACE, so etcd refuses writes: {remedy}"
+    NO_PROGRESS = "etcd is not committing writes ({said})"
+    ALARM_NOSPACE = "{member} has raised NOSPACE, so etcd refuses writes: {remedy}"
     ALARM_CORRUPT = "etcd has raised CORRUPT[ for {member}] and refuses writes: {remedy}"
     COMPARING_MEMBERS = "comparing the members' data[ (the last attempt failed: {said})]"
     ALARM_DISARMED_SOON = (
         "the alarm will be disarmed once the corrupt member is removed and all others agree"
     )
-    ALARM_UNCONFIRMED = "no member's data differs now, so run etcdctl alarm disarm"
+    ALARM_UNCONFIRMED = "all members have the same data now, so run etcdctl alarm disarm"
     ALARM_NEEDS_OPERATOR = (
         "find the corrupt member with etcdctl endpoint hashkv --cluster, and run etcdctl alarm "
         "disarm once it is replaced"
     )
     NO_MAJORITY_AGREES = (
-        "the members' data differs at revision {revision} ({hashes}) and no majority agrees, so no "
-        "member is added or replaced: find out which data is right, and remove the other members "
-        "with etcdctl member remove"
+        "the members' data differs at revision {revision} ({hashes}) and no majority agrees, so "
+        "members cannot be added or replaced: find out which data is correct, and remove the other "
+        "members with etcdctl member remove"
     )
-    NOT_COMPARED = "the members' data cannot be compared, so corruption is not found: {said}"
-    WAITING_FOR_EQUAL_DATA = "no member is added while the members' data differs"
+    NOT_COMPARED = "the members' data cannot be compared, so corruption would go undetected: {said}"
+    WAITING_FOR_EQUAL_DATA = "cannot add a member while the members' data differs"
     CORRUPT_DATA_KEPT = (
         "{member} was removed as corrupt; its data is kept on {hostname}[ in {path}] until {until}"
     )
@@ -341,82 +353,83 @@ class Code(enum.Enum):
         "-member, or stop them and restore a backup"
     )
     ETCD_ACCESS_DENIED = (
-        "etcd's authentication is enabled, and it refuses this scheduler ({said}), so no member is "
-        "replaced and no backup taken: give a user with the role root by -etcd-credentials-file"
+        "etcd has authentication enabled and refuses this scheduler ({said}), so member "
+        "replacement and backups have stopped: set -etcd-credentials-file to a user with the root "
+        "role"
     )
     LIST_OF_OTHER_CLUSTER = "etcd's member list belongs to another cluster ({cluster_id})"
     TERM_FLAPPING = (
-        "there were more than {rises} elections within {seconds:g} s, up to term {term}, though no "
-        "member's task started or ended"
+        "there were more than {rises} elections within {seconds:g} s, up to term {term}, although "
+        "no member started or stopped"
     )
     PRINCIPAL_REFUSED = (
-        "Mesos ignores -mesos-authentication-principal, as this cluster was registered without "
-        "one: restart the masters while the agents are stopped"
+        "Mesos ignores -mesos-authentication-principal, because this cluster was registered "
+        "without a principal: restart the masters while the agents are stopped"
     )
     RECORD_EXPOSED = (
-        "others can change this cluster's record, in spite of -zk-authentication-file: {said}"
+        "other ZooKeeper clients can change this cluster's record, despite "
+        "-zk-authentication-file: {said}"
     )
     CERTIFICATE_REFUSED = (
-        "the authority cannot give a member a certificate that the others accept: {said}"
+        "the CA cannot issue a certificate that the other members would accept: {said}"
     )
     AUTHORITY_EXPIRES = (
-        "the authority of -ca-cert-file expires at {until}, and all certificates with it: "
-        "change to another one"
+        "the CA in -ca-cert-file expires at {until}, with all its certificates: switch to a new CA"
     )
     ETCD_TOO_OLD = (
-        "no member can be launched: etcd {given} of -etcd-bin is too old for a cluster of version "
+        "no member can be launched: etcd {given} (-etcd-bin) is too old for a cluster of version "
         "{version}; start the scheduler with etcd {version}"
     )
     ETCD_TOO_NEW = (
-        "no member can be launched: etcd {given} of -etcd-bin is too new to join {member}, which "
+        "no member can be launched: etcd {given} (-etcd-bin) is too new to join {member}, which "
         "runs {runs}; start the scheduler with etcd {version} first"
     )
     ETCD_UPGRADE_FIRST = (
-        "no member can be launched: etcd {given} of -etcd-bin cannot join {member}, which runs "
+        "no member can be launched: etcd {given} (-etcd-bin) cannot join {member}, which runs "
         "{runs}; upgrade all members to {version} or newer first"
     )
     ETCD_V2_KEYS = (
-        "no member can be launched: etcd {given} of -etcd-bin needs an empty v2 store, but the "
+        "no member can be launched: etcd {given} (-etcd-bin) needs an empty v2 store, but the "
         "check failed on {member} ({said}); start the scheduler with etcd {runs}, then take a "
         "backup and restore it, which drops all v2 keys"
     )
     ETCD_MIX_UNCONFIRMED = (
-        "no member can be launched: authentication is enabled, and once etcd {given} of -etcd-bin "
-        "joins, members with 3.4 store new passwords as empty; start the scheduler with etcd 3.4, "
-        "or confirm with -allow-mixed-versions and set no passwords until all members run 3.5"
+        "no member can be launched: authentication is enabled, and 3.4 members would store new "
+        "passwords as empty once etcd {given} (-etcd-bin) joins; start the scheduler with etcd "
+        "3.4, or confirm with -allow-mixed-versions and set no passwords until all members run 3.5"
     )
     ETCD_VERSIONS_MIXED = (
-        "etcd 3.4 ({old}) and 3.5 ({new}) are mixed, and members with 3.4 store new passwords as "
+        "etcd 3.4 ({old}) and 3.5 ({new}) are mixed, so the 3.4 members store new passwords as "
         "empty: do not add users or change passwords until all members run the same version"
     )
     ETCD_LOG_OLD = (
-        "no member can be launched: etcd {given} of -etcd-bin cannot read what etcd 3.5 left in "
-        "the log of {member} ({said}); start the scheduler with etcd {runs} until that is gone"
+        "no member can be launched: etcd {given} (-etcd-bin) cannot read entries that etcd 3.5 "
+        "left in the log of {member} ({said}); run the scheduler with etcd {runs} until they are "
+        "gone"
     )
     ETCD_LOG_UNKNOWN = (
         "no member can be launched: the executor of {member} has not checked yet whether etcd "
-        "{given} of -etcd-bin can read the log there; executors of older versions never do, so if "
-        "this lasts, start the scheduler with etcd {runs}, then begin a rollout"
+        "{given} (-etcd-bin) can read its log; if this persists (older executors never check), "
+        "start the scheduler with etcd {runs}, then start a rollout"
     )
     VOLUMES_OF_OTHER_ROLE = (
-        "Mesos offers the volumes of {members} to the role {role} alone, so these members cannot "
-        "be started again on their data: start the scheduler with -mesos-role={role}"
+        "{members} cannot be restarted with the existing data, because the volumes are reserved "
+        "for role {role}: start the scheduler with -mesos-role={role}"
     )
     ETCD_OF_THE_DATA = (
-        "{members} ended and can be started again on the data, but not with etcd {given} of "
-        "-etcd-bin, as there would be no way back: start the scheduler with etcd {ran}, then begin "
-        "a rollout"
+        "{members} exited, and a restart with etcd {given} (-etcd-bin) could not be undone: "
+        "start the scheduler with etcd {ran}, then start a rollout"
     )
     QUOTA_TOO_SMALL = (
-        "no member can be launched: the database of {member} has {size}, more than the quota of "
-        "new members ({quota}), so that etcd would refuse all writes; start the scheduler with a "
-        "larger quota-backend-bytes, and {limit} at least four times that"
+        "no member can be launched: the database of {member} ({size}) exceeds the quota of new "
+        "members ({quota}), so etcd would refuse all writes; start the scheduler with a larger "
+        "quota-backend-bytes, and set {limit} to at least four times the quota"
     )
     BACKUP_FAILED = "{failures:the last backup|the last # backups} failed: {said}"
     DRILL_FAILED = "backup {backup} {said}[; the last one that passed a drill is {passed}]"
     DRILL_NOT_RUN = (
-        "backups are not tested, as the restore drill cannot be run ({said}): repair that, or set "
-        "-backup-drill-interval=0"
+        "backups are not tested, because the restore drill cannot be run ({said}): fix the cause, "
+        "or set -backup-drill-interval=0"
     )
     LOG_BEHIND = "writes since {since} may not be in the change log[: {said}]"
     OLD_BACKUPS_KEPT = "old backups cannot be deleted: {said}"
@@ -424,24 +437,27 @@ class Code(enum.Enum):
 
     # Why a member is replaced, promoted, or taken off the record
     MEMBER_CORRUPT = "the data of {member} differs from that of the others"
-    MEMBER_NOT_IN_QUORUM = "{member} did not serve with the others for {seconds:g} s"
+    MEMBER_NOT_IN_QUORUM = "{member} was not part of the quorum for {seconds:g} s"
     MEMBER_TIMEOUT = "{member} was unreachable for {seconds:g} s"
     MEMBER_START_TIMEOUT = "{member} did not serve within {seconds:g} s"
     LEARNER_TIMEOUT = "{member} did not catch up within {seconds:g} s"
     LEARNER_NOT_NEEDED = "{member} is no longer needed"
-    MEMBER_TO_REPLACE = "{member} will be replaced, as {said}"
-    MEMBER_TO_RESTART = "{member} will be restarted on its data, as {said}"
+    MEMBER_TO_REPLACE = "{member} will be replaced, because {said}"
+    MEMBER_TO_RESTART = "{member} will be restarted with its data, because {said}"
     ROLLING = "the rollout has yet to update {members}"
     ROLLOUT_NEEDS_BACKUP = (
-        "{member} is not updated while backups fail: repair that, or go on with etcd-mesos-ctl "
-        "rollout start -without-backup"
+        "{member} cannot be updated while backups are failing: fix the backups, or continue with "
+        "etcd-mesos-ctl rollout start -without-backup"
     )
-    ROLLOUT_PAUSED = "the rollout is paused: etcd-mesos-ctl rollout resume"
-    ROLLOUT_STOPPED = "the rollout has stopped, as {said}: etcd-mesos-ctl rollout start, or undo"
-    MEMBERS_TOO_MANY = "only {size:one member is|# members are} wanted"
+    ROLLOUT_PAUSED = "the rollout is paused: run etcd-mesos-ctl rollout resume to continue"
+    ROLLOUT_STOPPED = (
+        "the rollout has stopped, because {said}: run etcd-mesos-ctl rollout start to retry, or "
+        "rollout undo"
+    )
+    MEMBERS_TOO_MANY = "the cluster is shrinking to {size:one member|# members}"
     LEARNER_CAUGHT_UP = "{member} has caught up"
-    NEVER_STARTED = "member {id} was added and never started"
-    REMOVED_BY_OTHERS = "{member} was removed by somebody else"
+    NEVER_STARTED = "member {id} was added but never started"
+    REMOVED_BY_OTHERS = "{member} was removed from etcd by another client"
 
     # A change of membership, and what keeps one from starting
     ADDING_LEARNER = "adding {member} as a learner[ (etcd said: {said})]"
@@ -449,13 +465,14 @@ class Code(enum.Enum):
     REMOVING_MEMBER = "removing {member}[ (etcd said: {said})]"
     WAITING_FOR_LEARNER = "waiting for {member} to catch up[ (etcd said: {said})]"
     FOREIGN_MEMBERS = (
-        "etcd lists {members}, which this scheduler did not add: etcdctl member remove"
+        "etcd lists members that this scheduler did not add: remove {members} with etcdctl member "
+        "remove"
     )
-    WAITING_FOR_OTHER_ETCD = "waiting for the scheduler to be started with another etcd"
+    WAITING_FOR_OTHER_ETCD = "waiting for the scheduler to be started with another etcd version"
     WAITING_FOR_LARGER_QUOTA = "waiting for the scheduler to be started with a larger quota"
     WAITING_FOR_OTHERS = "waiting for {members} to serve before another member is added"
     MEMBER_BACKOFF = (
-        "waiting before another member is added, as {failures:the last one|the last #} failed"
+        "waiting before adding another member, because {failures:the last one|the last #} failed"
     )
     ADDING_MEMBER_SOON = "about to add a member"
     WAITING_FOR_OTHER_AGENT = (
@@ -463,44 +480,42 @@ class Code(enum.Enum):
     )
     WAITING_FOR_ROOM = "waiting for an offer with room for a member[ ({excluded})]"
     WAITING_FOR_OLD_TASKS = (
-        "waiting for {tasks} to end, or for an offer with room for a member[ ({excluded})]"
+        "waiting for {tasks} to stop, or for an offer with room for a member[ ({excluded})]"
     )
-    WAITING_FOR_NEW_LEADER = "waiting for another leader"
+    WAITING_FOR_NEW_LEADER = "waiting for etcd to elect a new leader"
     WAITING_FOR_BACKUP = "waiting for a backup before {member} is stopped"
     REMOVAL_UNSAFE = "{members} cannot be replaced: the remaining members would have no quorum"
     ETCD_REFUSED = "etcd said: {said}"
 
     # Space is freed in etcd
     QUOTA_NEARLY_REACHED = (
-        "the database of {member} has {size}, {percent} % of its quota of {quota}, and {outlook} "
+        "the database of {member} uses {size}, {percent} % of its quota of {quota}, and {outlook} "
         "(defragmenting would free {free})"
     )
-    FULL_SOON = "will be full in {left} at the present growth"
+    FULL_SOON = "will be full in {left} at the current rate"
     NO_GROWTH = "is not growing"
-    GROWTH_UNKNOWN = "its growth is not measured yet"
+    GROWTH_UNKNOWN = "its growth has not been measured yet"
     DEFRAG_BEGUN_EARLY = (
         "freeing space before the quota is reached: members with free pages will be defragmented "
-        "one by one, and no history is compacted"
+        "one by one, without compacting history"
     )
     DEFRAG_ADVISED = (
-        "etcd-mesos-ctl defrag frees space and disarms the alarm[; the last time: {because}]"
+        "run etcd-mesos-ctl defrag to free space and disarm the alarm[ (last attempt: {because})]"
     )
     DEFRAG_BEGUN = "freeing space: {members} will be defragmented, one after the other"
-    DEFRAGMENTING = "{member} is being defragmented[; still to come: {members}]"
-    WAITING_TO_DEFRAGMENT = (
-        "freeing space: waiting for all members to answer[; still to come: {members}]"
-    )
+    DEFRAGMENTING = "{member} is being defragmented[; remaining: {members}]"
+    WAITING_TO_DEFRAGMENT = "waiting for all members to answer before defragmenting[ {members}]"
     DISARMING_ALARM = "freeing space: disarming {alarm}"
-    MEMBER_DEFRAGMENTED = "{member} freed {freed}: its database had {before}, and has {after} now"
+    MEMBER_DEFRAGMENTED = "{member} freed {freed}: its database went from {before} to {after}"
     DEFRAG_DONE = (
-        "done: {freed} freed on all members together[; {alarm} is disarmed, and etcd takes writes "
+        "defragmentation freed {freed} in total[; {alarm} is disarmed, and etcd accepts writes "
         "again]"
     )
     DEFRAG_FAILED = "defragmenting {member} failed: {said}"
-    DEFRAG_GIVEN_UP = "given up: {because}"
+    DEFRAG_GIVEN_UP = "defragmentation was abandoned: {because}"
     QUOTA_STILL_REACHED = (
-        "{member} still uses {size} of its quota of {quota}: delete keys, which etcd allows even "
-        "now, and run etcd-mesos-ctl defrag again"
+        "{member} still uses {size} of its quota of {quota}: delete keys (etcd still allows "
+        "deletes), then run etcd-mesos-ctl defrag again"
     )
     MEMBERSHIP_CHANGING = "a member is being added, promoted or removed"
     NOT_ALL_HEALTHY = "not all {size} members serve and agree on one leader"
@@ -508,101 +523,110 @@ class Code(enum.Enum):
     # The cluster is closed for a move
     STOPPING_WRITES = "closing: stopping all writes[ ({said})]"
     STORING_LAST_WRITES = (
-        "closing: writes have stopped at revision {revision}; storing the rest of the change log"
-        "[ and a new backup, as {backup}][ ({said})]"
+        "closing: writes have stopped at revision {revision}; storing the rest of the change log[ "
+        "and a new backup, because {backup}][ ({said})]"
     )
     CLUSTER_CLOSED = (
         "closed at revision {revision} since {since}: the backup target has every write, and "
         "clients can only read; etcd-mesos-ctl reopen allows writes again[ ({said})]"
     )
     REMOVING_CLOSED_MARK = (
-        "reopening: removing the closed mark at the backup target[ ({said}); reopen -force allows "
-        "writes without that]"
+        "reopening: removing the closed mark at the backup target[ ({said}); reopen -force skips "
+        "this step]"
     )
     ALLOWING_WRITES = "reopening: allowing writes again[ ({said})]"
     CLOSING_ALARM_LEFT = (
-        "etcd refuses writes, as it has the alarm of a closed cluster[, which cannot be disarmed "
-        "({said}): run etcdctl alarm disarm as root]"
+        "etcd refuses writes, because it still has the alarm of a closed cluster[, which the "
+        "scheduler cannot disarm ({said}): run etcdctl alarm disarm as root]"
     )
-    CLOSING_NEEDS_QUORUM = "no quorum is known to serve, so the last revision cannot be proven"
+    CLOSING_NEEDS_QUORUM = "no quorum is known to serve, so the final revision cannot be verified"
 
     # Quorum is lost, and a new cluster may be started from a survivor
-    QUORUM_LOST = "no quorum: writes have stopped since {since}"
+    QUORUM_LOST = "no quorum: writes have been unavailable since {since}"
     MESOS_TO_REPORT = (
         "Mesos still reports {members} as running; by default it needs up to 90 s to notice a lost "
         "machine, and only then does -reseed-timeout start"
     )
     QUORUM_NOT_LOST = "quorum is not lost"
     QUORUM_NOT_KNOWN_LOST = (
-        "quorum may not be lost: there may still be a leader, or Mesos "
-        "reports a quorum of the members as healthy"
+        "quorum loss is not confirmed yet: there may still be a leader, or Mesos reports a "
+        "majority of the members as healthy"
     )
     NO_RESTORE_TOOL = (
-        "this scheduler has no etcdutl (before etcd 3.5: etcdctl) to restore a snapshot with"
+        "this scheduler has no etcdutl (etcdctl before etcd 3.5), so it cannot restore a snapshot"
     )
     WAITING_FOR_OWN_DATA = (
-        "{members} will be started again on the data left on {hosts}, as soon as there is room "
-        "({left:.0f} s left)"
+        "waiting for resources on {hosts} to restart {members} with the existing data ({left:.0f} "
+        "s left)"
     )
-    TOO_LITTLE_OFFERED = "{hostname} offers too little for {member}: {lacking}"
+    TOO_LITTLE_OFFERED = "{hostname} does not offer what {member} needs: {lacking}"
     OUTSIDERS_VOTE = (
-        "{members} cannot be stopped from here, and may still serve: start them again, or end them "
-        "for good, then run etcd-mesos-ctl declare-dead {arguments}"
+        "the scheduler cannot stop external members, and {members} may still be serving: either "
+        "restart them, or stop them permanently and run etcd-mesos-ctl declare-dead {arguments}"
     )
     NO_SURVIVOR = (
-        "no member that ran when quorum was lost can be reached; if they are all dead, run "
-        "etcd-mesos-ctl declare-dead {arguments}"
+        "no surviving member is reachable: if they are all dead, run etcd-mesos-ctl declare-dead "
+        "{arguments}"
     )
-    AUTO_RESEED_DISABLED = "waiting for etcd-mesos-ctl reseed, as -auto-reseed=false"
-    ONLY_LEARNERS_LEFT = "only {members} is left, a learner that may lack most of the data"
+    AUTO_RESEED_DISABLED = (
+        "waiting for you to run etcd-mesos-ctl reseed, because -auto-reseed=false is set"
+    )
+    ONLY_LEARNERS_LEFT = "only the learner {members} is left, and it may lack most of the data"
     LEARNERS_NEED_CONSENT = (
-        "waiting for etcd-mesos-ctl reseed, or for {members} to end so that a backup can be "
-        "restored: only this learner is left, and it may lack most of the data[ (before: {said})]"
+        "only the learner {members} is left, and it may lack most of the data: run etcd-mesos-ctl "
+        "reseed to use it, or stop it and restore a backup[ (this follows {said})]"
     )
     SECOND_CLUSTER_POSSIBLE = (
-        "waiting for etcd-mesos-ctl reseed, as {members} cannot be reached and may still serve"
+        "waiting for you to run etcd-mesos-ctl reseed, because {members} cannot be reached and may "
+        "still be serving"
     )
     BACKUPS_UNREADABLE = (
-        "waiting for the backup target, which may have a newer copy, or for etcd-mesos-ctl reseed"
+        "waiting for the backup target, which may have newer data: run etcd-mesos-ctl reseed to "
+        "continue without it"
     )
-    MESOS_STILL_VOUCHES = "waiting for Mesos to give up {members}"
+    MESOS_STILL_VOUCHES = "waiting for Mesos to report {members} as lost"
     RESEED_BACKOFF = "waiting to reseed again after {said} ({left:.0f} s left)"
     RESEED_TIMEOUT = (
-        "a new cluster will be started from the best survivor in {left:.0f} s (-reseed-timeout)[, "
-        "as {members} cannot be reached and may still serve]"
+        "a new cluster will be started from the best survivor in {left:.0f} s (-reseed-timeout)[; "
+        "waiting because {members} cannot be reached and may still be serving]"
     )
     RESEEDING_SOON = "about to start a new cluster from the best survivor"
-    TOO_MANY_DEAD = "too many members are dead for a quorum"
+    TOO_MANY_DEAD = "too many members are dead to form a quorum"
     RESEED_TIMEOUT_OVER = "quorum was lost for {seconds:g} s"
-    RESEEDING = "reseeding in generation {generation}, as {said}"
-    RESEED_ABANDONED = "not reseeding, as {said}"
+    RESEEDING = "reseeding (generation {generation}), because {said}"
+    RESEED_ABANDONED = "abandoning the reseed, because {said}"
     WAITING_FOR_SNAPSHOTS = "waiting for a snapshot of {members}"
     HOLDING_SOON = "about to stop etcd on the survivors"
     WAITING_FOR_HOLD = "waiting for {members} to confirm that etcd is stopped"
-    WAITING_FOR_COPY = "waiting for a snapshot made from a copy of the data of {member}"
+    WAITING_FOR_COPY = "waiting for {member} to make a snapshot from a copy of its data"
     WAITING_FOR_EXTENSION = (
         "waiting for {member} to add the change log to its snapshot[, up to revision {revision}]"
     )
-    WAITING_FOR_SEED = "waiting for {member} to serve as the seed"
-    WAITING_FOR_RELEASE = "waiting for {members} to start etcd on their own data again"
+    WAITING_FOR_SEED = "waiting for {member} to serve as the seed member"
+    WAITING_FOR_RELEASE = "waiting for {members} to restart etcd with the original data"
     SEED_FAILED = "{member} {said}"
-    NO_SECOND_CLUSTER = "no second cluster can serve"
-    MEMBERS_MAY_SERVE = "{members} cannot be reached and may still serve"
-    OLD_MEMBERS_MAY_SERVE = "a second cluster may serve until the old members are stopped"
+    NO_SECOND_CLUSTER = "the old members cannot form a second cluster"
+    MEMBERS_MAY_SERVE = "{members} cannot be reached and may still be serving"
+    OLD_MEMBERS_MAY_SERVE = "the old members may serve as a second cluster until they are stopped"
 
     # What a seed has not shown yet
-    SEED_SILENT = "it has not answered as a new cluster yet"
-    SEED_NOT_LEADING = "it is not its own leader yet"
-    SEED_LIST_UNKNOWN = "it has not listed its members yet"
-    SEED_LISTS_OTHERS = "it still lists other members than itself"
-    SEED_COMMITS_NOTHING = "it has not committed a write yet ({said})"
+    SEED_SILENT = "the seed member has not answered as a new cluster yet"
+    SEED_NOT_LEADING = "the seed member has not become the leader yet"
+    SEED_LIST_UNKNOWN = "the seed member has not returned its member list yet"
+    SEED_LISTS_OTHERS = "the seed member still lists other members"
+    SEED_COMMITS_NOTHING = "the seed member has not committed a write yet ({said})"
 
     # A backup is restored
     ALL_MEMBERS_GONE = "every member is gone"
-    RESTORE_NOT_AUTOMATIC = "waiting for an operator to restore it: etcd-mesos-ctl restore"
-    RESTORE_FAILED_BEFORE = "waiting for an operator, as the last restore failed"
-    LOST_AGAIN = "waiting for an operator, as the cluster was lost again soon after a restore"
-    RESTORING_SOON = "about to restore it"
+    RESTORE_NOT_AUTOMATIC = "waiting for you to run etcd-mesos-ctl restore"
+    RESTORE_FAILED_BEFORE = (
+        "waiting for you to run etcd-mesos-ctl restore, because the last restore failed"
+    )
+    LOST_AGAIN = (
+        "waiting for you to run etcd-mesos-ctl restore, because the cluster was lost again soon "
+        "after a restore"
+    )
+    RESTORING_SOON = "about to restore the cluster from a backup"
     DATA_LEFT_BEHIND = "copy the members' data now, before Mesos deletes it: {places}"
     DATA_GONE = "the data of {members} is gone"
     NEWEST_BACKUP = "the newest backup is {backup}, revision {revision}, in {target}"
@@ -612,47 +636,47 @@ class Code(enum.Enum):
     )
     NO_BACKUP = "there is no backup in {target}"
     BACKUPS_NOT_READ = "the list of backups has not been read yet"
-    RESTORING = "restoring from {source}, as {said}"
-    RESTORE_BACKOFF = "waiting for {left:.0f} s before attempt {attempt}"
-    CHECKING_BACKUP = "looking for the backup, and checking it"
+    RESTORING = "restoring from {source}, because {said}"
+    RESTORE_BACKOFF = "retrying the restore in {left:.0f} s (attempt {attempt})"
+    CHECKING_BACKUP = "locating and verifying the backup"
     BACKUP_TOO_NEW = (
-        "{backup} was taken from etcd {taken}, and etcd {given} of -etcd-bin is too old to restore "
+        "{backup} was taken from etcd {taken}, and etcd {given} (-etcd-bin) is too old to restore "
         "it: start the scheduler with etcd {version} or newer"
     )
     BACKUP_TOO_LARGE = (
-        "{backup} has {size}, more than the quota of new members ({quota}): start the scheduler "
-        "with a larger quota-backend-bytes, and {limit} at least four times that"
+        "{backup} ({size}) exceeds the quota of new members ({quota}): start the scheduler with a "
+        "larger quota-backend-bytes, and set {limit} to at least four times the quota"
     )
-    BACKUP_SOUND = "{backup} at revision {revision} is sound"
+    BACKUP_SOUND = "{backup} at revision {revision} passed verification"
     WAITING_FOR_FETCH = "waiting for {member} to fetch {backup} at revision {revision}[ ({said})]"
     WAITING_FOR_RESTORED = "waiting for {member} to serve {backup} at revision {revision}"
-    SET_BACK_SOON = "about to set the cluster back to {source}"
-    BACKING_UP_FIRST = "taking a backup of the cluster as it is, which leads back"
-    SETTING_BACK = "setting the cluster back to {backup} at revision {revision}"
+    SET_BACK_SOON = "about to roll the cluster back to {source}"
+    BACKING_UP_FIRST = "taking an undo backup before the restore"
+    SETTING_BACK = "rolling the cluster back to {backup} at revision {revision}"
     RESTORE_GIVEN_UP = (
-        "restoring from {source} was given up: {said}; run etcd-mesos-ctl restore to try again or "
-        "to name another backup"
+        "the restore from {source} was abandoned: {said}; run etcd-mesos-ctl restore to retry or "
+        "to choose another backup"
     )
 
-    # The end
-    UNINSTALLING = "uninstalling the cluster: waiting for {tasks} to end"
+    # The cluster is uninstalled
+    UNINSTALLING = "uninstalling the cluster: waiting for {tasks} to stop"
     DESTROYING_VOLUMES = (
         "uninstalling the cluster: waiting for {hosts} to offer the volumes of {members}, which "
         "will be destroyed"
     )
-    REMOVING_FRAMEWORK = "uninstalling the cluster: waiting for the framework to end"
+    REMOVING_FRAMEWORK = "uninstalling the cluster: waiting for Mesos to remove the framework"
     DELETING_RECORD = "uninstalling the cluster: deleting its record"
     UNINSTALLED = (
-        "cluster {cluster} is uninstalled; once all its schedulers are stopped, "
-        "-uninstall={cluster} deletes its record, and the next start begins a new cluster"
+        "cluster {cluster} is uninstalled; to start a new cluster, first stop all its schedulers "
+        "and delete the record with -uninstall={cluster}"
     )
     VOLUMES_ABANDONED = (
         "volumes on absent agents were not destroyed, and may still hold data: {volumes}; if those "
         "machines return, destroy these volumes with the Mesos operator API"
     )
     VOLUME_ON_GONE_AGENT = (
-        "volume {volume} was not destroyed, as its agent was marked gone: it may still hold data, "
-        "and is destroyed only if that machine offers it again"
+        "volume {volume} was not destroyed, because its agent was marked gone: it may still hold "
+        "data, and will be destroyed only if that machine offers it again"
     )
     FLAG_IGNORED = "{flag} has no effect on this cluster: {said}"
 

@@ -65,11 +65,15 @@ def test_it_is_certified_for_where_dns_has_it(stage) -> None:
 @pytest.mark.parametrize(
     ("task", "executor", "said"),
     [
-        ("etcd-2-1", "etcd-1-1", "etcd-1-1 wants a certificate for etcd-2-1, which it does not"),
+        (
+            "etcd-2-1",
+            "etcd-1-1",
+            "etcd-1-1 requested a certificate for etcd-2-1, which it does not",
+        ),
         (
             "etcd-9-1",
             "etcd-9-1",
-            "etcd-9-1 wants a certificate for etcd-9-1, which is no member's task",
+            "etcd-9-1 requested a certificate for etcd-9-1, which is not a member's task",
         ),
     ],
 )
@@ -225,7 +229,7 @@ def test_a_certificate_that_cannot_be_signed_is_a_finding(stage) -> None:
     failed = e.CommandFailed(command=sign, reason="permitted subtree violation")
     model = make.CONTROLLER.step(step.model, failed, stage.now).model
     told = (
-        "the authority cannot give a member a certificate that the others accept: permitted "
+        "the CA cannot issue a certificate that the other members would accept: permitted "
         "subtree violation"
     )
     assert told in {one.text for one in findings(model, assess(model, stage.now), stage.now)}

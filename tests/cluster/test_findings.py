@@ -71,7 +71,7 @@ def test_an_alarm_of_nobody_knows_whom(others: str, member: str, who: str) -> No
     model = evolve(model, views={**model.views, "etcd-2": evolve(view, latest=latest)})
     [finding] = findings(model, assess(model, now), now)
     assert (finding.kind, finding.member) == (FindingKind.NOSPACE, member)
-    assert finding.text.startswith(f"{who} raises NOSPACE")
+    assert finding.text.startswith(f"{who} has raised NOSPACE")
 
 
 @pytest.mark.parametrize("state", [TaskState.STARTING, TaskState.RUNNING])
@@ -122,7 +122,9 @@ def test_a_quota_that_is_too_small_is_raised_by_the_flag_of_the_disk(
     [finding] = findings(small, assess(small, now), now)
     assert finding.kind is FindingKind.QUOTA
     for text in (finding.text, str(too_small_for(small, "latest", 20480))):
-        assert text.endswith(f"larger quota-backend-bytes, and {flag} at least four times that")
+        assert text.endswith(
+            f"larger quota-backend-bytes, and set {flag} to at least four times the quota"
+        )
 
 
 def test_what_was_not_watched_is_not_stuck() -> None:

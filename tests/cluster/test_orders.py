@@ -47,27 +47,30 @@ def told(script: str) -> list[str]:
     ("script", "how"),
     [
         ("backup_before_removal_failing", "backup: it failed: etcd-2: the target refuses it"),
-        ("defrag", "defrag: done: 21.0 MiB freed on all members"),
-        ("move_leader", "move-leader: etcd-2 leads"),
-        ("move_leader", "move-leader (member etcd-1): etcd did not do it"),
+        ("defrag", "defrag: defragmentation freed 21.0 MiB in total"),
+        ("move_leader", "move-leader: etcd-2 is the leader"),
+        ("move_leader", "move-leader (member etcd-1): etcd did not transfer leadership"),
         (
             "operator_uninstall_while_bootstrapping",
             "uninstall (cluster c): Mesos has removed the framework",
         ),
-        ("pause", "pause (seconds 3600): the cluster is looked after again"),
-        ("replace_leader", "replace (member etcd-1): etcd-1 stays"),
+        ("pause", "pause (seconds 3600): the scheduler has resumed"),
+        ("replace_leader", "replace (member etcd-1): etcd-1 will not be replaced"),
         ("replace_leader", "replace (member etcd-1): etcd-1 has been replaced"),
-        ("reseed_only_a_learner", "reseed: it was given up"),
+        ("reseed_only_a_learner", "reseed: it was abandoned"),
         ("resize_smaller", "resize (size 3): there are 3 members"),
-        ("restart_leader", "restart (member etcd-1): etcd-1 serves again"),
+        ("restart_leader", "restart (member etcd-1): etcd-1 is serving again"),
         ("restore_lost", "restore: 1970-01-01T00:00:07Z: restored from "),
-        ("restore_damaged", "restore: it was given up: "),
-        ("set_back_fails", "restore (over_living): it was given up: no candidate was left"),
-        ("set_back_takeover", "restore (over_living): its scheduler ended before it did"),
+        ("restore_damaged", "restore: it was abandoned: "),
+        ("set_back_fails", "restore (over_living): it was abandoned: no candidate was left"),
+        (
+            "set_back_takeover",
+            "restore (over_living): the result is unknown, because the scheduler",
+        ),
         ("set_back_takeover", "restore (over_living): 1970-01-01T00:00:08Z: restored from "),
         ("rollout", "rollout start: all members match the flags"),
         ("rollout_given_up", "rollout start: stopped: etcd-2 is dead"),
-        ("rollout_undone", "rollout undo: all members are as they were before"),
+        ("rollout_undone", "rollout undo: all members were rolled back"),
     ],
 )
 def test_how_an_order_ended_is_told(script: str, how: str) -> None:
@@ -77,14 +80,14 @@ def test_how_an_order_ended_is_told(script: str, how: str) -> None:
     (at,) = (
         number
         for number, line in enumerate(lines)
-        if line.startswith(f"{what}, ordered by the operator, is over: {end}")
+        if line.startswith(f"{what}, requested by the operator, has ended: {end}")
     )
-    assert any(line.startswith(f"the operator ordered {what}: ") for line in lines[:at])
+    assert any(line.startswith(f"the operator requested {what}: ") for line in lines[:at])
 
 
 def test_what_was_refused_is_told_with_the_reason() -> None:
     """And has no end."""
     refused = told("operator_forget")[0]
     assert refused.startswith(
-        "the operator ordered forget (cluster c), which was refused: Mesos has"
+        "the operator requested forget (cluster c), which was refused: Mesos has"
     )

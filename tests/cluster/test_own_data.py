@@ -62,12 +62,12 @@ def test_who_keeps_an_etcd_keeps_its_options() -> None:
     ("offered", "lacking"),
     [
         ("a:mem=1000", "mem < 2048"),
-        ("a:ports=31001-31009", "no port 31000"),
+        ("a:ports=31001-31009", "port 31000 is unavailable"),
         ("b", ""),
         ("a:mem=1000 b", "mem < 2048"),
         (
             "b:name=host-a",
-            "no address 10.0.0.97, where its peers look for it (it has 10.0.0.98 now)",
+            "the address changed to 10.0.0.98, but peers expect 10.0.0.97",
         ),
     ],
 )
@@ -319,7 +319,7 @@ def test_cloned_machines_of_one_name_are_told_apart_by_their_address() -> None:
     stage.model = evolve(stage.model, record=evolve(record, members=clones))
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers b:name=debian:mem=1000")
     assert "lacking=mem < 2048" in stage.lines[-1]
-    assert "no address" not in stage.lines[-1]
+    assert "the address changed" not in stage.lines[-1]
 
 
 def test_the_next_scheduler_knows_that_a_machine_has_only_the_address() -> None:

@@ -21,7 +21,10 @@ from etcdmesos.cluster.reason import Code, Reason, sentence
             Reason(Code.WAITING_FOR_HOLD, members=("a", "b")),
             "waiting for a, b to confirm that etcd is stopped",
         ),
-        (Reason(Code.RESTORE_BACKOFF, left=12.6, attempt=2), "waiting for 13 s before attempt 2"),
+        (
+            Reason(Code.RESTORE_BACKOFF, left=12.6, attempt=2),
+            "retrying the restore in 13 s (attempt 2)",
+        ),
         (
             Reason(Code.PREVIOUS_ATTEMPT_FAILED, because=(Reason(Code.ALL_MEMBERS_DIED),)),
             "the previous attempt failed: all members died, and none was seen serving",
@@ -41,7 +44,7 @@ def test_a_sentence_is_one_line():
 
 
 def test_a_missing_detail_costs_no_answer():
-    assert str(Reason(Code.QUORUM_LOST)) == "no quorum: writes have stopped since unknown"
+    assert str(Reason(Code.QUORUM_LOST)) == "no quorum: writes have been unavailable since unknown"
 
 
 def test_details_are_json():

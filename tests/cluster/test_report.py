@@ -96,7 +96,9 @@ def test_a_lost_majority_does_not_look_like_one_dead_member() -> None:
         "running etcd-1 healthy=false\ntick 10"
     )
     stats = report.stats(*lost)
-    assert stats["why"].startswith("no quorum: writes have stopped since 1970-01-01T00:00:0")
+    assert stats["why"].startswith(
+        "no quorum: writes have been unavailable since 1970-01-01T00:00:0"
+    )
     assert "a new cluster will be started from the best survivor in 2" in stats["why"]
     assert stats["findings"][0]["name"] == "no_quorum"
     assert [member["applyLag"] for member in report.members(*lost)] == [0, None, None]
@@ -108,14 +110,14 @@ def test_what_is_not_known_yet_is_no_outage() -> None:
         "given launched reseed_timeout=10\nstarting etcd-1 etcd-2 etcd-3\ntick 70\nrunning etcd-1"
     )
     stats = report.stats(*staged(story))
-    assert stats["why"].startswith("finding out whether the members serve")
+    assert stats["why"].startswith("checking whether the members are serving")
     assert "does not serve" not in stats["why"]
 
 
 def test_members_to_come_are_not_missing() -> None:
     """After `resize 5` all three serve."""
     assert (
-        "3 of 3 members are serving; 5 are wanted"
+        "3 of 3 members are serving; the target size is 5"
         in report.stats(*staged("given healthy\nresize 5\ntick 1"))["why"]
     )
 
@@ -131,7 +133,7 @@ def test_a_member_that_leaves_as_ordered_is_not_missed() -> None:
     assert told == [("etcd-5-1 is TASK_FINISHED", False)]
     stats = report.stats(step.model, stage.now)
     assert stats["why"] == (
-        "removing etcd-5; 4 of 5 members are serving; only 3 members are wanted"
+        "removing etcd-5; 4 of 5 members are serving; the cluster is shrinking to 3 members"
     )
     assert stats["findings"] == []
     assert stats["under_way"]["what"] == "shrinking the cluster"
@@ -152,7 +154,7 @@ def test_a_member_that_leaves_as_ordered_is_not_missed() -> None:
         (
             "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-1\ntick 3",
             False,
-            "refuses writes, healthy: all 3 members are healthy; etcd-1 raises NOSPACE",
+            "refuses writes, healthy: all 3 members are healthy; etcd-1 has raised NOSPACE",
         ),
         ("given healthy\nfailed etcd-2 etcd-3", False, "not serving, reconfiguring: removing"),
         ("given healthy\nfailed etcd-1 etcd-2 etcd-3", False, "not serving, lost: every member"),

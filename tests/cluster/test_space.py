@@ -33,8 +33,8 @@ def test_warns_from_80_percent() -> None:
     assert warnings(probed([(799, 700)])) == []
     [warning] = warnings(probed([(800, 700)]))
     assert warning == (
-        "near_quota: the database of etcd-1 has 800.0 MiB, 80 % of its quota of 1000.0 MiB, and "
-        "its growth is not measured yet (defragmenting would free 100.0 MiB)"
+        "near_quota: the database of etcd-1 uses 800.0 MiB, 80 % of its quota of 1000.0 MiB, and "
+        "its growth has not been measured yet (defragmenting would free 100.0 MiB)"
     )
 
 
@@ -89,4 +89,4 @@ def test_a_new_scheduler_measures_again() -> None:
     stage = probed([(n, n) for n in RISE])
     stage.play("start\nrecord stored\nsubscribed fw-1\nrunning etcd-1 reconciled\ntick 10")
     [warning] = warnings(stage)
-    assert "its growth is not measured yet" in warning
+    assert "its growth has not been measured yet" in warning

@@ -43,8 +43,8 @@ def test_blockers_are_named_and_can_be_accepted(
         status, said = dry_run()
         assert status == 1, said
         assert "blocker: the quota would shrink from 8192.0 MiB" in said
-        assert "blocker: a handshake with m fails" in said
+        assert "blocker: a TLS handshake with m using a new member's certificate failed" in said
         status, said = dry_run("-adopt-accept=quota,peers")
         assert status == 0, said
         assert "note: the quota shrinks from 8192.0 MiB" in said
-        assert "note: a handshake with m fails" in said
+        assert "note: a TLS handshake with m using a new member's certificate failed" in said

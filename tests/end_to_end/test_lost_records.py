@@ -89,7 +89,7 @@ def test_an_old_copy_takes_the_place_of_the_record(tmp_path: Path) -> None:
         first.kill()
         here.file.write_bytes(copy)
         second = here.scheduler()
-        until(lambda: "does not know etcd-4-1" in second.stats()["why"], "it says what is wrong")
+        until(lambda: "does not list etcd-4-1" in second.stats()["why"], "it says what is wrong")
         second.kill()
         third = here.scheduler("-rebuild-record")
         until(lambda: sorted(names(third)) == sorted(pids), "the record is rebuilt")
@@ -122,7 +122,7 @@ def test_a_framework_that_mesos_removed(tmp_path: Path) -> None:
         assert framework in second.stats()["why"]
         assert here.frameworks() == []
         wrong = ctl(second, token, "forget", "yourcluster")
-        assert (wrong.returncode, "of cluster mycluster" in wrong.stderr) == (1, True)
+        assert (wrong.returncode, "manages cluster mycluster" in wrong.stderr) == (1, True)
         right = ctl(second, token, "forget", "mycluster")
         assert (right.returncode, right.stderr) == (0, "")
         assert second.ended() == 0

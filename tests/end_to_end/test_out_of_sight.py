@@ -118,5 +118,5 @@ def test_agents_unregister(real: ApacheMesos, here: Stand, token: Path) -> None:
     )
     until(lambda: "the cluster lost" in declare_dead("-dry-run", *GANG), "none answers")
     assert scheduler.stats()["phase"] == "degraded"
-    assert declare_dead(*GANG) == "etcd-1, etcd-2, etcd-3 count as dead from now on\n"
+    assert declare_dead(*GANG) == "declared etcd-1, etcd-2, etcd-3 dead\n"
     assert scheduler.stats()["phase"] == "lost"

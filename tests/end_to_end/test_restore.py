@@ -151,7 +151,7 @@ def test_a_lost_cluster_is_restored(tmp_path: Path) -> None:
         assert name in thought
         assert "clients see some of them twice" in thought  # 3.4.23 cannot raise revisions
         said = here.ctl("restore", "-wait")
-        assert "restores from latest" in said
+        assert "restoring from latest: see" in said
         assert "restoring a backup, step " in said
         assert f"restored from {name}" in said.splitlines()[-1]
         told = here.restored(before)

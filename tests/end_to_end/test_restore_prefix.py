@@ -28,7 +28,7 @@ def test_a_restore_of_keys_can_be_repeated_and_undone(tmp_path: Path) -> None:
         before = here.scheduler.stats()["backups"]["newest"]["name"]
         assert f"backup {before} has the keys" in said
         until(lambda: "1 keys put back, 0 deleted" in here.ctl("events"), "the history has it")
-        assert "ordered restore-keys (prefix key-3, source latest" in here.ctl("events")
+        assert "requested restore-keys (prefix key-3, source latest" in here.ctl("events")
 
         # `latest` still means the backup from before the mistake.
         dry_run = json.loads(here.ctl("restore", "-over-living", "-dry-run", "-o=json"))

@@ -89,7 +89,7 @@ def test_a_quota_that_just_holds_the_members_is_named(tmp_path: Path) -> None:
         call = {"type": "UPDATE_QUOTA", "update_quota": update}
         assert post_json(stand.master, "/api/v1", call)[0] == 200
         waiting = cluster(stand, "waiting", "-mesos-role=etcd", *SMALL)
-        until(lambda: "the quota of role etcd leaves" in waiting.stats()["why"], "it is named")
+        until(lambda: "role etcd has only" in waiting.stats()["why"], "it is named")
 
 
 RESERVED = "cpus(etcd):1;mem(etcd):512;disk(etcd):1024;ports(etcd):[PORT+0-PORT+3]"

@@ -13,7 +13,7 @@ from tests.end_to_end.schedulers import Scheduler, healthy, listed, names, stand
 from tests.end_to_end.stand import BIN, etcd_binary, executor_process, until
 
 SAYS = (
-    "no member can be launched: etcd 3.4.23 of -etcd-bin is too old for a cluster of version 3.5; "
+    "no member can be launched: etcd 3.4.23 (-etcd-bin) is too old for a cluster of version 3.5; "
     "start the scheduler with etcd 3.5"
 )
 

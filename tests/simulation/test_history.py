@@ -97,8 +97,10 @@ def test_a_day_with_three_schedulers_killed_is_told_whole(day: ToldWorld) -> Non
     assert [about["phase"] for about in phases[:2]] == ["bootstrapping", "healthy"]
     assert all(about.get("serving", True) for about in phases[1:])
     given, ended = (e.happening.text for e in told if e.happening.kind is HistoryKind.ORDER)
-    assert given.startswith("alice ordered replace (member etcd-1): etcd-1 is removed once")
-    assert ended == "replace (member etcd-1), ordered by alice, is over: etcd-1 has been replaced"
+    assert given.startswith("alice requested replace (member etcd-1): etcd-1 will be removed once")
+    assert (
+        ended == "replace (member etcd-1), requested by alice, has ended: etcd-1 has been replaced"
+    )
     assert day.events.orders() == []
 
 

@@ -48,12 +48,12 @@ Tokens = Mapping[str, str]
 def posts(snapshot: Snapshot, operator: Operator, tokens: Tokens) -> list[Route]:
     """The routes by which something is changed, and what answers to every other attempt.
 
-    Their application handles Refused with `refusal`.  Without any of `tokens` nobody may.
+    Their application handles Refused with `refusal`.  Without `tokens`, all are refused.
     """
 
     def standing_by_or_nothing(_: Request) -> Response:
         _refuse_if_standing_by(snapshot)
-        raise Refused(405, "nothing can be changed here", {"Allow": "GET, HEAD"})
+        raise Refused(405, "this path is read-only", {"Allow": "GET, HEAD"})
 
     def asking_for(kind: type[OperatorAsked]) -> Callable[[Request], Awaitable[Response]]:
         async def asked(request: Request) -> Response:
@@ -87,12 +87,12 @@ async def answered(
     except BadUsage as error:
         raise Refused(400, str(error)) from None
     except TimeoutError:
-        said = f"no answer within {ANSWER_SECONDS:g} s: /stats shows the result"
+        said = f"no answer within {ANSWER_SECONDS:g} s: check /stats for the result"
         raise Refused(504, said) from None
     if "source" in told:
         told = {**told, "source": shown(str(told["source"]))}  # it may have a password
     log.warning(
-        "asked by the operator",
+        "operator request",
         extra={
             "what": kind.__name__,
             "told": told,
@@ -115,7 +115,7 @@ def _missing(told: Mapping[str, Any], model: Model) -> str:
     file = named(path)
     if not path or file.exists() or (file.name == LATEST and file.parent.is_dir()):
         return ""
-    return f"there is no {path} on the host of this scheduler, {socket.gethostname()}"
+    return f"{path} does not exist on this scheduler's host, {socket.gethostname()}"
 
 
 class Refused(EtcdMesosError):
@@ -149,10 +149,10 @@ def who_asks(
     valid = tokens.items()
     if not valid:
         how = (
-            "start the scheduler with -admin-token-file=FILE, and send the token in it; if it has "
-            "that flag, its log says what is wrong with the file"
+            "start the scheduler with -admin-token-file=FILE, and send the token from that file; "
+            "if the flag is already set, see the scheduler's log for the file's error"
         )
-        raise Refused(403, f"{refused}, as no token is set: {how}")
+        raise Refused(403, f"{refused}, because no token is set: {how}")
     scheme, _, shown = request.headers.get("Authorization", "").partition(" ")
     known = [name for name, token in valid if _is_shown(shown.strip(), name, token)]
     if not (scheme.lower() == "bearer" and known):

@@ -22,12 +22,14 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.follower.controller import why_backup
 from etcdmesos.statemachine.context import event_of
 
-NO_LOG = "there is no change log: that needs -backup-url, and a -change-log-interval above 0"
+NO_LOG = "there is no change log: set -backup-url, and a -change-log-interval above 0"
 TWO_CLUSTERS = (
-    "if a cluster was restored from this one, two clusters take writes from now on, and their "
-    "data cannot be merged: shut one of them down"
+    "if another cluster was restored from this one, two clusters now accept writes, and their data "
+    "cannot be merged: shut one of them down"
 )
-MARK_STAYS = "until the target takes a segment again, a restore wrongly reports no missing writes"
+MARK_STAYS = (
+    "until the next change log segment is stored, a restore wrongly reports no missing writes"
+)
 ROOM = 10 * 1024 * 1024
 """Free bytes of quota, for the largest request.  One that exceeds the quota raises NOSPACE, and
 that alarm replaces the closing one and allows deletes again."""
@@ -37,7 +39,7 @@ def take_close(context: Context) -> Context:
     """Save that the cluster is to be closed."""
     if objection := not_now(context) or objection_to_closing(context.model, context.now):
         return refused(context, objection)
-    said = "stops all writes, stores the rest of the change log, and marks it as closed"
+    said = "stopping all writes, then storing the rest of the change log and marking it as closed"
     said = "; ".join([said, *_warnings(context.model)])
     return accepted(decide(CLOSURE, context, CloseOrdered()), said)
 
@@ -50,9 +52,12 @@ def take_reopen(context: Context) -> Context:
     if model.record.closure is None:
         return accepted(context, "nothing to do: the cluster is not closed")
     if force:
-        said = f"allows writes at once; warning: {MARK_STAYS}; {TWO_CLUSTERS}"
+        said = f"allowing writes immediately; warning: {MARK_STAYS}; {TWO_CLUSTERS}"
         return accepted(decide(CLOSURE, context, ReopenForced()), said)
-    said = f"removes the closed mark at the target, then allows writes; warning: {TWO_CLUSTERS}"
+    said = (
+        "removing the closed mark at the backup target, then allowing writes; warning: "
+        f"{TWO_CLUSTERS}"
+    )
     return accepted(decide(CLOSURE, context, ReopenOrdered()), said)
 
 
@@ -71,14 +76,14 @@ def objection_to_reopening(model: Model, *, force: bool) -> str:
     """Why the cluster cannot be reopened; "" if it can be."""
     if force or model.settings.change_log or not closed(model):
         return ""
-    return f"the closed mark cannot be removed, as {NO_LOG}; reopen -force leaves it"
+    return f"the closed mark cannot be removed, because {NO_LOG}, or skip this with reopen -force"
 
 
 def _of_the_data(model: Model, now: float) -> str:
     members = model.record.members
     for alarm in assess(model, now).alarms:
         if not is_closing(alarm):
-            return f"etcd has raised {alarm.kind}; repair that first"
+            return f"etcd has raised {alarm.kind}; resolve the alarm first"
     if disagree(model) or any(suspected(model, member) for member in members):
         return "the members' data differs; wait until the corrupt member is replaced"
     for member in members:
@@ -112,20 +117,22 @@ def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
         return {"refused": "", "lines": [f"writes have stopped at revision {closure.revision}"]}
     revision = max(revision_of(model, member) for member in model.record.members)
     need = why_backup(follower, closing=True)
-    backup = f", and a new backup is taken, as {need}" if need else ""
+    backup = f", and a new backup is taken, because {need}" if need else ""
     lines = [
-        f"the cluster has revision {revision}, and the target has revision {follower.end}",
-        "1. an alarm makes every member reject writes, and leases no longer expire; reads go on",
+        f"the cluster has revision {revision}, and the backup target has revision {follower.end}",
+        "1. an alarm makes every member reject writes, and leases no longer expire; reads continue",
         f"2. the rest of the change log is stored{backup}",
         "3. the log is marked as closed, so that -restore-from can tell that it has every write",
-        "no member is replaced and nothing is reseeded or restored until etcd-mesos-ctl reopen",
+        "replacements, reseeds and restores are suspended until you run etcd-mesos-ctl reopen",
     ]
     return {"refused": "", "lines": [*lines, *_warnings(model)]}
 
 
 def _warnings(model: Model) -> list[str]:
     users = model.follower.tail.users if model.follower.tail is not None else None
-    unchecked = "warning: while it is closed, etcd lets every client change users and roles"
+    unchecked = (
+        "warning: while the cluster is closed, etcd lets every client change users and roles"
+    )
     return [unchecked] if users is not None and users.enabled else []
 
 
@@ -136,7 +143,7 @@ def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
         return _nothing(why_not or "the cluster is not closed")
     mark = f"may stay: {MARK_STAYS}" if force else "is removed"
     lines = [
-        f"1. the closed mark at the target {mark}",
+        f"1. the closed mark at the backup target {mark}",
         "2. the alarm is disarmed: clients can write, and leases expire again",
         f"warning: {TWO_CLUSTERS}",
     ]

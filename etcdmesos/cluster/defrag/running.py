@@ -183,7 +183,7 @@ def objection_to_defrag(model: Model, now: float) -> str:
     if refused := refused_in(model.phase, DefragAsked):
         return refused
     if (why_not := gate.objection(model, DefragmentMember(), now)) is not None:
-        return f"not now: {why_not}; members do not answer while they are defragmented"
+        return f"not now: {why_not}; members do not answer during defragmentation"
     return ""
 
 

@@ -38,7 +38,7 @@ def _drop(context: Context, names: Collection[str]) -> Context:
 def objection_to_release(model: Model, names: Collection[str]) -> str:
     """Why the data of `names` can't be released; "" if it can."""
     kept = with_kept_data(model)
-    known = f"data is kept of {', '.join(kept)}" if kept else "no data of former members is kept"
+    known = f"data is kept for {', '.join(kept)}" if kept else "no data of former members is kept"
     if not names:
         return f"name the former members to release: {known}"
     for name in names:

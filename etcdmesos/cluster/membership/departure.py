@@ -47,11 +47,11 @@ from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.tasks import ALIVE, TaskState, TaskStatus
 
 WHY = {
-    BY_OPERATOR: "the operator asked for it",
-    BY_ROLLOUT: "it differs from the present flags",
-    BY_MAINTENANCE: "its machine goes down for maintenance",
+    BY_OPERATOR: "the operator requested it",
+    BY_ROLLOUT: "it does not match the current flags",
+    BY_MAINTENANCE: "its machine is scheduled for maintenance",
     BY_DRAIN: "its agent is being drained",
-    BY_MOVE: "the cluster moves",
+    BY_MOVE: "the cluster is being migrated",
 }
 """Why, by `Member.leaving`: the rest of a sentence."""
 
@@ -140,7 +140,7 @@ def with_size_given(record: Record, settings: Settings) -> Record:
 def objection_to_resize(size: int) -> str:
     """Why the cluster can't be resized to `size`; "" when it can be."""
     if not 1 <= size <= LARGEST:
-        return f"a cluster has 1 to {LARGEST} members, not {size}"
+        return f"a cluster must have 1 to {LARGEST} members, not {size}"
     return ""
 
 
@@ -170,11 +170,11 @@ def _sign_of_life(model: Model, member: Member, now: float) -> str:
     for status in statuses(model, member):
         if status.state in ALIVE and status.task_id not in model.mesos.unaccounted:
             return (
-                f"is running, according to its agent ({status.state.value}): end its task or, if "
-                "the agent is dead too, wait until Mesos has given the agent up"
+                f"is running, according to its agent ({status.state.value}): stop its task or, if "
+                "the agent is dead too, wait until Mesos reports the agent as lost"
             )
     if serves_others(member, assess(model, now)):
-        return "serves with the others"
+        return "is serving as part of the quorum"
     if silent_for(model, member, now) <= model.settings.probe_patience:
         return "answered a moment ago, or has not been probed yet: try again in ten seconds"
     return ""
@@ -223,9 +223,9 @@ def _described(model: Model, member: Member, now: float) -> str:
     silence = silent_for(model, member, now)
     answers = f"has not answered for {silence:.0f} s" if silence else "answers"
     if model.ended(member):
-        answers = "is known dead"
+        answers = "is known to be dead"
     if member.outside is not None:
-        return f"{member.name} at {member.host} {answers}; it runs outside, so Mesos knows nothing"
+        return f"{member.name} at {member.host} {answers}; Mesos does not track external members"
     told = f"reports its task as {said}" if said else "has not reported on its task yet"
     return f"{member.name} on {member.hostname} {answers}; Mesos {told}"
 
@@ -292,23 +292,23 @@ def objection_to_handover(model: Model, now: float, name: str) -> str:
     """Why the member `name`, or any other one for "", can't become the leader; "" when it can."""
     state = assess(model, now)
     if not state.serving:
-        return "the cluster does not serve, so it has no leader"
+        return "the cluster is not serving, so it has no leader"
     if model.under_way(MoveLeader):
-        return f"leadership is already being handed to {model.handover.member}"
+        return f"leadership is already being moved to {model.handover.member}"
     if all(member.id != state.leader for member in model.record.members):
-        return "a member that somebody else has added leads, and only that could hand over"
+        return "cannot move leadership from a member that this scheduler did not add"
     if not name:
         none = successor(model, state, now) is None
-        return "there is no other member that could lead" if none else ""
+        return "no other member can become the leader" if none else ""
     member = model.record.member(name)
     if member is None:
         return model.record.unknown(name)
     if member.id == state.leader:
-        return f"{name} leads already"
+        return f"{name} is already the leader"
     if name not in state.agreeing or member.step is Step.REMOVING:
-        return f"{name} does not serve as a voter"
+        return f"{name} is not serving as a voter"
     if defragmenting(model, member):
-        return f"{name} is being defragmented, and answers no client meanwhile"
+        return f"{name} is being defragmented and cannot answer clients"
     return ""
 
 

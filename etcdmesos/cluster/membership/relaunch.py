@@ -44,7 +44,7 @@ from etcdmesos.statemachine.asking import doubling
 def objection_to_restart(record: Record, member: Member) -> str:
     """Why `member` can't be restarted; "" when it can be."""
     if member.outside is not None:
-        return f"{member.name} runs outside: restart it where it was started"
+        return f"{member.name} is an external member: restart it on its own machine"
     size = len(voters(record))
     if not has_quorum(size - 1, size):
         return (
@@ -52,7 +52,10 @@ def objection_to_restart(record: Record, member: Member) -> str:
             f"etcd-mesos-ctl replace {member.name}, which adds another member first"
         )
     if not member.sandbox:
-        return f"it is not known where the data of {member.name} is: replace {member.name}"
+        return (
+            f"the location of {member.name}'s data is unknown: use etcd-mesos-ctl replace "
+            f"{member.name}"
+        )
     return ""
 
 

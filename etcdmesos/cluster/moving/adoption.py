@@ -160,8 +160,8 @@ def remarks(found: FoundCluster, settings: Settings) -> Iterator[str]:
     for name, one in named(found.members).items():
         if one.peer_failure:
             yield (
-                f"{name} does not answer this machine at its peer URL, where members here have to "
-                f"reach it: {one.peer_failure}"
+                f"this machine cannot reach {name} at its peer URL, which new members must connect "
+                f"to: {one.peer_failure}"
             )
     if PEERS in settings.adopt_accept:
         yield from map(str, refusals(found))
@@ -169,9 +169,9 @@ def remarks(found: FoundCluster, settings: Settings) -> Iterator[str]:
     if not found.tells_options:
         unknown = ", ".join(name for name in SAME_FOR_ALL if not found.option(name))
         yield (
-            "some options of the old members cannot be read, such as those in the environment or "
-            f"a file: give new members the same {unknown} with -etcd-option, and the same "
-            "-auto-compaction-retention, or history is kept for ever"
+            "some options of the external members cannot be read, such as those in the "
+            f"environment or a file: set the same {unknown} with -etcd-option, and set the same "
+            "-auto-compaction-retention (without it, history is never compacted)"
         )
 
 
@@ -181,7 +181,7 @@ def steps(found: FoundCluster) -> Iterator[str]:
     leader = next((name for name, one in names.items() if one.id == found.leader), "")
     for name, one in names.items():
         assert one.health is not None
-        leads = ", leads" if name == leader else ""
+        leads = ", leader" if name == leader else ""
         size = f"{one.health.db_size / (1 << 20):.1f} MiB"
         yield f"{name} at {one.client_url}: etcd {one.health.version}, {size}{leads}"
     others = [name for name in names if name != leader]

@@ -34,7 +34,7 @@ def tolerated(found: FoundCluster, settings: Settings) -> Iterator[str]:
         yield f"the quota shrinks from {theirs} to {mebibytes(settings.quota_bytes)}"
     serves_v2 = any(one.v2 is not V2Api.OFF for one in found.members)
     if serves_v2 and Code.OUTSIDERS_V2_KEYS not in blockers:
-        yield "the old members serve the v2 API, and new members do not"
+        yield "the external members serve the v2 API, but new members do not"
 
 
 def _larger_quota(found: FoundCluster, settings: Settings) -> str:

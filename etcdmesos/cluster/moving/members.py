@@ -28,8 +28,8 @@ def halved(record: Record) -> str:
     if not outside or len(outsiders(record)) == len(record.members):
         return ""
     return (
-        f"{outside} would be left without a quorum: first run etcd-mesos-ctl move-out, which lets "
-        "the cluster go, or move-in, which takes all of it in"
+        f"{outside} would be left without a quorum: first finish the migration with etcd-mesos-ctl "
+        "move-out or move-in"
     )
 
 

@@ -45,9 +45,11 @@ def take_move_in(context: Context) -> Context:
     if objection := not_now(context):
         return refused(context, objection)
     if not outside and context.model.record.move is None:
-        return accepted(context, "nothing to do: all members run here")
+        return accepted(context, "nothing to do: all members run on Mesos")
     names = ", ".join(member.name for member in outside)
-    said = f"replaces {names} by members here" if outside else "all members go on to run here"
+    said = (
+        f"replacing {names} with members on Mesos" if outside else "all members will stay on Mesos"
+    )
     return accepted(decide(MOVE, forget_failures(context), InwardOrdered()), said)
 
 
@@ -58,30 +60,36 @@ def take_move_out(context: Context) -> Context:
         return refused(context, objection)
     context = decide(MOVE, context, OutwardOrdered())
     if not text:
-        return accepted(context, "members here leave as soon as others outside have caught up")
+        return accepted(
+            context, "members on Mesos will be removed once external members have caught up"
+        )
     name, _, peer_url = text.partition("=")
-    said = f"adds {name} to etcd's list: start it with the command that status shows then"
+    said = f"adding {name} to etcd's member list: start it with the command that status will show"
     return accepted(decide(MOVE, context, OutsiderInvited(name=name, peer_url=peer_url)), said)
 
 
 def dry_run_of_move_out(model: Model, text: str) -> dict[str, Any]:
-    """What letting the cluster go would do; `lines` is for people."""
+    """What moving the cluster out would do; `lines` is for people."""
     refused = refused_in(model.phase, MoveOutAsked) or objection_to_move_out(model, text)
     if refused:
         return {"refused": refused, "lines": [f"nothing would be done: {refused}"]}
     record = model.record
     here = [member.name for member in record.members if member.outside is None]
     lacking = record.target_size - len(outsiders(record))
-    again = (
-        f"1. etcd-mesos-ctl move-out NAME=PEER_URL prints the command that starts {lacking} more"
+    add = (
+        f"1. add external members one by one ({lacking} more): etcd-mesos-ctl move-out "
+        "NAME=PEER_URL prints each start command"
     )
     return {
         "refused": "",
         "lines": [
-            f"{again} outside, one after the other" if lacking > 0 else "1. enough run outside",
-            f"2. for each that has caught up one here leaves: {', '.join(here)}, the leader last",
-            "3. once none is left here, the framework ends, and etcd goes on",
-            "etcd-mesos-ctl move-in takes it back until then",
+            add if lacking > 0 else "1. there are enough external members",
+            (
+                f"2. each one that catches up replaces a member on Mesos: {', '.join(here)} (the "
+                "leader last)"
+            ),
+            "3. once no member is left on Mesos, the framework is removed and etcd keeps running",
+            "until then, etcd-mesos-ctl move-in cancels the move",
         ],
     }
 
@@ -96,25 +104,24 @@ def objection_to_move_out(model: Model, text: str) -> str:
     awaited = learner(record)
     if awaited is not None and awaited.outside is not None and awaited.step in NOT_STARTED:
         return (
-            f"{awaited.name} is to be started first; if it never will be, run etcd-mesos-ctl "
-            f"replace {awaited.name}"
+            f"start {awaited.name} first, or remove it with etcd-mesos-ctl replace {awaited.name}"
         )
     if not NAME.fullmatch(name) or OURS.fullmatch(name):
         return (
-            f"'{text:.200}' must be NAME=PEER_URL, such as a=http://a.example.com:2380, with a "
-            "name of letters, digits, '.', '_' and '-', and not one like etcd-1"
+            f"'{text:.200}' must be NAME=PEER_URL, such as a=http://a.example.com:2380; NAME may "
+            "contain letters, digits, '.', '_' and '-', and names like etcd-1 are reserved"
         )
     try:
         scheme, _, _ = place_of(url)
     except ValueError as error:
         return f"the peer URL of {name}: {error}"
     if record.member(name) is not None:
-        return f"there is a member {name} already"
+        return f"a member named {name} already exists"
     if any(url in member.peer_urls for member in record.members):
-        return f"there is a member at {url} already"
+        return f"a member already uses {url}"
     # On the way to TLS there are both, and only a member with a certificate reaches them all.
     if scheme != (wanted := max(member.scheme for member in record.members)):
-        return f"the members' peer URLs begin with {wanted}://, and so must that of {name}"
+        return f"the peer URL of {name} must begin with {wanted}:// to match the other members"
     return ""
 
 

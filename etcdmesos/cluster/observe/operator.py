@@ -1,6 +1,6 @@
 """The operator's requests: each is accepted or refused at once, in one line.
 
-An accepted request is on record, if it has to outlive this process; the plans carry it out.  A new
+An accepted request is saved if it has to outlive this process; the plans carry it out.  A new
 kind of request needs an event (a subclass of OperatorAsked), transitions in the chart that say when
 it is allowed, with its action, and a row in `etcdmesos.adapters.admin.operations`.
 """
@@ -50,19 +50,19 @@ def refuse(context: Context) -> Context:
 
 
 def take_uninstall(context: Context) -> Context:
-    """Record that this cluster is to end, as -uninstall does."""
+    """Record that this cluster is to be uninstalled, as -uninstall does."""
     name, record = event_of(context, e.UninstallAsked).cluster, context.model.record
     if objection_to_reseed := another(context, name) or not_now(context) or halved(record):
         return refused(context, objection_to_reseed)
     said = (
-        f"uninstalls cluster {name}: ends its tasks, then its framework; the record is kept, so "
-        "that no scheduler starts a new cluster"
+        f"uninstalling cluster {name}: stopping its tasks, then removing its framework; the record "
+        "is kept, so that no scheduler starts a new cluster"
     )
     return accepted(context.update_record(uninstalling=True), said)
 
 
 def take_forget(context: Context) -> Context:
-    """Have the record of a cluster that Mesos has removed put aside, as -forget-cluster does."""
+    """Archive the record of a cluster that Mesos has removed, as -forget-cluster does."""
     name, model = event_of(context, e.ForgetAsked).cluster, context.model
     if objection_to_reseed := another(context, name) or not_now(context):
         return refused(context, objection_to_reseed)
@@ -73,8 +73,8 @@ def take_forget(context: Context) -> Context:
             f"Mesos has not removed framework {framework} of cluster {name}: use uninstall",
         )
     said = (
-        f"puts the record of cluster {name} aside and exits; the next start of a scheduler begins "
-        "a new cluster"
+        f"archiving the record of cluster {name} and exiting; the next scheduler to start will "
+        "bootstrap a new cluster"
     )
     return accepted(
         context.update(operator_task=evolve(model.operator_task, forgetting=True)), said
@@ -82,15 +82,15 @@ def take_forget(context: Context) -> Context:
 
 
 def take_reseed(context: Context) -> Context:
-    """Begin to reseed, or let the attempt under way go on in the operator's name.
+    """Start a reseed, or continue the one in progress with the operator's confirmation.
 
-    The operator vouches that members out of reach do not serve, and for nothing else: the request
-    is refused while quorum is not gone.
+    The operator confirms only that unreachable members are not serving.  The request is refused
+    unless quorum is lost.
     """
     member, model = event_of(context, e.ReseedAsked).member, context.model
     if objection := not_now(context) or objection_to_reseed(model, context.now, member):
         return refused(context, objection)
-    said = f"reseeds from {member or 'the best survivor'}: the status says how far it is"
+    said = f"reseeding from {member or 'the best survivor'}: see etcd-mesos-ctl status for progress"
     reseed = model.record.reseed
     if reseed is None or reseed.stage is ReseedStage.RELEASING:
         begun = begin(context, ORDERED, unproven=True, by_operator=True, member=member)
@@ -100,11 +100,11 @@ def take_reseed(context: Context) -> Context:
     return accepted(decide(RESEED, context, Ordered(why=ORDERED, member=member)), said)
 
 
-ORDERED = "the operator ordered it"
+ORDERED = "the operator requested it"
 
 
 def take_declare_dead(context: Context) -> Context:
-    """Record that members are dead, as Mesos no longer can tell."""
+    """Record that members are dead when Mesos can no longer tell."""
     names, model = event_of(context, e.DeclareDeadAsked).members, context.model
     if objection := not_now(context) or departure.objection_to_declaring_dead(
         model, context.now, names
@@ -116,8 +116,7 @@ def take_declare_dead(context: Context) -> Context:
     ends = [s for s in departure.ends_of(model.record, names) if not model.known_dead(s.task_id)]
     for status in ends:
         context = take_end(context, status)
-    count = "counts" if len(names) == 1 else "count"
-    return accepted(context, f"{', '.join(names)} {count} as dead from now on")
+    return accepted(context, f"declared {', '.join(names)} dead")
 
 
 def take_pause(context: Context) -> Context:
@@ -134,9 +133,9 @@ def take_pause(context: Context) -> Context:
     before = model.pause(context.now)
     reason = cut(event.reason) or (before.reason if before is not None else "")
     pause = Pause(since=since, until=until, reason=reason)
-    how_long = f"until {iso(until)}" if until else "until it is resumed"
-    flight = "; finishes what is under way first" if model.phase != "paused" else ""
-    said = f"leaves the cluster alone {how_long}{flight}"
+    how_long = f"until {iso(until)}" if until else "until you resume it"
+    pending = "; work in progress will finish first" if model.phase != "paused" else ""
+    said = f"pausing the scheduler {how_long}{pending}"
     return accepted(context.update_record(pause=pause), said)
 
 
@@ -147,13 +146,13 @@ def take_resume(context: Context) -> Context:
     was_stopped, context = stopped(context.model) is not None, forget_failures(context)
     if context.model.pause(context.now) is None:
         if was_stopped:
-            return accepted(context, "continues the adoption")
-        return accepted(context, "looks after the cluster: it was not paused")
-    return accepted(end_pause(context), "looks after the cluster again")
+            return accepted(context, "resuming the adoption")
+        return accepted(context, "the scheduler is not paused")
+    return accepted(end_pause(context), "the scheduler has resumed")
 
 
 def end_pause(context: Context) -> Context:
-    """Take it off the record.  What ended meanwhile gets its time from now on."""
+    """Remove the pause from the record.  Timeouts of members that failed during it start now."""
     return context.update_record(pause=None).update(apart_since={})
 
 
@@ -172,12 +171,12 @@ def take_replace(context: Context) -> Context:
         return refused(context, objection)
     member = record.member(event.member)
     assert member is not None
-    leaving, said = ("", "stays") if event.undo else (BY_OPERATOR, REPLACING)
+    leaving, said = ("", "will not be replaced") if event.undo else (BY_OPERATOR, REPLACING)
     context = context.update_member(evolve(member, leaving=leaving))
     return accepted(context, f"{member.name} {said}")
 
 
-REPLACING = "is removed once another member has taken its place"
+REPLACING = "will be removed once its replacement has joined"
 
 
 def take_restart(context: Context) -> Context:
@@ -190,25 +189,25 @@ def take_restart(context: Context) -> Context:
     if objection := relaunch.objection_to_restart(record, member):
         return refused(context, objection)
     context = context.update_member(evolve(member, renewal=BY_OPERATOR))
-    return accepted(context, f"{name} is restarted on its data as soon as all members serve")
+    return accepted(context, f"{name} will be restarted with its data once all members are serving")
 
 
 def take_resize(context: Context) -> Context:
-    """Record how many members are wanted."""
+    """Record the target size."""
     wanted, record = event_of(context, e.ResizeAsked).size, context.model.record
     if objection := not_now(context) or departure.objection_to_resize(wanted):
         return refused(context, objection)
     if wanted == record.target_size:
         complete = [member.step for member in record.members] == [Step.VOTER] * wanted
-        how = "there are" if complete else "the cluster is on the way to"
-        return accepted(context, f"nothing new: {how} {wanted} members")
-    how = "adds" if wanted > record.target_size else "removes"
+        how = "already has" if complete else "is already being resized to"
+        return accepted(context, f"nothing to do: the cluster {how} {wanted} members")
+    how = "adding" if wanted > record.target_size else "removing"
     said = f"{how} members one by one, until there are {wanted}"
     return accepted(context.update_record(target_size=wanted), said)
 
 
 def take_move_leader(context: Context) -> Context:
-    """Have another member lead etcd."""
+    """Transfer etcd's leadership to another member."""
     name, model = event_of(context, e.MoveLeaderAsked).member, context.model
     if objection := not_now(context) or departure.objection_to_handover(model, context.now, name):
         return refused(context, objection)
@@ -216,7 +215,7 @@ def take_move_leader(context: Context) -> Context:
     member = model.record.member(name) or departure.successor(model, state, context.now)
     assert member is not None
     context = departure.hand_over(context, state, member)
-    return accepted(context, f"hands etcd's leadership to {member.name}")
+    return accepted(context, f"moving leadership to {member.name}")
 
 
 def take_defrag(context: Context) -> Context:
@@ -228,13 +227,13 @@ def take_defrag(context: Context) -> Context:
     if objection := not_now(context) or defrag.objection_to_defrag(model, context.now):
         return refused(context, objection)
     context = defrag.begin(context)
-    return accepted(context, "compacts all history, then defragments the members one by one")
+    return accepted(context, "compacting all history, then defragmenting the members one by one")
 
 
 def another(context: Context, name: str) -> str:
     """Why nothing can be done here about cluster `name`; "" when it is ours."""
     ours = context.model.settings.cluster_name
-    return "" if name == ours else f"this is the scheduler of cluster {ours}, not of {name}"
+    return "" if name == ours else f"this scheduler manages cluster {ours}, not {name}"
 
 
 def not_now(context: Context) -> str:
@@ -278,14 +277,17 @@ def take_rollout(context: Context) -> Context:
     if rollout is None:
         return refused(context, "there is no rollout")
     if action == "stop" and context.model.settings.rolling_update is RollingUpdate.AUTO:
-        again = "-rolling-update=auto would begin it again: etcd-mesos-ctl rollout pause, or undo"
+        again = "-rolling-update=auto would restart the rollout: use rollout pause or rollout undo"
         return refused(context, again)
     if action == "stop":
-        return accepted(end(context), "updates no more members; those updated stay as they are")
+        return accepted(end(context), "stopped the rollout; updated members are not rolled back")
     if rollout.stopped:
-        return refused(context, "the rollout has stopped: etcd-mesos-ctl rollout start, or undo")
+        return refused(
+            context,
+            "the rollout has stopped: run etcd-mesos-ctl rollout start to retry, or rollout undo",
+        )
     paused = action == "pause"
-    said = "updates no more members until it is resumed" if paused else "goes on"
+    said = "paused the rollout until you resume it" if paused else "resumed the rollout"
     return accepted(context.update_record(rollout=evolve(rollout, paused=paused)), said)
 
 
@@ -293,14 +295,16 @@ def _start(context: Context, *, without_backup: bool) -> Context:
     model, rollout = context.model, context.model.record.rollout
     if rollout is not None and not rollout.stopped:
         if rollout.undone:
-            return refused(context, "the rollout under way is being undone")
+            return refused(context, "the current rollout is being undone")
         if rollout.paused:
-            return refused(context, "the rollout is paused: etcd-mesos-ctl rollout resume")
+            return refused(
+                context, "the rollout is paused: run etcd-mesos-ctl rollout resume to continue"
+            )
         names = ", ".join(outdated(model))
         if without_backup and not rollout.without_backup:
             context = context.update_record(rollout=evolve(rollout, without_backup=True))
-            return accepted(context, f"goes on to update {names}, with or without backups")
-        return accepted(context, f"is already updating {names}")
+            return accepted(context, f"continuing to update {names}, even if backups fail")
+        return accepted(context, f"already updating {names}")
     if objection := objection_to_rollout(model):
         if objection == UP_TO_DATE:
             return accepted(end(context), f"nothing to do: {objection}")
@@ -308,11 +312,11 @@ def _start(context: Context, *, without_backup: bool) -> Context:
     if model.backups.failures and not without_backup:
         failed = trouble(model)
         return refused(
-            context, f"{failed}: repair that, or go ahead with rollout start -without-backup"
+            context, f"{failed}: fix the backups, or continue with rollout start -without-backup"
         )
     names = ", ".join(outdated(model))
     begun = begin_rollout(context, without_backup=without_backup)
-    return accepted(begun, f"updates {names} one by one")
+    return accepted(begun, f"updating {names} one by one")
 
 
 def _undo(context: Context) -> Context:
@@ -324,4 +328,4 @@ def _undo(context: Context) -> Context:
         return refused(context, objection)
     context = take_back(context)
     names = ", ".join(outdated(context.model)) or "no member"
-    return accepted(context, f"changes {names} back one by one")
+    return accepted(context, f"rolling back {names} one by one")

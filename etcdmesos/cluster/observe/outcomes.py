@@ -277,7 +277,7 @@ def _answer_lost(context: Context, command: c.Command) -> Context:
     assert isinstance(command, c.AnswerOperator)
     if not (isinstance(context.event, e.CommandFailed) and command.accepted):
         return context
-    said = f"the request may not be on record: {_reason(context)}; see the status, then ask again"
+    said = f"the request may not have been saved: {_reason(context)}; check the status, then retry"
     return context.emit(c.AnswerOperator(number=command.number, accepted=False, text=said))
 
 

@@ -111,7 +111,7 @@ def _mistake(record: Record, settings: Settings) -> str:
     if record.cluster_name != settings.cluster_name:
         return (
             f"-cluster-name={settings.cluster_name}, but the record of framework "
-            f"{record.framework_name} is of cluster {record.cluster_name}"
+            f"{record.framework_name} belongs to cluster {record.cluster_name}"
         )
     if settings.run_mode in (RunMode.RUN, RunMode.REBUILD) and not record.uninstalling:
         return _mistake_about_tls(record, settings)
@@ -124,7 +124,7 @@ def _mistake_about_tls(record: Record, settings: Settings) -> str:
     secure = any(member.scheme == "https" for member in record.members)
     if settings.tls is None and secure:
         return (
-            "-ca-cert-file and -ca-key-file are missing: the members on record use TLS, and refuse "
+            "-ca-cert-file and -ca-key-file are missing: the existing members use TLS, and refuse "
             "connections without a certificate"
         )
     return ""
@@ -145,11 +145,11 @@ def take_put_aside(context: Context) -> Context:
     name, settings = event_of(context, e.RecordPutAside).name, context.model.settings
     if settings.run_mode is RunMode.FORGET or context.model.operator_task.forgetting:
         reason = (
-            f"the record of cluster {settings.cluster_name} was put aside as {name}; "
-            "the next start begins a new cluster"
+            f"the record of cluster {settings.cluster_name} was archived as {name}; the next "
+            "scheduler to start will bootstrap a new cluster"
         )
         return context.emit(c.Exit(status=0, reason=reason))
-    said = f"the unreadable record was put aside as {name}"
+    said = f"the unreadable record was archived as {name}"
     view = evolve(context.model.operator_task, failure=said)
     return context.update(operator_task=view, store=StoreLink())
 
@@ -216,7 +216,7 @@ def note_record_unavailable(context: Context) -> Context:
             return context.emit(c.Exit(status=1, reason=reason))
         if context.model.settings.run_mode in (RunMode.REBUILD, RunMode.FORGET):
             return context.update(store=StoreLink(unreadable=True, reason=reason))
-        reason += "; nothing is changed; if it cannot be restored, -rebuild-record makes a new one"
+        reason += "; making no changes until you restore the record or use -rebuild-record"
     wait = context.model.settings.read_record_again
     return context.update(
         store=StoreLink(reason=reason, load_at=context.now + wait, doubtful=store.doubtful)
@@ -279,7 +279,9 @@ def lose_leadership(context: Context) -> Context:
     reason = event_of(context, e.LeadershipLost).reason
     leadership = context.model.leadership
     if leadership.epoch or leadership.held:
-        return context.emit(c.Exit(status=1, reason=f"leadership is lost: {reason}"))
+        return context.emit(
+            c.Exit(status=1, reason=f"this scheduler is no longer active: {reason}")
+        )
     return context.update(leadership=evolve(leadership, reason=reason))
 
 

@@ -173,7 +173,7 @@ def own_place(
     return None
 
 
-NO_VOLUME = "not its volume"
+NO_VOLUME = "its volume is missing"
 
 
 def own_shortage(
@@ -185,13 +185,13 @@ def own_shortage(
     there = of_its_machine(offers, member)
     if not there:
         now = next((one.address for one in offers if one.hostname == member.hostname), None)
-        return now and f"no address {member.host}, where its peers look for it (it has {now} now)"
+        return now and f"the address changed to {now}, but peers expect {member.host}"
     resources = tuple(resource for offer in there for resource in offer.resources)
     settings = _as_reserved(settings, claimed(resources, claim))
     offer = evolve(there[0], resources=opened(resources, claim))
     offered = port_ranges(offer.resources)
     short = [
-        f"no port {port}"
+        f"port {port} is unavailable"
         for port in (member.peer_port, member.client_port)
         if not any(r.begin <= port <= r.end for r in offered)
     ]

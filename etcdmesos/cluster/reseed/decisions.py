@@ -377,7 +377,9 @@ def put_seed_back(context: Context) -> Context:
     failure = {reseed.seed: why}
     if reseed.member and reseed.survivor_revision:
         # No other member will be tried, and its own snapshot may work.
-        failure = {change_log.NOT_EXTENDED: f"made a seed that failed: {reseed.seed} {why}"}
+        failure = {
+            change_log.NOT_EXTENDED: f"produced a seed member that failed: {reseed.seed} {why}"
+        }
     context = _in_a_new_generation(context).update_reseed(
         failures={**reseed.failures, **failure},
         failed_seeds=(*reseed.failed_seeds, reseed.seed),

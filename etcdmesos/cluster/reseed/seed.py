@@ -51,17 +51,17 @@ def failure(model: Model, seed: Member, exceeded: float | None) -> str:
     """Why `seed` has failed, as the rest of a sentence; "" if it has not.  `exceeded` is its time
     limit, if that is over."""
     if model.ended(seed):
-        return f"ended as the seed: {model.tasks[seed.tasks[-1].id].explanation}"
+        return f"exited while it was the seed member: {model.tasks[seed.tasks[-1].id].explanation}"
     if why := failed(report_of(model, seed), orders.Seed):
         return f"could not be restored: {why}"
     if seed_started(model, seed) and down(model, seed) in (Down.CRASHING, Down.DATA_GONE):
-        return f"could not run as the seed: {model.tasks[seed.tasks[-1].id].cause}"
+        return f"could not run as the seed member: {model.tasks[seed.tasks[-1].id].cause}"
     health = model.view(seed.name).latest
     if seed_restarted(model.record) and health and health.cluster_id == model.record.cluster_id:
-        return "ended before it had restored the snapshot"
+        return "exited before it had restored the snapshot"
     if exceeded is None:
         return ""
-    return f"did not serve as the seed within {exceeded:g} s: {unverified(model, seed)}"
+    return f"did not serve within {exceeded:g} s: {unverified(model, seed)}"
 
 
 def unverified(model: Model, seed: Member) -> Reason | None:

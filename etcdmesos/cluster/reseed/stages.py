@@ -132,13 +132,13 @@ def _due(context: Context, reseed: Reseed) -> Decision | NotYet:
         return d.NobodyLeft()
     if reseed.stage not in (ReseedStage.SEEDING, ReseedStage.RELEASING):
         if not reseed.living and not quorum_gone(model, context.now):
-            return d.QuorumReturned(why="the old quorum is back")
+            return d.QuorumReturned(why="the cluster has regained quorum")
         if not reseed.by_operator and _majority_returned(model):
-            return d.QuorumReturned(why="enough members are back for a quorum")
+            return d.QuorumReturned(why="enough members have returned to form a quorum")
         if model.settings.artifacts.restorer is None:
             return d.GivenUp(why="this scheduler cannot restore snapshots")
         if reseed.living and not raises_revisions(model):
-            return d.GivenUp(why="this scheduler has no tool that raises revisions")
+            return d.GivenUp(why="this scheduler's restore tool cannot bump revisions")
     return _DUE[reseed.stage](context, reseed)
 
 
@@ -185,7 +185,7 @@ def _holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     # Another attempt tries the newer copy again.
     if context.now < ends_at and due.reason.code not in (Code.COPY_NEWER, Code.COPY_JUST_LOST):
         return NotYet(ends_at)
-    return d.GivenUp(why=f"no seed could start: {due.reason}")
+    return d.GivenUp(why=f"no seed member could start: {due.reason}")
 
 
 def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
@@ -217,8 +217,8 @@ def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
 
 
 UNSEEDABLE = (
-    "is a learner that gave no snapshot while it ran (etcd before 3.5 never does), "
-    "and etcd can't run on a copy of its data"
+    "is a learner that provided no snapshot while running (etcd before 3.5 never does), and etcd "
+    "cannot run on a copy of its data"
 )
 """With `--force-new-cluster` it panics: "removed all voters" (seen on 3.4.23 and 3.5.30)."""
 
@@ -235,9 +235,9 @@ def _copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     order = orders.MeasureCopy if reseed.point is None else orders.FetchBackup
     ends_at, why = _ends_at(model, limit), ""
     if member is None or model.ended(member):
-        why = "ended while its data was copied"
+        why = "exited while its data was being copied"
     elif not stands(model, member, *STOPPED) and member not in in_reach(model):
-        why = "could no longer be reached while its data was copied"
+        why = "became unreachable while its data was being copied"
     elif said := failed(report_of(model, member), order):
         why = f"{'could not be copied' if reseed.point is None else 'has no backup'}: {said}"
     elif stands(model, member, ExecutorState.HELD) and _has_snapshot(model, member):
@@ -263,7 +263,9 @@ def _extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     taken over lets it finish, and then looks for the change log itself."""
     model, member = context.model, context.model.record.member(reseed.seed)
     if member is None or model.ended(member):
-        return d.CandidateFailed(member=reseed.seed, why="ended while its snapshot was extended")
+        return d.CandidateFailed(
+            member=reseed.seed, why="exited while its snapshot was being extended"
+        )
     if member not in in_reach(model):
         return d.Extended()
     search, report = change_log.search_for(model, member), report_of(model, member)
@@ -274,7 +276,7 @@ def _extending(context: Context, reseed: Reseed) -> Decision | NotYet:
         return d.Extended()
     why = failed(report, orders.ExtendSnapshot)
     if not why and idle and unanswered(context, member, _hold_limit(model)):
-        why = "its executor does not answer, and may be of an earlier version"
+        why = "its executor does not answer, and may be an older version"
     if not why and context.now < ends_at:
         return NotYet(ends_at)
     why = why or f"it took longer than {copy_limit(model):g} s"
@@ -368,5 +370,5 @@ def _no_seed(model: Model, name: str) -> str:
     if member is None:
         return f"there is no member {name}"
     if model.ended(member):
-        return f"{name} is known dead"
+        return f"{name} is known to be dead"
     return "" if member in in_reach(model) else f"{name} is unreachable"

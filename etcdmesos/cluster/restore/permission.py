@@ -53,7 +53,7 @@ def objection_to_restore(model: Model) -> str:
         return refused
     if model.phase == "bootstrapping" and model.record.origin is not Origin.BACKUP:
         return (
-            "not now: a new cluster is being started; to make it from a backup, use -restore-from"
+            "not now: a new cluster is being started; to start it from a backup, use -restore-from"
         )
     return str(unable(model) or "")
 

@@ -50,22 +50,29 @@ def objection_to_setting_back(model: Model, now: float) -> str:
         return unstoppable
     if not raises_revisions(model):
         return (
-            "clients would not notice, as the tool that restores can't raise revisions: that takes "
-            "etcdutl 3.5.10 or etcdctl 3.4.27; -prefix can do without"
+            "the restore tool cannot bump revisions, so clients would not notice the restore: use "
+            "at least etcdutl 3.5.10 or etcdctl 3.4.27, or restore with -prefix"
         )
     if model.settings.backups is None:
-        return "the cluster has to be backed up first: start the scheduler with -backup-url"
+        return "an undo backup is required first: start the scheduler with -backup-url"
     if chosen(model, assess(model, now), now) is None:
-        return "the cluster has to be backed up first, and no member can give a backup now"
+        return "an undo backup is required first, but no member can give a backup now"
     if not all(_runs_our_executor(model, member) for member in model.record.members):
-        return "members run another executor, which may not know how: etcd-mesos-ctl rollout start"
+        return (
+            "members run a different executor version, which may not support this restore: run "
+            "etcd-mesos-ctl rollout start first"
+        )
     return ""
 
 
 def _unstoppable(model: Model) -> str:
     """Why not all members can be stopped; "" when they can be."""
     outside = ", ".join(member.name for member in outsiders(model.record))
-    return f"nobody here can stop {outside}: first run etcd-mesos-ctl move-in" if outside else ""
+    return (
+        f"the scheduler cannot stop external members ({outside}): first run etcd-mesos-ctl move-in"
+        if outside
+        else ""
+    )
 
 
 def _runs_our_executor(model: Model, member: Member) -> bool:
@@ -93,7 +100,7 @@ def plan_setting_back(context: Context) -> Context:
     if order is None:
         return context
     if model.quorum_watch is not None or now - order.seen_at > model.settings.watch_gap:
-        return give_up(context, "something else had to be done first")
+        return give_up(context, "more urgent work interrupted it")
     if unstoppable := _unstoppable(model):
         return give_up(context, unstoppable)
     order = evolve(order, seen_at=now)
@@ -111,7 +118,7 @@ def plan_setting_back(context: Context) -> Context:
     if order.saving_since is None:
         return _save(context, order)
     if model.backups.failed > order.failed_before:
-        return give_up(context, f"it could not be backed up first: {model.backups.failure}")
+        return give_up(context, f"the undo backup failed: {model.backups.failure}")
     return context
 
 
@@ -143,7 +150,7 @@ def stop_members(context: Context, point: Point, before: str) -> Context:
     """Begin to make the cluster anew out of `point`; the backup `before` leads back."""
     order = context.model.setting_back
     moment = f" at {point.moment}" if point.moment is not None else ""
-    why = with_caveat(f"the operator sets the cluster back to {point.name}{moment}", point)
+    why = with_caveat(f"the operator requested a rollback to {point.name}{moment}", point)
     why = with_refused(why, order.refused if order is not None else {})
     begun = Begun(why=why, unproven=False, by_operator=True, point=point, before=before)
     context = decide(RESEED, context.update(setting_back=None), begun)

@@ -221,7 +221,7 @@ def _ends_at(model: Model, restore: Restore) -> float:
 
 def _end_of(model: Model, member: Member) -> str:
     status = model.tasks[member.tasks[-1].id]
-    return f"{member.name} on {member.hostname} ended: {status.summary}"
+    return f"{member.name} on {member.hostname} exited: {status.summary}"
 
 
 # What is asked for meanwhile
@@ -434,8 +434,8 @@ def take_restore_asked(context: Context) -> Context:
     source, older = _asked_for(context)
     if isinstance(source, str):
         return refused(context, source)
-    begun = begin(context, source, "the operator ordered it", older=older, by_operator=True)
-    return accepted(begun, f"restores from {source}: the status says how far it is")
+    begun = begin(context, source, "the operator requested it", older=older, by_operator=True)
+    return accepted(begun, f"restoring from {source}: see etcd-mesos-ctl status for progress")
 
 
 def take_set_back_asked(context: Context) -> Context:
@@ -444,11 +444,11 @@ def take_set_back_asked(context: Context) -> Context:
     if objection := not_now(context) or objection_to_setting_back(model, context.now):
         return refused(context, objection)
     if (order := model.restore_prepared()) is not None:
-        return refused(context, f"the cluster is being set back to {order.source}")
+        return refused(context, f"the cluster is already being rolled back to {order.source}")
     source, older = _asked_for(context)
     if isinstance(source, str):
         return refused(context, source)
-    said = f"sets the cluster back to {source}, once that was checked and the cluster backed up"
+    said = f"rolling the cluster back to {source}, after verifying it and taking an undo backup"
     if source.newest and source.at is None and model.settings.change_log:
         said += f"; {SNAPSHOT_ALONE}"
     return accepted(setting_back.begin(context, source, older=older), said)

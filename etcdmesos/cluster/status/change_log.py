@@ -37,7 +37,7 @@ def log_trouble(model: Model, now: float) -> Reason | None:
         return None
     why = follower.store_failure or follower.read_failure
     if not why and (follower.base is None or why_backup(follower)):
-        why = "it waits for a new backup"
+        why = "waiting for a new backup"
     return Reason(Code.LOG_BEHIND, since=iso(model.unix_time(follower.complete_at)), said=why)
 
 
@@ -61,8 +61,8 @@ def log_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     was, follower = before.follower, after.follower
     if follower.requested_at > was.requested_at and follower.requests:
         gap = follower.tail is not None and follower.tail.stored > follower.end
-        yield f"the change log needs a new backup, as {why_backup(follower)}", gap
+        yield f"the change log needs a new backup, because {why_backup(follower)}", gap
     if follower.store_failure and not was.store_failure:
         yield f"the change log cannot be stored: {follower.store_failure}", True
     elif was.store_failure and not follower.store_failure and follower.base is not None:
-        yield "the change log is stored again", False
+        yield "the change log is being stored again", False

@@ -49,7 +49,7 @@ def _failure(model: Model, now: float) -> str:
     if closure.closed_at and in_doubt(model, now) and model.closing.failure:
         return f"the alarm cannot be raised again: {model.closing.failure}"
     if closure.stage is ClosureStage.CLOSED:
-        return "a member lacks the alarm, which is raised again" if in_doubt(model, now) else ""
+        return "raising the alarm again, because a member lacks it" if in_doubt(model, now) else ""
     if not model.settings.change_log:
         return NO_LOG
     if follower.store_failure:
@@ -89,8 +89,8 @@ def closure_news(before: Model, after: Model, now: float) -> Iterator[HistoryEnt
         wrote = closure.revision > was.revision
         what = "writes were accepted" if wrote else why_backup(after.follower) or "data has changed"
         yield _entry(
-            f"{what} after the cluster was closed at revision {was.revision}; "
-            "a cluster that was restored before now lacks that"
+            f"{what} after the cluster was closed at revision {was.revision}; any cluster already "
+            "restored from it lacks these changes"
         )
     if (reason := of_the_closure(after, now)) is not None:
         yield HistoryEntry(kind=HistoryKind.CLOSURE, text=str(reason), reason=str(reason.code))

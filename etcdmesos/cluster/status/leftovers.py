@@ -94,9 +94,12 @@ def leftover_news(before: Record, after: Model) -> Iterator[HistoryEntry]:
             reason = _reason(after, one)
             yield _entry(str(reason), str(reason.code), warning=one.revision > one.base)
         if one.backup != was.backup:
-            yield _entry(f"the snapshot of {name} is backup {one.backup}")
+            yield _entry(f"the snapshot of {name} was saved as backup {one.backup}")
         if one.released and not was.released:
-            yield _entry(f"{name} makes room for a new member; its snapshot stays at the target")
+            yield _entry(
+                f"releasing {name} to make room for a new member; its snapshot stays at the backup "
+                "target"
+            )
 
 
 def _why_dropped(model: Model, leftover: Leftover) -> str:
@@ -141,7 +144,7 @@ def kept_until(model: Model, name: str, now: float) -> str:
     left = kept or next((one for one in model.record.volumes_left if one.member == name), None)
     if left is None:
         return "a day after the restore"
-    return iso(left.until) if left.until > model.unix_time(now) else "a quorum serves"
+    return iso(left.until) if left.until > model.unix_time(now) else "the cluster has quorum"
 
 
 def dry_run_of_release(model: Model, now: float, names: Sequence[str]) -> dict[str, Any]:

@@ -1,7 +1,7 @@
-"""What operators ordered, as the history tells it: who ordered what, the answer, and how it ended.
+"""Operators' requests in the history: who requested what, the answer, and the result.
 
-An order outlives the scheduler that took it, so its end is worked out from the model alone; nothing
-is decided here.
+A request outlives the scheduler that accepted it, so its result is derived only from the model.
+Nothing is decided here.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.step import Event, Step
 
 ROUNDED = 1.0
-"""Second: the record has no smaller part of one."""
+"""The record stores times in whole seconds."""
 End = tuple[str, bool]
 """How an order ended, and whether it failed."""
 
 
 @frozen(kw_only=True)
 class Order:
-    """One that was accepted and has not ended."""
+    """A request that was accepted and has not ended."""
 
     id: str
     """The epoch of the scheduler that took it, and its number there."""
@@ -69,9 +69,9 @@ def orders(event: Event, step: Step[Model, Record]) -> Iterator[HistoryEntry]:
         if isinstance(command, AnswerOperator) and command.number == event.number:
             operation, told = _operation(event), _told(event)
             what, answer = _what(operation, told), command.text
-            text = f"{_whose(event.by)} ordered {what}: {answer}"
+            text = f"{_whose(event.by)} requested {what}: {answer}"
             if not command.accepted:
-                text = f"{_whose(event.by)} ordered {what}, which was refused: {answer}"
+                text = f"{_whose(event.by)} requested {what}, which was refused: {answer}"
             about: dict[str, str | bool] = {
                 **told,
                 "order": f"{step.model.record.epoch}.{event.number}",
@@ -90,10 +90,10 @@ def end_of(order: Order, before: Model, after: Model, now: float) -> HistoryEntr
     if ended is None:
         return None
     said, failed = ended
-    what = f"{_what(order.operation, order.told)}, ordered by {_whose(order.by)}"
+    what = f"{_what(order.operation, order.told)}, requested by {_whose(order.by)}"
     return HistoryEntry(
         kind=HistoryKind.ORDER,
-        text=f"{what}, is over: {said}",
+        text=f"{what}, has ended: {said}",
         warning=failed,
         about={"ended": order.id, "by": order.by},
     )
@@ -106,7 +106,7 @@ def _operation(event: OperatorAsked) -> str:
 
 
 def _told(event: OperatorAsked) -> dict[str, str]:
-    """What was said with it, but for what is as usual."""
+    """The arguments of the request that differ from their defaults."""
     told = {}
     for one in fields(type(event)):
         value = getattr(event, one.name)
@@ -128,11 +128,11 @@ def _whose(by: str) -> str:
     return by or "the operator"
 
 
-# How each ends.  What is not here is done when it is accepted.
+# How each request ends.  Any other request is complete as soon as it is accepted.
 
 
 def _paused(_order: Order, _before: Model, after: Model, now: float) -> End | None:
-    return None if after.pause(now) else ("the cluster is looked after again", False)
+    return None if after.pause(now) else ("the scheduler has resumed", False)
 
 
 def _replaced(order: Order, _before: Model, after: Model, _now: float) -> End | None:
@@ -140,7 +140,7 @@ def _replaced(order: Order, _before: Model, after: Model, _now: float) -> End | 
     member = after.record.member(name)
     if member is None:
         return f"{name} has been replaced", False
-    return None if member.leaving else (f"{name} stays", False)
+    return None if member.leaving else (f"{name} will not be replaced", False)
 
 
 def _restarted(order: Order, _before: Model, after: Model, now: float) -> End | None:
@@ -151,23 +151,23 @@ def _restarted(order: Order, _before: Model, after: Model, now: float) -> End | 
     status = after.tasks.get(member.tasks[-1].id)
     runs = status is not None and status.state is TaskState.RUNNING
     well = not member.renewal and runs and name in assess(after, now).agreeing
-    return (f"{name} serves again", False) if well else None
+    return (f"{name} is serving again", False) if well else None
 
 
 def _rolled(_order: Order, _before: Model, after: Model, _now: float) -> End | None:
     rollout = after.record.rollout
     if rollout is None:
         left = ", ".join(outdated(after))
-        return f"{left} stay as they are" if left else "all members match the flags", False
+        return f"{left} will not be updated" if left else "all members match the flags", False
     if rollout.stopped == UNDONE:
-        return "all members are as they were before", False
+        return "all members were rolled back", False
     return (f"stopped: {rollout.stopped}", True) if rollout.stopped else None
 
 
 def _resized(order: Order, _before: Model, after: Model, _now: float) -> End | None:
     wanted, record = order.told["size"], after.record
     if str(record.target_size) != wanted:
-        return f"{record.target_size} members are wanted by now", False
+        return f"the target size has changed to {record.target_size}", False
     well = after.phase == "healthy" and str(len(record.members)) == wanted
     return (f"there are {wanted} members", False) if well else None
 
@@ -178,8 +178,8 @@ def _led(order: Order, before: Model, after: Model, _now: float) -> End | None:
     if after.under_way(MoveLeader) or not before.under_way(MoveLeader):
         return None
     if after.handover.done_at is None:
-        return "etcd did not do it", True
-    return f"{before.handover.member} leads", False
+        return "etcd did not transfer leadership", True
+    return f"{before.handover.member} is the leader", False
 
 
 def _backed_up(order: Order, before: Model, after: Model, _now: float) -> End | None:
@@ -204,7 +204,7 @@ def _reseeded(order: Order, _before: Model, after: Model, _now: float) -> End | 
     last = after.record.reseeds[-1:]
     if last and last[0].at >= order.at - ROUNDED:
         return of_a_reseeding(last[0]), False
-    return "it was given up", True
+    return "it was abandoned", True
 
 
 def _restored(order: Order, _before: Model, after: Model, now: float) -> End | None:
@@ -215,15 +215,15 @@ def _restored(order: Order, _before: Model, after: Model, now: float) -> End | N
         return of_a_restore(record.restores[-1]), False
     over_living = "over_living" in order.told
     if over_living and living is None:
-        return _NOT_KNOWN if _taken_over(order, after) else ("it was given up", True)
+        return _NOT_KNOWN if _taken_over(order, after) else ("it was abandoned", True)
     given_up = living if over_living else record.restore
-    return f"it was given up: {given_up.failure}" if given_up else "it was given up", True
+    return f"it was abandoned: {given_up.failure}" if given_up else "it was abandoned", True
 
 
 def _closed(_order: Order, _before: Model, after: Model, _now: float) -> End | None:
     closure = after.record.closure
     if closure is None or closure.reopening:
-        return f"it was given up: {after.closing.refusal or 'the cluster is reopened'}", True
+        return f"it was abandoned: {after.closing.refusal or 'the cluster was reopened'}", True
     done = closure.stage is ClosureStage.CLOSED
     return (f"closed at revision {closure.revision}", False) if done else None
 
@@ -242,11 +242,11 @@ def _uninstalled(_order: Order, _before: Model, after: Model, _now: float) -> En
 
 
 def _taken_over(order: Order, after: Model) -> bool:
-    """Whether another scheduler took the order: what is not on record ended with that one."""
+    """Whether another scheduler accepted the request.  Its unsaved state is lost."""
     return order.id.partition(".")[0] != str(after.record.epoch)
 
 
-_NOT_KNOWN = ("its scheduler ended before it did", True)
+_NOT_KNOWN = ("the result is unknown, because the scheduler that accepted it has stopped", True)
 
 _ENDS: Mapping[str, Callable[[Order, Model, Model, float], End | None]] = {
     "backup": _backed_up,

@@ -438,7 +438,7 @@ def _as_of(point: Point | None) -> dict[str, str]:
 def _setting_back(model: Model) -> dict[str, Any] | None:
     """The same of a living cluster that is set back, or was not after all; None for neither."""
     order, reseed = model.setting_back, model.record.reseed
-    told = {"why": "the operator ordered it", "by_operator": True}
+    told = {"why": "the operator requested it", "by_operator": True}
     if reseed is not None and reseed.sets_back:
         point = reseed.point
         assert point is not None

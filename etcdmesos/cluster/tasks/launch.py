@@ -146,7 +146,7 @@ class Labels:
         not."""
         texts = self.texts
         if self.number < 1 or self.epoch < 0:
-            raise ValueError("no number of a member, or no epoch")
+            raise ValueError("invalid member number or epoch")
         attributes = legible(json.loads(texts["attributes"]))
         return Member(
             name=texts["member"],

@@ -214,7 +214,7 @@ def test_each_order_is_told_with_the_name_of_the_token(leader: Scheduler) -> Non
         leader.asked("POST", "/backup", "", {"Authorization": f"Bearer {shown}"})
         events = json.loads(leader.asked("GET", "/v1/events")[1])["events"]
         (last,) = [event for event in events if event["kind"] == "order"][-1:]
-        assert last["text"].startswith(f"{name} ordered backup, which was refused: ")
+        assert last["text"].startswith(f"{name} requested backup, which was refused: ")
         assert (last["about"]["by"], last["about"]["accepted"]) == (name, False)
 
 
@@ -266,10 +266,10 @@ def test_the_core_refuses_or_accepts(caplog: pytest.LogCaptureFixture) -> None:
         another = json.dumps({"cluster": "another"})
         assert running.asked("POST", "/uninstall", another, BEARER) == (
             409,
-            "this is the scheduler of cluster c, not of another\n",
+            "this scheduler manages cluster c, not another\n",
         )
         status, said = running.asked("POST", "/uninstall", OURS, BEARER)
-        assert (status, said.startswith("uninstalls cluster c: ")) == (202, True)
+        assert (status, said.startswith("uninstalling cluster c: ")) == (202, True)
         assert running.runtime.model.record.uninstalling
     logged = [vars(r) for r in caplog.records if r.name == "etcdmesos.admin"]
     assert [(r["what"], r["by"], r["accepted"]) for r in logged] == [

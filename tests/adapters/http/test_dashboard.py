@@ -114,7 +114,7 @@ def test_it_tells_the_most_important_without_scripts():
         ("given healthy\nunreachable etcd-2\ntick 5", "warning", "Mesos cannot reach its agent"),
         ("given connected", "warning", "Waiting for offers"),
         ("start", "unknown", "Waiting for the record"),
-        (f"{UNASKED}\nrunning etcd-1", "unknown", "Finding out whether the members serve"),
+        (f"{UNASKED}\nrunning etcd-1", "unknown", "Checking whether the members are serving"),
     ],
 )
 def test_a_glance_tells_how_urgent_it_is(window, story, urgency, says):
@@ -280,7 +280,7 @@ def test_what_can_lose_data_is_thought_over_before_it_is_ordered(window):
             window.run(FILL, "#action [pattern]", name)
             assert window.run("return document.getElementById('action').checkValidity()") is valid
         window.run("document.querySelector('button.do').click()")
-        window.wait(SHOWN.format("dialog"), "Uninstalls cluster c")
+        window.wait(SHOWN.format("dialog"), "Uninstalling cluster c")
         assert running.runtime.model.record.uninstalling
         window.open("about:blank")
 

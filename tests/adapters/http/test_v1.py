@@ -155,10 +155,10 @@ def test_operations_are_asked_for_with_the_token():
         status, said = asked(running, "uninstall", {"cluster": "another"})
         assert (status, said["detail"]) == (
             409,
-            "this is the scheduler of cluster c, not of another",
+            "this scheduler manages cluster c, not another",
         )
         status, said = asked(running, "uninstall", {"cluster": "c"})
-        assert (status, said["text"].startswith("uninstalls cluster c: ")) == (202, True)
+        assert (status, said["text"].startswith("uninstalling cluster c: ")) == (202, True)
 
 
 def test_a_dry_run_takes_what_the_operation_takes(leader):

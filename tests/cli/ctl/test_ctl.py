@@ -241,7 +241,7 @@ def test_a_file_that_is_not_there_is_not_restored(leader: Scheduler, tmp_path: P
     """It is refused at once; a restore would begin, and be given up."""
     # Quoted, as Docker hands on what stands in a file.
     environment = {"ETCD_MESOS_TOKEN": f'"{TOKEN}"', "ETCD_MESOS_ADMIN": leader.address}
-    with pytest.raises(Refused, match=r"there is no /.*/nope on the host of this scheduler"):
+    with pytest.raises(Refused, match=r"/.*/nope does not exist on this scheduler's host"):
         ctl.run(["restore", f"file://{tmp_path}/nope"], environment)
     (tmp_path / "last week" / "prod").mkdir(parents=True)
     for found in ("last week", "last%20week", "last%20week/prod/latest"):
@@ -255,7 +255,7 @@ def test_a_cluster_is_uninstalled(capsys: pytest.CaptureFixture[str]) -> None:
         environment = {"ETCD_MESOS_TOKEN": TOKEN, "ETCD_MESOS_ADMIN": running.address}
         ctl.run(["uninstall", "c"], environment)
         assert running.runtime.model.record.uninstalling
-    assert capsys.readouterr().out.startswith("uninstalls cluster c: ")
+    assert capsys.readouterr().out.startswith("uninstalling cluster c: ")
 
 
 @pytest.mark.parametrize("arguments", [["-dry-run", "etcd-1", "etcd-2"], ["etcd-1", "-dry-run"]])

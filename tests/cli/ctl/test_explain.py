@@ -19,16 +19,16 @@ def explained(capsys, word):
     ("word", "says"),
     [
         ("degraded", "degraded (phase): A member is missing"),
-        ("NOSPACE", "what to do: etcd-mesos-ctl defrag: see the quota (explain etcd.md#"),
+        ("NOSPACE", "what to do: Run etcd-mesos-ctl defrag; see the quota (explain etcd.md#"),
         ("no-survivor", "declare them dead (explain troubleshooting.md#members-that-mesos"),
         (
             "all-members-gone",
-            "    2. etcd-mesos-ctl restore latest -dry-run says which backup there",
+            "    2. Run etcd-mesos-ctl restore latest -dry-run to see which backup",
         ),
         ("task_updated", "task_updated (event): "),
         ("member_dead", "member_dead (reason): MEMBER is dead (STATE: SAID)"),
         ("voter", "voter (state of a member): The member is a voter in the cluster."),
-        ("epoch", "epoch (in the status): How often a scheduler has taken the cluster over"),
+        ("epoch", "epoch (in the status): How many times a scheduler has taken over the cluster"),
     ],
 )
 def test_every_word_of_a_schedulers_is_known(capsys, word, says):
@@ -56,7 +56,7 @@ def test_without_a_word_the_present_is_explained(capsys):
     assert lines[0].startswith("c: at risk since ")
     assert lines[3].startswith("reconfiguring (phase): ")
     at = lines.index("member_dead (reason): etcd-2 is dead (TASK_FAILED: gone)")
-    assert lines[at + 1].startswith("  what to do: As long as the others are a quorum")
+    assert lines[at + 1].startswith("  what to do: If the other members have quorum")
 
 
 def test_the_same_advice_is_given_once(capsys):
@@ -66,7 +66,7 @@ def test_the_same_advice_is_given_once(capsys):
     )
     text = said(capsys, lost, "explain")
     assert re.search(
-        r"^quorum_lost .*\nnot_serving .*\n    The scheduler grows", text, re.MULTILINE
+        r"^quorum_lost .*\nnot_serving .*\n    The scheduler reseeds", text, re.MULTILINE
     )
     assert text.count("reseed -dry-run") == 1
 
