@@ -153,6 +153,9 @@ class Manifest:
     lacks, and lacks all newer ones, so it is only used when it is named."""
     before_restore: bool = False
     """Taken before a restore of some keys, so it has the mistake that was being repaired."""
+    reason: str = ""
+    """Why it was taken, as in `purpose.py`; "" in manifests of earlier versions, and where one of
+    the three fields above gives the reason."""
     restored_from: str = ""
     """The backup of another framework that the cluster was once made from; "" for none."""
     unchanged_from: int = 0

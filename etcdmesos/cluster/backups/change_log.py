@@ -6,6 +6,7 @@ from attrs import evolve
 
 from etcdmesos.backups.history import Window, windows
 from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
+from etcdmesos.backups.purpose import FOR_CHANGE_LOG
 from etcdmesos.cluster.backups.schedule import ask_for_backup, plan_look
 from etcdmesos.cluster.corruption.comparing import suspected
 from etcdmesos.cluster.cutover import revision_of
@@ -59,7 +60,7 @@ def _step(context: Context, event: Event) -> Context:
     context = context.update(follower=step.model, follower_wakes_at=step.wake_at)
     context = context.emit(*(one for one in step.commands if not isinstance(one, RequestBackup)))
     if RequestBackup() in step.commands:
-        return _step(ask_for_backup(context), CommandDone(command=RequestBackup()))
+        return _step(ask_for_backup(context, FOR_CHANGE_LOG), CommandDone(command=RequestBackup()))
     return context if step.wake_at is None else context.wake_by(step.wake_at)
 
 

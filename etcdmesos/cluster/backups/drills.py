@@ -10,6 +10,7 @@ from attrs import evolve
 
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Manifest, generation_in, origin_in, origin_of
+from etcdmesos.backups.purpose import AFTER_FAILED_DRILL
 from etcdmesos.cluster.backups.schedule import AVOIDED, ask_for_backup
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.copies import backups, drills
@@ -74,14 +75,15 @@ def take_drill(context: Context) -> Context:
     context = context.update(drills=DrillView(last=drill))
     if drill.passed:
         first = drill.log_failure and (before is None or before.flawless)
-        return ask_for_backup(context) if first else context
+        return ask_for_backup(context, AFTER_FAILED_DRILL) if first else context
     givers = {
         one.member: context.now + AVOIDED for one in backups(model) if one.name == drill.backup
     }
     context = context.update(
         backups=evolve(model.backups, avoided={**model.backups.avoided, **givers})
     )
-    return ask_for_backup(context) if before is None or before.passed else context
+    first = before is None or before.passed
+    return ask_for_backup(context, AFTER_FAILED_DRILL) if first else context
 
 
 def take_drill_outcome(context: Context, command: Command) -> Context:

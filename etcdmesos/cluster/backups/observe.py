@@ -5,6 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
+from etcdmesos.backups.purpose import MANUAL
 from etcdmesos.cluster.backups.schedule import fail, with_run
 from etcdmesos.cluster.leftovers.upload import note_upload
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
@@ -93,6 +94,7 @@ def take_verified(context: Context) -> Context:
         failure="",
         last=manifest,
         before_restore=view.before_restore and not manifest.before_restore,
+        reason=view.reason if view.asked else "",
         taken=view.taken + 1,
         look_at=context.now,
     )
@@ -205,7 +207,7 @@ def _back_up(context: Context, *, before_restore: bool) -> Context:
     if view.run is not None and not view.run.of_leftover:
         return accepted(context, f"a backup of {view.run.member} is under way")
     look_at = min(view.look_at, context.now)
-    asked = evolve(view, asked=True, before_restore=before_restore, look_at=look_at)
+    asked = evolve(view, asked=True, reason=MANUAL, before_restore=before_restore, look_at=look_at)
     when = "as soon as a member can give one"
     if context.model.phase == "recovering":
         when = "once Mesos has reported on all members: etcd-mesos-ctl explain"

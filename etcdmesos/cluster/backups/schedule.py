@@ -10,7 +10,9 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.backups import purpose
 from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
+from etcdmesos.cluster.backups.undo import earlier_restore
 from etcdmesos.cluster.corruption.comparing import agreed_since, suspected, wait_for_comparison
 from etcdmesos.cluster.cutover import published, revision_of
 from etcdmesos.cluster.health.assessment import CORRUPT, Assessment, assess, defragmenting, loading
@@ -283,6 +285,7 @@ def _sent(context: Context, member: Member, run: BackupRun, settings: BackupSett
         survivor=run.survivor is not None,
         leftover=run.of_leftover,
         before_restore=model.backups.before_restore and run.survivor is None,
+        reason="" if run.survivor or model.backups.before_restore else _reason(model),
         restored_from=_ancestor(model.record),
         unchanged_from=0 if run.survivor else _unchanged_from(model.record, report.revision),
         data_hash=run.data_hash,
@@ -293,6 +296,16 @@ def _sent(context: Context, member: Member, run: BackupRun, settings: BackupSett
         run, stage=BackupStage.COMPARING, manifest=manifest, heard_at=context.now, ends_at=ends_at
     )
     return _verify(with_run(context, run), run, settings)
+
+
+def _reason(model: Model) -> str:
+    """Why the backup in progress is taken."""
+    order, view = model.restore_prepared(), model.backups
+    asked_at, point = (order.saving_since, order.point) if order else (None, None)
+    if point is None or asked_at is None or view.opened_at is None or view.opened_at < asked_at:
+        return view.reason or purpose.SCHEDULED
+    repeated = earlier_restore(model.record.restores, point.name, point.revision)
+    return purpose.BEFORE_REPEATED_RESTORE if repeated else purpose.BEFORE_RESTORE
 
 
 def _verify(context: Context, run: BackupRun, settings: BackupSettings) -> Context:
@@ -400,19 +413,22 @@ def _call_off(context: Context, run: BackupRun) -> Context:
 
 
 FRESH = 600.0
-"""Seconds.  A member can be removed if there is a backup that is not older."""
+"""Seconds.  A removal or a rollout step needs no new backup if the newest is at most this old.
+A backup for every step would push older backups out of -backup-keep."""
 PATIENCE = 60.0
 """Seconds that a removal waits for a backup (etcd-operator: one minute)."""
 
 
-def wait_for_backup(context: Context, member: Member, state: Assessment) -> tuple[Context, bool]:
+def wait_for_backup(
+    context: Context, member: Member, state: Assessment, reason: str = purpose.BEFORE_REMOVAL
+) -> tuple[Context, bool]:
     """Whether the removal of `member`, which may be alive, has to wait for a backup; if so, one is
     requested."""
     model, view = context.model, context.model.backups
     if not _to_be_had(model, state, context.now) or _is_fresh(model, context.now):
         return context, False
     if view.preceding is None or view.preceding[0] != member.name:
-        view = evolve(view, preceding=(member.name, context.now), asked=True)
+        view = evolve(view, preceding=(member.name, context.now), asked=True, reason=reason)
         context = context.update(backups=view)
     assert view.preceding is not None
     until = view.preceding[1] + PATIENCE
@@ -429,12 +445,12 @@ def backed_up(model: Model, now: float) -> bool:
     return ours and view.last_ended is not None and now - view.last_ended <= FRESH
 
 
-def ask_for_backup(context: Context) -> Context:
+def ask_for_backup(context: Context, reason: str) -> Context:
     """Have one taken soon; after a failure that happens by itself."""
     view = context.model.backups
     if view.asked or view.failures or (view.run is not None and not view.run.of_leftover):
         return context
-    return context.update(backups=evolve(view, asked=True))
+    return context.update(backups=evolve(view, asked=True, reason=reason))
 
 
 def backup_awaited(model: Model, now: float) -> Reason | None:

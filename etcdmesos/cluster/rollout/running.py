@@ -15,6 +15,7 @@ from collections.abc import Mapping
 
 from attrs import evolve
 
+from etcdmesos.backups.purpose import BEFORE_ROLLOUT_STEP
 from etcdmesos.cluster.backups.schedule import ask_for_backup, backed_up, wait_for_backup
 from etcdmesos.cluster.health.assessment import assess, voters
 from etcdmesos.cluster.membership import relaunch
@@ -240,10 +241,11 @@ def plan_rollout(context: Context) -> Context:
     if context.now < settled:
         return context.wake_by(settled)
     if missing_backup(model, context.now) is not None:
-        return ask_for_backup(context)
+        return ask_for_backup(context, BEFORE_ROLLOUT_STEP)
     if backed_up(model, context.now):
         return _mark(context, member)
-    context, waits = wait_for_backup(context, member, assess(model, context.now))
+    state = assess(model, context.now)
+    context, waits = wait_for_backup(context, member, state, BEFORE_ROLLOUT_STEP)
     return context if waits else _mark(context, member)
 
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from etcdmesos.backups.drill import described as described_drill
 from etcdmesos.backups.manifest import Manifest, newest_first
+from etcdmesos.backups.purpose import purpose
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.reason import Code, Reason
@@ -84,6 +85,7 @@ def _described(model: Model, manifest: Manifest) -> dict[str, Any]:
         "etcd_version": manifest.etcd_version,
         "survivor": manifest.survivor,
         "leftover": manifest.leftover,
+        **purpose(manifest, [one.before for one in model.record.restores]),
         "drill": described_drill(drills(model).get(manifest.name)),
         **({"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}),
     }

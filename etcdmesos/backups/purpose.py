@@ -1,0 +1,29 @@
+"""Why a backup was taken, and whether it undoes a restore."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any
+
+from etcdmesos.backups.manifest import Manifest
+
+# Values of `Manifest.reason`.  They are stored, so they must not change.
+SCHEDULED = "scheduled"
+MANUAL = "manual"
+FOR_CHANGE_LOG = "for change log"
+AFTER_FAILED_DRILL = "after failed drill"
+BEFORE_ROLLOUT_STEP = "before rollout step"
+BEFORE_REMOVAL = "before member removal"
+BEFORE_RESTORE = "before restore"
+BEFORE_REPEATED_RESTORE = "before repeated restore"
+
+
+def purpose(manifest: Manifest, undo_backups: Collection[str] = ()) -> dict[str, Any]:
+    """The `reason` and `undo` of a listed backup.  `undo_backups` are the names in the record,
+    which identify the undo backups of versions that stored no reason."""
+    if manifest.leftover or manifest.survivor:
+        return {"reason": "former member" if manifest.leftover else "before reseed", "undo": False}
+    if manifest.before_restore:
+        return {"reason": "before restore -prefix", "undo": True}
+    reason = manifest.reason or (BEFORE_RESTORE if manifest.name in undo_backups else "")
+    return {"reason": reason, "undo": reason in (BEFORE_RESTORE, BEFORE_REPEATED_RESTORE)}
