@@ -10,6 +10,7 @@ import argparse
 import difflib
 import math
 import re
+import shlex
 import textwrap
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import groupby, pairwise
@@ -21,6 +22,7 @@ from etcdmesos import units
 from etcdmesos.errors import BadUsage
 from etcdmesos.version import VERSION
 
+from .examples import EXAMPLES
 from .flag_names import OF_ANY_PROGRAM
 
 ENVIRONMENT_PREFIX = "ETCD_MESOS_"
@@ -121,6 +123,8 @@ class Flag:
     """One letter that stands for the name."""
     takes: str = ""
     """What -help calls the value, if its kind does not say that."""
+    required: bool = False
+    """Marked in -help.  The program checks it, so that the error can say what to set."""
 
     @property
     def key(self) -> str:
@@ -166,6 +170,8 @@ def parse(
     arguments: Sequence[str],
     environment: Mapping[str, str],
     words: Sequence[str] = (),
+    *,
+    example: str | None = None,
 ) -> dict[str, Any]:
     """The value of every flag by its key (dashes as underscores), and of each of `words`.
 
@@ -177,7 +183,7 @@ def parse(
     """
     flags, environment = tuple(flags), variables(environment)
     parser = _Parser(prog=program, usage=program, add_help=False, allow_abbrev=False)
-    parser.help_text = lambda: help_text(program, description, flags, words)
+    parser.help_text = lambda: help_text(program, description, flags, words, example)
     parser.add_argument("-help", "--help", action="help")
     # Not as an option of its own: since Python 3.12 -host would be -h with something behind it.
     arguments = ["-help" if argument == "-h" else argument for argument in arguments]
@@ -391,17 +397,25 @@ _SHOWN: dict[Callable[[str], Any], Callable[[Any], str]] = {
 }
 
 
-def help_text(program: str, about: str, flags: Iterable[Flag], words: Sequence[str] = ()) -> str:
-    """The whole help; `about` is printed as it is."""
+def help_text(
+    program: str,
+    about: str,
+    flags: Iterable[Flag],
+    words: Sequence[str] = (),
+    example: str | None = None,
+) -> str:
+    """The whole help.  `about` is printed as it is; `example` is the arguments of a typical run."""
+    told = [flag for flag in flags if not flag.without_effect]
+    required = [f"-{flag.name}={wanted(flag)}" for flag in told if flag.required]
     lines = [
-        f"usage: {' '.join([program, '[FLAG]...', *map(shown, words)])}",
+        f"usage: {' '.join([program, *required, '[FLAG]...', *map(shown, words)])}",
         "",
+        *_example(program, EXAMPLES.get(program) if example is None else example),
         about,
         "",
-        "-NAME=VALUE, --NAME=VALUE and --NAME VALUE are the same.  $VARIABLE is used if the",
-        "flag is not given.  -version prints the version.",
+        "-NAME=VALUE, --NAME=VALUE and --NAME VALUE are equivalent.  If a flag is not",
+        "set, its $VARIABLE is used.  -version prints the version.",
     ]
-    told = [flag for flag in flags if not flag.without_effect]
     order = list(dict.fromkeys(flag.group for flag in told))
     told.sort(key=lambda flag: order.index(flag.group))
     for group, members in groupby(told, key=lambda flag: flag.group):
@@ -411,11 +425,25 @@ def help_text(program: str, about: str, flags: Iterable[Flag], words: Sequence[s
     return "\n".join(lines) + "\n"
 
 
+def _example(program: str, arguments: str | None) -> list[str]:
+    """The example, wrapped so that it can be pasted into a shell."""
+    if arguments is None:
+        return []
+    lines = [f"  {program}"]
+    for word in map(shlex.quote, shlex.split(arguments)):
+        if len(f"{lines[-1]} {word} \\") > WIDTH:
+            lines[-1] += " \\"
+            lines.append("   ")
+        lines[-1] += f" {word}"
+    return ["Example:", *lines, ""]
+
+
 def _described(flag: Flag) -> list[str]:
     again = "; may be given several times" if flag.repeatable else ""
     short = f"-{flag.short}, " if flag.short else ""
     said = f" (default: {default(flag)})" if default(flag) else ""
     name, variable = f"  {short}-{flag.name}={wanted(flag)}", f"${flag.variable}"
+    name += " (required)" if flag.required else ""
     room = WIDTH - len(name)
     heading = [name + variable.rjust(room)]
     if len(variable) + 2 > room:

@@ -1,7 +1,7 @@
 """etcd-mesos-ctl: shows the state of a cluster, and passes the operator's requests to its
 scheduler.
 
-A thin client of the admin interface, without any policy.  A new command is a new row of COMMANDS.
+A thin client of the admin interface, without any policy.  A new command is a new row in TASKS.
 
 Imports take most of the time of a command.  So this module imports only what it needs to parse the
 arguments, and each command imports the rest.
@@ -31,8 +31,8 @@ TOKEN_VARIABLE = f"{f.ENVIRONMENT_PREFIX}TOKEN"
 INTERRUPTED = 130
 """The exit status that shells use for SIGINT."""
 EXIT_STATUSES = """\
-Exit status: 0 done; 1 failed, refused, or nobody answered; 2 bad usage;
-130 interrupted."""
+Exit status: 0 success; 1 failed, rejected, cancelled or no response;
+2 invalid usage; 130 interrupted."""
 
 
 def _where(text: str) -> str:
@@ -44,23 +44,25 @@ def _where(text: str) -> str:
 
 
 FLAGS = (
-    f.Flag("admin", _where, "127.0.0.1:23400", "host:port of the admin interface of any "
-           "scheduler, which leads to the one that acts; several, comma separated, in case one is "
-           "down; or the scheduler's -zk-framework-persist, "
-           "zk://host:port,host:port/path, to find all of them"),
-    f.Flag("token-file", f.text, "", "file with the token that changes need; or put the token "
-           f"itself into {TOKEN_VARIABLE}"),
-    f.Flag("admin-ca-file", f.text, "", "the cluster authority's certificate, for schedulers "
+    f.Flag("admin", _where, "127.0.0.1:23400", "host:port of any scheduler's admin interface; "
+           "the active scheduler is found from there.  List several, separated by commas, in case "
+           "one is down.  To find all schedulers, use their -zk-framework-persist URL: "
+           "zk://host:port,host:port/path"),
+    f.Flag("token-file", f.text, "", "file with the admin token; commands that change the "
+           f"cluster require it, unless the token is in {TOKEN_VARIABLE}"),
+    f.Flag("admin-ca-file", f.text, "", "the cluster's CA certificate, for schedulers "
            "with -admin-tls"),
     *tls_flags.ZOOKEEPER,
-    f.Flag("output", f.OneOf(FORMS), "table", "table for people, json or yaml for programs",
+    f.Flag("output", f.OneOf(FORMS), "table", "output format; use json or yaml in scripts",
            short="o"),
 )  # fmt: skip
 
 
 KINDS = tuple(kind.value for kind in HistoryKind)
 
-WAIT = f.Flag("wait", f.boolean, False, "show the progress, and return when it is done")
+WAIT = f.Flag("wait", f.boolean, False, "show progress, and wait until the operation finishes")
+DRY_RUN = f.Flag("dry-run", f.boolean, False, "print what would happen, and change nothing")
+YES = f.Flag("yes", f.boolean, False, "do not ask for confirmation on a terminal")
 RETRY_FOR = f.Flag(
     "retry-for", f.duration, 30.0, "exit with an error once a step has failed for this long"
 )
@@ -77,148 +79,200 @@ _OPERATIONS = "etcdmesos.cli.ctl.operations"
 _RESTORE = "etcdmesos.cli.ctl.restore"
 _STATUS = "etcdmesos.cli.ctl.status"
 
-COMMANDS = (
-    Command("status", _STATUS, "show the cluster's state, and what the scheduler is waiting for",
-            flags=(f.Flag("watch", f.boolean, False, "show it again whenever it changes; into "
-                          "a file or pipe: only what has changed",
-                          short="w"),)),
-    Command("clusters", _CLUSTERS, "list all clusters with their dashboards: those on a Mesos, by "
-            "default the one of the scheduler at -admin, or those below the path of a zk:// there",
-            more_flags=lambda module: module.FLAGS),
-    Command("members", _STATUS, "list the members, with their addresses for clients"),
-    Command("endpoints", _STATUS, "print the members' addresses for clients, comma separated: "
-            f"export ETCDCTL_ENDPOINTS=$({PROGRAM} endpoints)"),
-    Command("volumes", _STATUS, "list the persistent volumes of present and former members"),
-    Command("events", _STATUS, "show what happened in the last month, and who ordered what",
-            flags=(
-                f.Flag("follow", f.boolean, False, "keep printing new events",
-                       short="f"),
-                f.Flag("since", f.duration, 0.0, "only what happened since then, such as 2h; 0: "
-                       "everything"),
-                f.Flag("type", f.OneOf(KINDS), "", "only events of this type"),
-                f.Flag("member", f.text, "", "only events that name this member"),
-            )),
-    Command("logs", _STATUS, "print the end of the logs of a member's executor and etcd",
-            ("name",),
-            (
-                f.Flag("follow", f.boolean, False, "keep printing new lines",
-                       short="f"),
-                f.Flag("before", f.boolean, False, "the logs of the member's previous task"),
-            ), listed_by="members"),
-    Command("report", _STATUS, "pack status, events, record, members' logs and versions into one "
-            "file without secrets, for a bug report", ("file?",)),
-    Command("explain", _EXPLAIN, "explain a word of status or events, and what to do about "
-            "it, or print a section of the manual; without WORD: explain the cluster's present "
-            "state", ("word?",),
-            offers=lambda module: module.names()),
-    Command("reseed", _OPERATIONS, "after a majority is lost: start a new cluster from the best "
-            "survivor",
-            flags=(
-                f.Flag("dry-run", f.boolean, False, "only print the calculation and the steps"),
-                f.Flag("member", f.text, "", "start it from this member and no other"),
-                WAIT,
-            )),
-    Command("declare-dead", _OPERATIONS, "tell the scheduler that members are dead, if Mesos "
-            "can't tell: they are replaced, or the cluster is reseeded or restored",
-            ("name...",),
-            (f.Flag("dry-run", f.boolean, False, "only print whether it is possible, and what "
-                    "would happen"),), listed_by="members"),
-    Command("restore", _RESTORE, "after all members are dead: restore a backup; SOURCE is latest, "
-            "the name or address of a backup, or file:///path on the scheduler's host.  With "
-            "-prefix: put back some keys of a living cluster.  With -at: to any moment in the "
-            "change log",
-            ("source?",),
-            (
-                f.Flag("dry-run", f.boolean, False, "only print what would be done"),
-                f.Flag("older", f.boolean, False, "if the newest backup is damaged, use the one "
-                       "before it; if its change log is, the last moment before the damage"),
-                WAIT,
-            ), more_flags=lambda module: module.FLAGS,
-            offers=lambda module: module.SOURCES, listed_by="backup list"),
-    Command("changes", _CHANGES, "list the puts and deletes in the change log with time and "
-            "revision, oldest first, to find the moment to restore",
-            more_flags=lambda module: module.FLAGS),
-    Command("lost-writes", _LOST_WRITES, "after a reseed or restore: list the writes of a former "
-            "member that the cluster lacks, and put back the ones you choose; without NAME: the "
-            "member that has the most", ("name?",), more_flags=lambda module: module.FLAGS),
-    Command("release", _OPERATIONS, "delete the data that is kept of former members, to make room "
-            "for new ones; writes that only this data has are lost",
-            ("name...",),
-            (f.Flag("dry-run", f.boolean, False, "only print what would be deleted"),),
-            listed_by="volumes"),
-    Command("defrag", _OPERATIONS, "free space when etcd refuses writes (NOSPACE): compact all "
-            "history, defragment the members one by one, and disarm the alarm",
-            flags=(f.Flag("dry-run", f.boolean, False, "only print the steps"),)),
-    Command("pause", _OPERATIONS, "have the scheduler leave the cluster alone for a while, once "
-            "it has finished what is in progress; it still watches the members and takes backups",
-            flags=(
-                f.Flag("for", f.duration, 0.0, "how long, such as 2h; 0: until you resume"),
-                f.Flag("reason", f.text, "", "why; status shows it, and a second pause keeps it"),
-                WAIT,
-            )),
-    Command("resume", _OPERATIONS, "end the pause, or continue an adoption that has stopped"),
-    Command("replace", _OPERATIONS, "add a new member, then remove this one, which may be healthy",
-            ("name",),
-            (f.Flag("undo", f.boolean, False, "keep the member after all"), WAIT),
-            listed_by="members"),
-    Command("restart", _OPERATIONS, "restart a member on its data, with the present etcd, "
-            "executor and resources", ("name",), (WAIT,), listed_by="members"),
-    Command("rollout", _OPERATIONS, "update members that differ from the scheduler's flags, one by "
-            "one: start, pause, resume or stop; undo: change them back; status: show which ones "
-            "differ, and how",
-            ("action",), (
-                f.Flag("without-backup", f.boolean, False, "go on although backups fail; otherwise "
-                       "there is a fresh one before each step"),
-                WAIT,
-            ), offers=lambda module: module.ROLLOUT_ACTIONS),
-    Command("resize", _OPERATIONS, "add or remove members one by one, until there are SIZE",
-            ("size",), (WAIT,)),
-    Command("move-leader", _OPERATIONS, "make another member the leader of etcd; without NAME, the "
-            "one with the newest data", ("name?",), (WAIT,), listed_by="members"),
-    Command("move-in", _OPERATIONS, "have members here take the place of all that run outside, "
-            "which ends the way of a cluster that was taken in by -adopt, and takes move-out back",
-            flags=(WAIT,)),
-    Command("move-out", _OPERATIONS, "let the cluster go: print the command that starts a member "
-            "outside, MEMBER being NAME=PEER_URL; once it has caught up, one here leaves for it",
-            ("member?",),
-            (f.Flag("dry-run", f.boolean, False, "only print the steps"),)),
-    Command("close", _CLOSING, "before a move to another data centre: stop all writes, store the "
-            "rest of the change log, and mark it as closed; returns when that is done",
-            flags=(f.Flag("dry-run", f.boolean, False, "only print the steps"), RETRY_FOR)),
-    Command("reopen", _CLOSING, "undo close: remove the closed mark, and allow writes again",
-            flags=(
-                f.Flag("dry-run", f.boolean, False, "only print the steps"),
-                f.Flag("force", f.boolean, False, "allow writes even if the mark cannot be "
-                       "removed, so that a restore may wrongly report no missing writes"),
-                RETRY_FOR,
-            )),
-    Command("wait", _OPERATIONS, "return as soon as the cluster is healthy, and nothing "
-            "is in progress",
-            ("state",),
-            (f.Flag("timeout", f.duration, 0.0, "fail after this time; 0: never"),),
-            offers=lambda module: (module.HEALTHY,)),
-    Command("backup", _BACKUP, "list: show the backups and the restorable windows; now: take one; "
-            "verify: read one back, with its change log; fetch: write one to a file; without NAME: "
-            "the newest, up to the end of the change log",
-            ("action", "name?"), more_flags=lambda module: module.FLAGS,
-            offers=lambda module: module.ACTIONS),
-    Command("forget", _OPERATIONS, "put aside the record of the cluster of this name, whose "
-            "framework Mesos has removed", ("name",)),
-    Command("uninstall", _OPERATIONS, "end the cluster of this name, with its tasks and framework",
-            ("name",), (WAIT,)),
-    Command("ca", _CERTIFICATES, "init: make a certificate authority, for clusters with TLS",
-            ("action",), more_flags=lambda module: module.CA_FLAGS,
-            offers=lambda module: (module.INIT,)),
-    Command("client-cert", _CERTIFICATES, "make a key and a certificate for the application NAME, "
-            "to connect to a cluster with TLS", ("name",),
-            more_flags=lambda module: module.CLIENT_FLAGS),
-    Command("completion", _COMPLETION, "print the completion script for bash, zsh or fish",
-            ("shell",), offers=lambda module: module.SHELLS),
+_INSPECT = (
+    Command("status", _STATUS, "show the state of the cluster",
+            flags=(f.Flag("watch", f.boolean, False, "refresh the status when it changes; in a "
+                          "file or pipe, print only the changes", short="w"),),
+            details="The status also says what the scheduler is waiting for.", example="-watch"),
+    Command("members", _STATUS, "list the members and their client URLs", example="-o json"),
+    Command("endpoints", _STATUS, "print the client URLs, separated by commas",
+            details=f"To use them with etcdctl: export ETCDCTL_ENDPOINTS=$({PROGRAM} endpoints)",
+            example="-admin=node1:23400"),
+    Command("volumes", _STATUS, "list the persistent volumes",
+            details="The list includes the volumes of former members.", example="-o json"),
+    Command("clusters", _CLUSTERS, "list all clusters and their dashboards",
+            more_flags=lambda module: module.FLAGS,
+            details="By default, it asks the Mesos master of the scheduler at -admin.  If -admin "
+            "is a zk:// URL, it lists the clusters under that path.",
+            example="-master=mesos1:5050"),
+    Command("wait", _OPERATIONS, "wait until the cluster is healthy", ("state",),
+            (f.Flag("timeout", f.duration, 0.0, "fail after this time; 0 means no timeout"),),
+            offers=lambda module: (module.HEALTHY,),
+            details="It also waits for any operation in progress.", example="healthy -timeout=10m"),
 )  # fmt: skip
+
+_INVESTIGATE = (
+    Command("explain", _EXPLAIN, "explain the current state, or a term", ("word?",),
+            offers=lambda module: module.names(),
+            details="WORD is a term from status or events, or a section of the manual.  The "
+            "explanation includes what to do.", example="nospace"),
+    Command("events", _STATUS, "show the events of the last month",
+            flags=(
+                f.Flag("follow", f.boolean, False, "keep printing new events", short="f"),
+                f.Flag("since", f.duration, 0.0, "only events newer than this, such as 2h; 0 "
+                       "means all events"),
+                f.Flag("type", f.OneOf(KINDS), "", "only events of this type"),
+                f.Flag("member", f.text, "", "only events that mention this member"),
+            ),
+            details="They include operators' commands, and who ran them.",
+            example="-since=2h -member=etcd-2"),
+    Command("logs", _STATUS, "print the end of a member's executor and etcd logs", ("name",),
+            (
+                f.Flag("follow", f.boolean, False, "keep printing new lines", short="f"),
+                f.Flag("before", f.boolean, False, "print the logs of the member's previous task"),
+            ), listed_by="members", example="etcd-2 -follow"),
+    Command("report", _STATUS, "collect diagnostics for a bug report", ("file?",),
+            details="The file contains the status, events, record, member logs and versions, "
+            "without secrets.", example="report.tar.gz"),
+)  # fmt: skip
+
+_MAINTAIN = (
+    Command("replace", _OPERATIONS, "replace a member with a new one", ("name",),
+            (f.Flag("undo", f.boolean, False, "cancel the replacement and keep the member"), WAIT),
+            listed_by="members",
+            details="The new member joins before the old one is removed.  You can replace a "
+            "healthy member.", example="etcd-2 -wait"),
+    Command("restart", _OPERATIONS, "restart a member with its data", ("name",), (WAIT,),
+            listed_by="members",
+            details="The member gets the current etcd, executor and resources.",
+            example="etcd-2 -wait"),
+    Command("resize", _OPERATIONS, "change the number of members", ("size",), (WAIT,),
+            details="Members are added or removed one at a time.", example="5 -wait"),
+    Command("rollout", _OPERATIONS, "update the members to match the scheduler's flags",
+            ("action",),
+            (
+                f.Flag("without-backup", f.boolean, False, "continue even if backups fail; by "
+                       "default, each step requires a backup from the last 10 minutes"),
+                WAIT,
+            ), offers=lambda module: module.ROLLOUT_ACTIONS,
+            details="Members are updated one at a time.  ACTION is start, pause, resume, stop, "
+            "undo (roll the members back) or status (show which members differ, and how).",
+            example="start -wait"),
+    Command("move-leader", _OPERATIONS, "transfer etcd's leadership to another member", ("name?",),
+            (WAIT,), listed_by="members",
+            details="The default is the member with the newest data.", example="etcd-3 -wait"),
+    Command("defrag", _OPERATIONS, "free space when etcd rejects writes (NOSPACE)",
+            flags=(DRY_RUN, YES),
+            details="It compacts all history, defragments the members one at a time, and disarms "
+            "the alarm.", example="-dry-run"),
+    Command("pause", _OPERATIONS, "stop the scheduler from changing the cluster",
+            flags=(
+                f.Flag("for", f.duration, 0.0, "length of the pause, such as 2h; 0 means until "
+                       "you resume"),
+                f.Flag("reason", f.text, "", "the reason to show in status; a second pause keeps "
+                       "it"),
+                WAIT,
+            ),
+            details="The scheduler first finishes any operation in progress.  It still monitors "
+            "the members and takes backups.", example="-for=2h -reason 'new switches' -wait"),
+    Command("resume", _OPERATIONS, "end a pause, or continue a stopped adoption", example=""),
+)  # fmt: skip
+
+_BACK_UP = (
+    Command("backup", _BACKUP, "list, take, verify or fetch backups", ("action", "name?"),
+            more_flags=lambda module: module.FLAGS, offers=lambda module: module.ACTIONS,
+            details="ACTION is list (show the backups and restorable windows), now (take a "
+            "backup), verify (check a backup and its change log) or fetch (write a snapshot "
+            "file).  Without NAME, verify and fetch use the newest backup and its whole change "
+            "log.", example="now -wait"),
+    Command("changes", _CHANGES, "list the puts and deletes in the change log",
+            more_flags=lambda module: module.FLAGS,
+            details="Changes are listed oldest first, with their time and revision.  Use them to "
+            "find the moment to restore.", example="-prefix=/orders/ -since=1h"),
+    Command("restore", _RESTORE, "restore the cluster, or some keys, from a backup", ("source?",),
+            (
+                DRY_RUN,
+                f.Flag("older", f.boolean, False, "use the previous backup if the newest is "
+                       "damaged; if the change log is damaged, restore up to the damage"),
+                WAIT,
+                YES,
+            ), more_flags=lambda module: module.FLAGS,
+            offers=lambda module: module.SOURCES, listed_by="backup list",
+            details="SOURCE is latest (the default), the name or URL of a backup, or file:///path "
+            "on the scheduler's host.  All members must be dead, unless you set -prefix or "
+            "-over-living.  Use -at to choose a moment in the change log.",
+            example="-at=-10m -prefix=/orders/ -dry-run"),
+)  # fmt: skip
+
+_RECOVER = (
+    Command("reseed", _OPERATIONS, "start a new cluster from the best surviving member",
+            flags=(
+                DRY_RUN,
+                f.Flag("member", f.text, "", "use only this member as the seed member"),
+                WAIT,
+                YES,
+            ), details="Use it after a majority of the members is lost.", example="-dry-run"),
+    Command("declare-dead", _OPERATIONS, "declare members dead when Mesos cannot confirm it",
+            ("name...",), (DRY_RUN, YES), listed_by="members",
+            details="The scheduler then replaces them, or reseeds or restores the cluster.",
+            example="etcd-2 etcd-3 -dry-run"),
+    Command("lost-writes", _LOST_WRITES, "list or recover writes lost in a reseed or restore",
+            ("name?",), (YES,), more_flags=lambda module: module.FLAGS,
+            details="It compares a former member's data with the cluster.  The default is the "
+            "former member with the newest data.",
+            example="etcd-2 -prefix=/orders/ -put-back -dry-run"),
+    Command("release", _OPERATIONS, "delete the data of former members", ("name...",),
+            (DRY_RUN, YES), listed_by="volumes",
+            details="This makes room for new members.  Writes that exist only in that data are "
+            "lost.", example="etcd-2 -dry-run"),
+)  # fmt: skip
+
+_MIGRATE = (
+    Command("move-in", _OPERATIONS, "finish an adoption, or cancel a move-out", flags=(WAIT,),
+            details="Members on Mesos replace all external members.", example="-wait"),
+    Command("move-out", _OPERATIONS, "move the cluster out of Mesos, one member at a time",
+            ("member?",), (DRY_RUN,),
+            details="MEMBER is NAME=PEER_URL.  The output is the command that starts this "
+            "external member.  When it has caught up, one member on Mesos is removed.",
+            example="infra1=http://10.0.1.1:2380 -dry-run"),
+    Command("close", _CLOSING, "stop all writes before a move to another data centre",
+            flags=(DRY_RUN, RETRY_FOR),
+            details="The command returns when the rest of the change log is stored and marked as "
+            "closed.", example="-dry-run"),
+    Command("reopen", _CLOSING, "allow writes again after close",
+            flags=(
+                DRY_RUN,
+                f.Flag("force", f.boolean, False, "allow writes even if the mark cannot be "
+                       "removed; a restore may then wrongly report that no writes are missing"),
+                RETRY_FOR,
+                YES,
+            ), details="It removes the closed mark from the change log.", example="-dry-run"),
+)  # fmt: skip
+
+_SET_UP = (
+    Command("ca", _CERTIFICATES, "create a certificate authority (CA) for TLS", ("action",),
+            more_flags=lambda module: module.CA_FLAGS, offers=lambda module: (module.INIT,),
+            details="ACTION must be init.", example="init"),
+    Command("client-cert", _CERTIFICATES, "create a key and a certificate for an application",
+            ("name",), more_flags=lambda module: module.CLIENT_FLAGS,
+            details="The application needs them to connect to a cluster that uses TLS.",
+            example="myapp -valid-for=90d"),
+    Command("completion", _COMPLETION, "print the completion script for bash, zsh or fish",
+            ("shell",), offers=lambda module: module.SHELLS, example="bash"),
+    Command("uninstall", _OPERATIONS, "remove the cluster, with its tasks and framework", ("name",),
+            (WAIT, YES), details="NAME is the name of the cluster.  Its backups are kept.",
+            example="mycluster -wait"),
+    Command("forget", _OPERATIONS, "archive the record after Mesos removed the framework",
+            ("name",), (YES,),
+            details="NAME is the name of the cluster.  The next scheduler bootstraps a new "
+            "cluster.", example="mycluster"),
+)  # fmt: skip
+
+TASKS = {
+    "Inspect the cluster": _INSPECT,
+    "Investigate a problem": _INVESTIGATE,
+    "Maintain the cluster": _MAINTAIN,
+    "Back up and restore": _BACK_UP,
+    "Recover from lost members": _RECOVER,
+    "Migrate": _MIGRATE,
+    "Set up and remove": _SET_UP,
+}
+"""The commands, by their heading in -help."""
+COMMANDS = tuple(command for commands in TASKS.values() for command in commands)
 
 
 def main() -> None:
-    """The console script, which ends with one of EXIT_STATUSES."""
+    """The console script, which exits with one of EXIT_STATUSES."""
     try:
         run(sys.argv[1:], os.environ)
     except EtcdMesosError as error:
@@ -249,12 +303,13 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     rest = [*arguments[:named], *arguments[named + 1 :]]
     values = f.parse(
         f"{PROGRAM} {command.name}",
-        textwrap.fill(command.help, WIDTH),
+        textwrap.fill(command.help, WIDTH, break_on_hyphens=False),
         # What is special about this one comes first.
         (*f.group(f"Flags of {command.name}", *command.own_flags()), *_OF_EVERY_COMMAND),
         rest,
         environment,
         command.words,
+        example=command.example,
     )
     values["arguments"] = tuple(arguments)  # for advice that repeats the command
     from .connection import admin_client
@@ -270,7 +325,7 @@ def _unknown(arguments: Sequence[str]) -> str:
     if not word:
         return "a command is missing"
     near = difflib.get_close_matches(word, _BY_NAME, n=1)
-    return f"there is no command {word!r}{f'; is {near[0]} meant?' if near else ''}"
+    return f"there is no command {word!r}{f'; did you mean {near[0]}?' if near else ''}"
 
 
 _BY_NAME = {command.name: command for command in COMMANDS}
@@ -278,10 +333,7 @@ _OF_EVERY_COMMAND = f.group("Flags of every command", *FLAGS)
 
 
 def _described() -> str:
-    lines = ["Controls one etcd cluster on Mesos.  Commands (help COMMAND shows more):", ""]
-    for command in COMMANDS:
-        first = f"  {command.usage:<22}"
-        lines += textwrap.wrap(
-            command.help, WIDTH, initial_indent=first, subsequent_indent=" " * len(first)
-        )
+    lines = ["Controls an etcd cluster on Mesos.  For details, run: help COMMAND"]
+    for task, commands in TASKS.items():
+        lines += ["", f"{task}:", *(f"  {one.usage:<22}{one.summary}" for one in commands)]
     return "\n".join([*lines, "", EXIT_STATUSES])

@@ -21,6 +21,7 @@ from etcdmesos.adapters.backups.rebuild import Rebuilt
 from etcdmesos.adapters.backups.timeline import Route, Timeline
 from etcdmesos.backups.drill import Drill, NotRestorable, described
 from etcdmesos.backups.manifest import Manifest, origin_in
+from etcdmesos.backups.purpose import purpose
 from etcdmesos.cli import flags as f
 from etcdmesos.cli import programs
 from etcdmesos.cli.logs import BOLD, RED, complain
@@ -30,7 +31,7 @@ from etcdmesos.units import iso, iso_ms
 from . import target
 from .client import AdminClient
 from .operations import backup_now
-from .output import Line, Output, table
+from .output import Line, Output, age, table
 from .target import NO_TARGET, Folder, NoBackup, opened
 
 Values = Mapping[str, Any]
@@ -55,6 +56,8 @@ COLUMNS = {
     "BYTES": "size",
     "MEMBER": "whose",
     "ETCD": "etcd_version",
+    "AGE": "age",
+    "REASON": "why",
     "DRILL": "drilled",
 }
 """A backup's name contains its time and generation."""
@@ -122,6 +125,7 @@ def _listed(manifest: Manifest, drill: Drill | None) -> dict[str, Any]:
     keys = {"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}
     return {
         **asdict(manifest),
+        **purpose(manifest),
         "taken_at": iso(manifest.taken_at),
         "drill": described(drill),
         **keys,
@@ -131,10 +135,7 @@ def _listed(manifest: Manifest, drill: Drill | None) -> dict[str, Any]:
 def _lines(told: Mapping[str, Any], width: int | None) -> list[Line]:
     if not told["backups"]:
         return [Line(f"no backups at {told['target']} yet")]
-    rows = [
-        {**one, "whose": _whose(one), "drilled": _drilled(one.get("drill"))}
-        for one in told["backups"]
-    ]
+    rows = [_row(one) for one in told["backups"]]
     columns = COLUMNS
     if any(one.get("recipients") for one in rows):
         rows = [{**one, "encrypted": "yes" if one.get("recipients") else "no"} for one in rows]
@@ -143,6 +144,17 @@ def _lines(told: Mapping[str, Any], width: int | None) -> list[Line]:
     drills = (one["drill"] for one in told["backups"] if one.get("drill"))
     failed = (f"{one['backup']} {one['failure']}" for one in drills if not one["passed"])
     return [Line(head, BOLD), *map(Line, others), *(Line(text, RED) for text in failed)]
+
+
+def _row(backup: Mapping[str, Any]) -> dict[str, Any]:
+    """Schedulers of earlier versions send no `reason`, `undo` or `drill`."""
+    return {
+        **backup,
+        "whose": _whose(backup),
+        "age": age(backup["taken_at"]),
+        "why": ("UNDO: " if backup.get("undo") else "") + backup.get("reason", ""),
+        "drilled": _drilled(backup.get("drill")),
+    }
 
 
 def _drilled(drill: Mapping[str, Any] | None) -> str:

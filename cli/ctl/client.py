@@ -129,10 +129,14 @@ class AdminClient:
         asked = self._ask(address, f"/v1/{path}", headers=headers if self._token.text else None)
         return self._decoded(address, f"/v1/{path}", *asked)
 
-    def download(self, path: str, seconds: float) -> Iterator[bytes]:
-        """A file below /v1 that needs the token.  Raises BadUsage, NoAnswer and Refused."""
+    def require_token(self) -> None:
+        """Raises BadUsage if there is no token."""
         if not self._token.text:
             raise BadUsage(self._token.missing)
+
+    def download(self, path: str, seconds: float) -> Iterator[bytes]:
+        """A file below /v1 that needs the token.  Raises BadUsage, NoAnswer and Refused."""
+        self.require_token()
         address, headers = self._found()[0], {"Authorization": f"Bearer {self._token.text}"}
         url, limits = f"{self._url(address)}/v1/{path}", Limits(total=seconds, idle=4 * SECONDS)
         try:
@@ -158,8 +162,7 @@ class AdminClient:
 
         Raises BadUsage without a token, NoAnswer and Refused.
         """
-        if not self._token.text:
-            raise BadUsage(self._token.missing)
+        self.require_token()
         address, stats = self._found()
         if stats["role"] != LEADER:
             raise Refused(f"{address} is not the leading scheduler: {stats['why']}")

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from etcdmesos.cli.logs import complain
 
 from .client import AdminClient, NoAnswer, Refused
+from .confirmation import confirm, must_confirm
 from .operations import CutShort, Status, Values
 from .output import Line, Output
 
@@ -49,6 +50,9 @@ def reopen(client: AdminClient, values: Values, output: Output) -> None:
     if values["dry_run"]:
         _dry_run(client, output, f"reopen/dry-run?force={str(values['force']).lower()}")
         return
+    if values["force"] and must_confirm(values):
+        client.require_token()
+        confirm("If the closed mark stays, a later restore can lose new writes without a warning.")
     output.note(client.ask_for("reopen", {"force": values["force"]}))
     advice = "writes are still stopped, and the scheduler keeps trying"
     _wait(client, output, _reopened, values["retry_for"], advice)

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing
 from typing import Any
 
+from attrs import evolve
 from kazoo.exceptions import KazooException, NoNodeError
 
 from etcdmesos.adapters.certificates.identity import of_files
@@ -39,15 +40,16 @@ from .client import AdminClient, NoAnswer, addresses
 from .output import Line, Output, Values, table
 
 FLAGS: tuple[f.Flag, ...] = (
-    master_flags.MASTER,
+    evolve(master_flags.MASTER, required=False),
     master_flags.PRINCIPAL,
     master_flags.SECRET_FILE,
     *tls_flags.MESOS,
 )
 COLUMNS = {
-    "NAME": "name",
+    "NAME": "cluster_name",
     "PHASE": "phase",
     "SERVING": "serving",
+    "FRAMEWORK": "name",
     "DASHBOARD": "dashboard",
     "WHY": "why",
 }
@@ -87,9 +89,9 @@ def _on_mesos(client: AdminClient, values: Values) -> Iterator[Mapping[str, Any]
         except ValueError:
             if framework.value:
                 why = "-framework-weburi leads elsewhere: ask its scheduler by -admin"
-                yield _silent(framework.name, why, framework.webui_url)
+                yield _silent(framework.name, framework.value, why, framework.webui_url)
             continue
-        told = _described(framework.name, client.of(place))
+        told = _described(framework.name, client.of(place), framework.value)
         if told["phase"] or framework.value:  # else it may be anything that has such a name
             yield told
 
@@ -127,14 +129,16 @@ def _frameworks(master: str, values: Values) -> tuple[Labelled, ...]:
         return reader.read(STATE_PATHS, LabelledFrameworks(CLUSTER, USUAL_NAME))
 
 
-def _described(framework: str, client: AdminClient) -> Mapping[str, Any]:
+def _described(framework: str, client: AdminClient, cluster: str = "") -> Mapping[str, Any]:
+    """`cluster` is the name to show if no scheduler answers."""
     try:
         status, dashboard = client.get("status"), client.dashboard()
     except EtcdMesosError as error:
-        return _silent(framework, str(error))
+        return _silent(framework, cluster, str(error))
     voters = [member for member in status["members"] if member["role"] == "voter"]
     return {
         "name": framework,
+        "cluster_name": status["cluster_name"],
         "phase": status["phase"],
         "serving": f"{sum(one['serving'] for one in voters)} of {len(voters)}",
         "dashboard": dashboard,
@@ -142,8 +146,9 @@ def _described(framework: str, client: AdminClient) -> Mapping[str, Any]:
     }
 
 
-def _silent(framework: str, why: str, dashboard: str = "") -> Mapping[str, Any]:
-    return {"name": framework, "phase": "", "serving": "", "dashboard": dashboard, "why": why}
+def _silent(framework: str, cluster: str, why: str, dashboard: str = "") -> Mapping[str, Any]:
+    names = {"name": framework, "cluster_name": cluster}
+    return {**names, "phase": "", "serving": "", "dashboard": dashboard, "why": why}
 
 
 # Schedulers by what they wrote into ZooKeeper

@@ -168,7 +168,7 @@ def _zsh(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) -> 
         program=program,
         names_of=_NAMES.format(function=_function(program), admin=ADMIN),
         function=_function(program),
-        names="\n".join(f"        {_quoted(f'{c.name}:{_short(c.help)}')}" for c in commands),
+        names="\n".join(f"        {_quoted(f'{c.name}:{c.summary}')}" for c in commands),
         flags=" ".join(_zsh_flag(program, flag) for flag in flags),
         commands="\n".join(_zsh_command(program, flags, command) for command in commands),
     )
@@ -216,7 +216,7 @@ def _fish(program: str, flags: Sequence[f.Flag], commands: Sequence[Command]) ->
     lines = [_fish_flag(program, flag) for flag in flags]
     named = " ".join(command.name for command in commands)
     for command in commands:
-        about = _quoted(_short(command.help))
+        about = _quoted(command.summary)
         first = _quoted(f"not __fish_seen_subcommand_from {named}")
         lines.append(f"complete -c {program} -n {first} -a {command.name} -d {about}")
         then = f"-n '__fish_seen_subcommand_from {command.name}'"

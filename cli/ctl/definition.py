@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from types import ModuleType
 from typing import TYPE_CHECKING
 
-from attrs import frozen
+from attrs import field, frozen
 
 from etcdmesos.cli import flags as f
 
@@ -23,7 +23,8 @@ class Command:
     name: str
     module: str
     """The module with the function that runs the command.  The function has the command's name."""
-    help: str
+    summary: str
+    """One line for the list of commands."""
     words: tuple[str, ...] = ()
     flags: tuple[f.Flag, ...] = ()
     more_flags: Callable[[ModuleType], Iterable[f.Flag]] | None = None
@@ -32,6 +33,14 @@ class Command:
     """Gets the possible first words from the module, for completion."""
     listed_by: str = ""
     """The command that lists more first words, in its first column."""
+    example: str = field(kw_only=True)
+    """The arguments of a typical run, after the command's name."""
+    details: str = ""
+    """Sentences that follow the summary in the command's own help."""
+
+    @property
+    def help(self) -> str:
+        return f"{self.summary[0].upper()}{self.summary[1:]}.  {self.details}".strip()
 
     @property
     def usage(self) -> str:

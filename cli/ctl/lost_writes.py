@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import tempfile
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -26,6 +27,7 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.foreign_text import printable
 
 from .client import AdminClient
+from .confirmation import confirm, must_confirm
 from .keys import (
     ACCESS_FLAGS,
     SKIP_LEASED,
@@ -206,6 +208,18 @@ def _lines(writes: Sequence[Mapping[str, Any]], member: str) -> Iterator[Line]:
 # Putting back
 
 
+def _confirmed(differences: Sequence[Difference]) -> Sequence[Difference]:
+    """`differences`, once the operator has agreed to them.  Raises Cancelled."""
+    count = Counter(one.kind for one in differences)
+    if differences:
+        counts = (
+            f"keys to create: {count[Kind.DELETED]}, to overwrite: {count[Kind.CHANGED]}, "
+            f"to delete: {count[Kind.NEW]}"
+        )
+        confirm("The current values of these keys are lost.  No backup is taken first.", [counts])
+    return differences
+
+
 def _put_back(found: Iterable[LostWrite], keys: Keys, values: Values, output: Output) -> None:
     progress, changed = Progress(), Names()
 
@@ -219,7 +233,8 @@ def _put_back(found: Iterable[LostWrite], keys: Keys, values: Values, output: Ou
             else:
                 yield difference
 
-    write(due(), keys, progress, Teller(output), dry_run=values["dry_run"])
+    differences = _confirmed(list(due())) if must_confirm(values) else due()
+    write(differences, keys, progress, Teller(output), dry_run=values["dry_run"])
     deleted = progress.done[Kind.NEW]
     told = {
         "put": progress.done.total() - deleted,

@@ -6,6 +6,7 @@ import math
 import shlex
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any
 from urllib.parse import urlencode
 
@@ -18,7 +19,8 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import shown_seconds
 
 from .client import AdminClient, NoAnswer, Refused
-from .output import Line, Output, for_pasting
+from .confirmation import confirm, must_confirm
+from .output import Line, Output, age, for_pasting
 
 Values = Mapping[str, Any]
 Status = Mapping[str, Any]
@@ -68,6 +70,10 @@ def uninstall(client: AdminClient, values: Values, output: Output) -> None:
         return str(status["why"]) if status["reasons"][0]["reason"] == "uninstalled" else None
 
     told = {"cluster": values["name"]}
+    if must_confirm(values):
+        client.require_token()
+        loss = f"This stops all members of cluster {values['name']}, and their data is lost."
+        confirm(loss, [_newest_backup(client.get("status"))])
     _ask(
         client,
         values,
@@ -76,14 +82,30 @@ def uninstall(client: AdminClient, values: Values, output: Output) -> None:
     )
 
 
+def _newest_backup(status: Status) -> str:
+    name, newest = status["cluster_name"], (status["backups"] or {}).get("newest")
+    if newest is None:
+        return f"the scheduler knows of no backup of cluster {name}"
+    return f"the backups of cluster {name} are kept; the newest is {age(newest['taken_at'])} old"
+
+
 def forget(client: AdminClient, values: Values, output: Output) -> None:
     """Put aside the record of the cluster of this name, which Mesos has removed."""
+    if must_confirm(values):
+        client.require_token()
+        loss = (
+            f"This abandons cluster {values['name']} and its data.  The next scheduler bootstraps "
+            "a new cluster."
+        )
+        confirm(loss, [_newest_backup(client.get("status"))])
     _ask(client, values, output, Asked("forget", {"cluster": values["name"]}))
 
 
 def reseed(client: AdminClient, values: Values, output: Output) -> None:
     """Start a new cluster from a survivor, or show what that would do."""
     told = {"member": values["member"]}
+    loss = "Writes that the new cluster cannot recover are lost, even if they were acknowledged."
+    _confirm(client, values, "reseed", told, loss)
     _ask(
         client, values, output, Asked("reseed", told, outcome=_reseeded, steps=_during("reseeding"))
     )
@@ -91,17 +113,35 @@ def reseed(client: AdminClient, values: Values, output: Output) -> None:
 
 def declare_dead(client: AdminClient, values: Values, output: Output) -> None:
     """Declare members dead, or show what that would do."""
-    _ask(client, values, output, Asked("declare-dead", {"members": list(values["name"])}))
+    told = {"members": list(values["name"])}
+    loss = f"Writes that exist only on {', '.join(values['name'])} can be lost."
+    _confirm(client, values, "declare-dead", told, loss)
+    _ask(client, values, output, Asked("declare-dead", told))
 
 
 def release(client: AdminClient, values: Values, output: Output) -> None:
     """Delete the data of former members, or show what that would do."""
-    _ask(client, values, output, Asked("release", {"members": list(values["name"])}))
+    told = {"members": list(values["name"])}
+    loss = f"This permanently deletes the data of {', '.join(values['name'])}."
+    _confirm(client, values, "release", told, loss)
+    _ask(client, values, output, Asked("release", told))
 
 
 def restore(client: AdminClient, values: Values, output: Output, told: Mapping[str, Any]) -> None:
     """Restore a cluster from a backup, or show what that would do."""
+    confirm_restore(client, values, told)
     _ask(client, values, output, Asked("restore", told, outcome=restored, steps=doing))
+
+
+def confirm_restore(client: AdminClient, values: Values, told: Mapping[str, Any]) -> None:
+    """Ask before a whole cluster is restored.  If it does not ask, it still warns of a repeat."""
+    if must_confirm(values):
+        loss = "This replaces all data: the cluster loses every write after the restored revision."
+        _confirm(client, values, "restore", told, loss)
+    elif values["over_living"] and not values["dry_run"]:
+        with suppress(NoAnswer, Refused):  # the request itself reports these
+            if warning := dry_run(client, "restore", told).get("already_restored"):
+                complain(warning)
 
 
 def pause(client: AdminClient, values: Values, output: Output) -> None:
@@ -308,6 +348,9 @@ def defrag(client: AdminClient, values: Values, output: Output) -> None:
     def freed(status: Status) -> list[str]:
         return [one["text"] for one in (status["defrag"] or {"done": ()})["done"]]
 
+    # If a run is in progress, this command only follows it.
+    if must_confirm(values) and not (client.get("status")["defrag"] or {}).get("under_way"):
+        _confirm(client, values, "defrag", {}, "This deletes all earlier revisions of every key.")
     asked = Asked("defrag", {}, outcome=_defragmented, steps=freed)
     _ask(client, {**values, "wait": True}, output, asked)
 
@@ -322,6 +365,20 @@ def dry_run(client: AdminClient, operation: str, told: Mapping[str, Any]) -> dic
     # A file's name may hold bytes that are not UTF-8.
     query = urlencode(_in_a_query(told), doseq=True, errors="surrogateescape")
     return dict(client.get(f"operations/{operation}/dry-run?{query}"))
+
+
+def _confirm(
+    client: AdminClient, values: Values, operation: str, told: Mapping[str, Any], loss: str
+) -> None:
+    """On a terminal, show the dry run and ask.  Raises Cancelled and Refused."""
+    if not must_confirm(values):
+        return
+    client.require_token()
+    found = dry_run(client, operation, told)
+    # A restore reads the target again and honours -older, so it may find a backup after all.
+    if found["refused"] and not (operation == "restore" and found["backup"] is None):
+        raise Refused(found["refused"])
+    confirm(loss, [f"warning: {found['refused']}"] if found["refused"] else found["lines"])
 
 
 def _ask(client: AdminClient, values: Values, output: Output, asked: Asked) -> None:
@@ -398,9 +455,15 @@ def await_outcome(client: AdminClient, output: Output, outcome: Outcome, steps: 
     raise AssertionError("a stream of statuses has no end")
 
 
+def restore_in_progress(status: Status) -> Mapping[str, Any] | None:
+    """The `restore` of the status, unless it has failed."""
+    now: Mapping[str, Any] | None = status["restore"]
+    return None if now is None or now["stage"] == "failed" else now
+
+
 def restored(before: Status) -> Outcome:
-    """The end of a restore that was requested after the status `before`."""
-    began = []
+    """The result of the restore that is in progress in the status `before`, or starts after it."""
+    began = [before["restore"]] if restore_in_progress(before) else []
     abandoned: list[str] = []
 
     def outcome(status: Status) -> str | None:
@@ -409,7 +472,7 @@ def restored(before: Status) -> Outcome:
         reasons = status["reasons"]
         abandoned.extend(x["about"]["said"] for x in reasons if x["reason"] == "reseed_abandoned")
         now = status["restore"]
-        if now is not None and now != before["restore"]:
+        if now is not None and (began or now != before["restore"]):
             began.append(now)
             if now["stage"] == "failed":
                 raise CutShort(f"given up: {now['failure']}")

@@ -9,18 +9,22 @@ import os
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from attrs import evolve
+
 from etcdmesos.adapters import moments
 from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.adapters.etcd.keys import Keys, put_back
 from etcdmesos.backups.keys import Kind, Progress, Wanted
+from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, is_name
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import complain
 from etcdmesos.errors import BadUsage
 
 from . import operations
-from .client import AdminClient
+from .client import AdminClient, Refused
+from .confirmation import confirm, must_confirm
 from .key_restore import KeyRestore
 from .keys import (
     ACCESS_FLAGS,
@@ -69,10 +73,47 @@ def restore(client: AdminClient, values: Values, output: Output) -> None:
             "-backup-private-key-file has no effect without -prefix: the scheduler restores a "
             "whole cluster with its own keys"
         )
+    if values["wait"] and not values["dry_run"]:
+        status = client.get("status")
+        if operations.restore_in_progress(status):
+            _follow(client, values, output, status)
+            return
     told = {"source": values["source"] or LATEST, "older": values["older"]}
     if values["over_living"]:
         told["over_living"] = True  # schedulers of earlier versions do not know the field
     (restore_at if values["at"] else operations.restore)(client, values, output, told)
+
+
+def _follow(client: AdminClient, values: Values, output: Output, status: operations.Status) -> None:
+    """Wait for the restore in progress.  Raises Refused if the command names a different one."""
+    running = status["restore"]
+    if not _matches(values, running):
+        raise Refused(
+            f"a restore from {running['source']} is already in progress: to follow it, run "
+            "etcd-mesos-ctl restore -wait"
+        )
+    output.note(f"following the restore from {running['source']}, which is already in progress")
+    said = operations.await_outcome(client, output, operations.restored(status), operations.doing)
+    output.show({"text": said}, [Line(said)])
+
+
+def _matches(values: Values, running: Mapping[str, Any]) -> bool:
+    """Whether the backup and the moment, if the command names them, are those being restored."""
+    source = running["source"]
+    if values["at"]:
+        at = values["at"].moment
+        chosen = (f"revision {running.get('revision')}", running.get("as_of"))
+        if not source.endswith(f" at {at}") and str(at) not in chosen:
+            return False
+        source = source.removesuffix(f" at {at}")
+    names = ("", LATEST, source, running.get("backup", ""))
+    return _short(values["source"]) in map(_short, names)
+
+
+def _short(source: str) -> str:
+    """The same text for the different ways to name one backup or file."""
+    name = source.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")[2]
+    return name if is_name(name) else source.removeprefix("file://")
 
 
 def _put_back(client: AdminClient, values: Values, output: Output) -> None:
@@ -89,6 +130,8 @@ def _put_back(client: AdminClient, values: Values, output: Output) -> None:
                 Database(path) as database,
                 KeyRestore(client, values, output, database.facts.revision) as restoring,
             ):
+                if must_confirm(values):
+                    _confirm_keys(database, keys, evolve(asked, dry_run=True))
                 backup = database.newest(asked.prefix)
                 outcome = put_back(backup, keys, asked, Teller(output), restoring.begin)
                 restoring.finish(outcome)
@@ -99,7 +142,13 @@ def _put_back(client: AdminClient, values: Values, output: Output) -> None:
     output.show({**_told(outcome), "backup_before": restoring.backup}, _lines(outcome, asked))
 
 
-# What came of it
+def _confirm_keys(database: Database, keys: Keys, dry_run: Wanted) -> None:
+    counted = put_back(database.newest(dry_run.prefix), keys, dry_run, lambda _: None)
+    loss = "Keys that are overwritten or deleted lose their current values."
+    confirm(loss, (line.text for line in _lines(counted, dry_run)))
+
+
+# The result
 
 
 def _told(outcome: Progress) -> dict[str, Any]:

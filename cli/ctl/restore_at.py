@@ -33,6 +33,7 @@ def restore_at(client: AdminClient, values: Values, output: Output, told: Told) 
     if values["dry_run"]:
         _dry_run(client, values, output, told, at)
         return
+    operations.confirm_restore(client, values, told)
     if at.time > time.time() - JUST_NOW and "://" not in told["source"]:  # noqa: TID251
         target.await_log(client, at, output)
     _restore(client, values, output, told, at)

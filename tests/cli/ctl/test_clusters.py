@@ -1,7 +1,8 @@
-"""`etcd-mesos-ctl clusters` against a master that uses HTTPS."""
+"""`etcd-mesos-ctl clusters`: the names that it prints, and masters that use HTTPS."""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -11,8 +12,8 @@ import pytest
 from etcdmesos.adapters.mesos.master_reading import Unreadable
 from etcdmesos.cli import ctl
 from etcdmesos.cluster.state.events import Subscribed
-from tests.adapters.finding.servers import STATE, Server
-from tests.admin_stand import scheduler
+from tests.adapters.finding.servers import STATE, Server, task
+from tests.admin_stand import TOKEN, scheduler
 from tests.tls_front import TlsFront, tls_front
 from tests.waiting import until
 
@@ -34,6 +35,26 @@ def admin(master: TlsFront) -> Iterator[str]:
         running.runtime.post(Subscribed(framework_id="fw-1", master=master.address))
         until(lambda: master.address in running.asked("GET", "/v1/status")[1], "it is subscribed")
         yield f"-admin={running.address}"
+
+
+def test_uninstall_accepts_the_listed_name(capsys: pytest.CaptureFixture[str]) -> None:
+    """The name is also listed for a cluster whose scheduler is down."""
+    with closing(Server({})) as mesos:
+
+        def listed(*flags: str) -> str:
+            ctl.run(["clusters", f"-master={mesos.address}", *flags], {})
+            return capsys.readouterr().out
+
+        with scheduler() as running:
+            url = f"http://{running.address}"
+            framework = {"name": "etcd-c", "webui_url": url, "tasks": [task(1, url)]}
+            mesos.bodies[STATE] = {"frameworks": [framework]}
+            name = listed().splitlines()[1].split()[0]
+            ctl.run([f"-admin={running.address}", "uninstall", name], {"ETCD_MESOS_TOKEN": TOKEN})
+            assert running.runtime.model.record.uninstalling
+        capsys.readouterr()
+        (down,) = json.loads(listed("-o=json"))["clusters"]
+    assert (down["name"], down["cluster_name"], down["phase"]) == ("etcd-c", "c", "")
 
 
 def test_a_ca_file_turns_https_on(

@@ -79,10 +79,12 @@ def test_all_clusters_of_a_path_are_listed(capsys):
         registered(url, "etcd-d", "127.0.0.1:1"),
     ):
         until(lambda: len(listed()) == 2, "both are registered")
-        until(lambda: listed()[0][:2] == ["etcd-c", "recovering"], "the first one answers")
+        until(lambda: listed()[0][:2] == ["c", "recovering"], "the first one answers")
         first, second = listed()
     assert f"http://{running.address}/" in first[2]
-    assert second[0] == "etcd-d"
+    assert second[0] == "-"
+    assert "etcd-c" in first[2]
+    assert "etcd-d" in second[2]
     assert "127.0.0.1:1 does not answer" in second[2]
 
 

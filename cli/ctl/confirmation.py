@@ -1,0 +1,40 @@
+"""Asks for confirmation before a command that can lose data.
+
+The question goes to stderr, so that it is still seen when the output is piped.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable
+
+from etcdmesos.cli.logs import complain
+from etcdmesos.errors import EtcdMesosError
+
+from .output import Values
+
+
+class Cancelled(EtcdMesosError):
+    """The operator did not confirm."""
+
+
+def must_confirm(values: Values) -> bool:
+    """Whether the command runs on a terminal, without -yes or -dry-run."""
+    on_terminal = all(stream and stream.isatty() for stream in (sys.stdin, sys.stderr))
+    return on_terminal and not (values["yes"] or values.get("dry_run"))
+
+
+def confirm(loss: str, details: Iterable[str] = ()) -> None:
+    """Print what would be lost, and return if the operator agrees.  Raises Cancelled."""
+    for line in (*details, loss):
+        complain(line)
+    answer = b""
+    try:
+        sys.stderr.write("Continue? [y/N] ")
+        sys.stderr.flush()
+        answer = sys.stdin.buffer.readline()
+    finally:
+        if not answer.endswith(b"\n"):  # Ctrl-C or Ctrl-D
+            complain("")
+    if answer.strip().lower() not in (b"y", b"yes"):
+        raise Cancelled("cancelled: nothing was changed")

@@ -1,0 +1,79 @@
+"""Runs etcd-mesos-ctl as an operator does, against a scheduler core that a test drives."""
+
+from __future__ import annotations
+
+import os
+import pty
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+
+from etcdmesos.adapters.admin.event_log import EventLog
+from etcdmesos.adapters.admin.operations import Operator
+from etcdmesos.adapters.admin.routes import admin_app
+from etcdmesos.adapters.http.server import HttpServer
+from etcdmesos.cluster.state.commands import AnswerOperator
+from etcdmesos.cluster.state.events import Event, OperatorAsked
+from tests.admin_stand import TOKEN, TOKENS
+from tests.cluster.stage import Stage
+
+CTL = (sys.executable, "-c", "from etcdmesos.cli.ctl import main; main()")
+QUESTION = "Continue? [y/N] "
+BACKED_UP = "given healthy backups=yes\ncatalogue 60 7200"
+LOST = f"{BACKED_UP}\nfailed etcd-1 etcd-2 etcd-3"
+
+
+class Cluster(Stage):
+    """A stage that takes requests from an admin interface."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.operator = Operator(self._take)
+        self.requests: list[OperatorAsked] = []
+        self.environment = {"ETCD_MESOS_TOKEN": TOKEN}
+
+    def _take(self, event: Event) -> None:
+        if isinstance(event, OperatorAsked):
+            self.requests.append(event)
+            self.feed(event)
+            self.operator.submit([x for x in self.asked if isinstance(x, AnswerOperator)][-1])
+
+
+@contextmanager
+def cluster(story: str) -> Iterator[Cluster]:
+    """The cluster as `story` leaves it."""
+    stage = Cluster()
+    stage.play(story)
+    app = admin_app(lambda: (stage.model, stage.now), stage.operator, TOKENS, EventLog(), ())
+    with closing(HttpServer(app, "127.0.0.1", 0)) as server:
+        server.start()
+        stage.environment["ETCD_MESOS_ADMIN"] = f"127.0.0.1:{server.port}"
+        yield stage
+
+
+def on_a_terminal(
+    environment: dict[str, str], command: str, answer: bytes = b"n\n", **streams: int
+) -> tuple[int, str]:
+    """The exit status and the screen.  `answer` is typed when the question appears."""
+    ours, theirs = pty.openpty()
+    streams = {"stdin": theirs, "stdout": theirs, "stderr": theirs, **streams}
+    with subprocess.Popen([*CTL, *command.split()], env=environment, **streams) as process:
+        os.close(theirs)
+        screen = b""
+        try:
+            with suppress(OSError):  # the program has closed the terminal
+                while block := os.read(ours, 65536):
+                    screen += block
+                    if screen.endswith(QUESTION.encode()):
+                        os.write(ours, answer)
+            return process.wait(), screen.decode(errors="replace")
+        finally:
+            process.kill()
+            os.close(ours)
+
+
+def without_ages(listing: str) -> list[list[str]]:
+    """The words of `backup list`, except those that depend on when it ran."""
+    return [re.sub(r" \d+[smhd] ", " ", line).split() for line in listing.splitlines()]

@@ -1,0 +1,58 @@
+"""Help starts with an example that parses, and marks required flags.  No example is run."""
+
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.cli import ctl, executor
+from etcdmesos.cli import flags as f
+from tests.docs.test_shown_commands import KNOWN
+
+FLAGS = {**KNOWN, "ctl": ctl.FLAGS, "executor": executor.FLAGS}
+
+
+def example_in(text):
+    heading, *lines = text.split("\n\n")[1].splitlines()
+    assert heading == "Example:"
+    assert max(map(len, lines)) <= f.WIDTH
+    (command,) = "\n".join(lines).replace("\\\n", "").splitlines()
+    return shlex.split(command)
+
+
+def help_of(capsys, *command):
+    with pytest.raises(SystemExit):
+        ctl.run(["help", *command], {})
+    return capsys.readouterr().out
+
+
+@pytest.mark.parametrize("name", FLAGS)
+def test_each_program_has_an_example_and_marks_required_flags(name):
+    path = Path(sys.executable).parent / f"etcd-mesos-{name}"
+    text = subprocess.check_output([path, "-help"], text=True, timeout=60)
+    program, *arguments = example_in(text)
+    assert program == path.name
+    values = f.parse(program, "", FLAGS[name], arguments, {}, ["command"] if name == "ctl" else [])
+    required = name in ("scheduler", "proxy")
+    assert ("-master=ADDRESS (required)" in text) == bool(values.get("master")) == required
+
+
+@pytest.mark.parametrize("command", ctl.COMMANDS, ids=lambda command: command.name)
+def test_each_command_has_an_example(command, capsys):
+    text = help_of(capsys, command.name)
+    program, name, *arguments = example_in(text)
+    assert (program, name) == (ctl.PROGRAM, command.name)
+    values = f.parse(name, "", (*ctl.FLAGS, *command.own_flags()), arguments, {}, command.words)
+    if command.offers:
+        assert values[f.named(command.words[0])] in ("", *command.first_words())
+    assert "(required)" not in text
+
+
+def test_commands_are_grouped_by_task_with_one_line_each(capsys):
+    text = help_of(capsys)
+    group = text.partition("\nBack up and restore:\n")[2].partition("\n\n")[0]
+    assert [line.split()[0] for line in group.splitlines()] == ["backup", "changes", "restore"]
+    assert all(f"\n  {command.usage} " in text for command in ctl.COMMANDS)
+    assert max(map(len, text.splitlines())) <= f.WIDTH
