@@ -156,6 +156,7 @@ OF_ANY_PROGRAM = (
     "watch",
     "without-backup",
     "work-dir",
+    "yes",
     "zk",
     "zk-authentication-file",
     "zk-ca-file",

@@ -68,8 +68,7 @@ def mebibytes(value: str) -> float:
 
 
 def address(value: str) -> str:
-    """A URL or host:port, without what makes it no other one: space around it, capitals in its
-    scheme."""
+    """A URL or host:port, without surrounding spaces and with its scheme in lower case."""
     scheme, mark, rest = value.strip().partition("://")
     return f"{scheme.lower()}{mark}{rest}" if mark else scheme
 
@@ -82,7 +81,7 @@ class OneOf:
 
     def __call__(self, value: str) -> str:
         if (word := value.strip().lower()) not in self.words:
-            raise ValueError(f"'{value:.80}' is neither {' nor '.join(self.words)}")
+            raise ValueError(f"'{value:.80}' is not one of {', '.join(self.words)}")
         return word
 
 
@@ -213,9 +212,9 @@ def parse(
 
 
 def variables(environment: Mapping[str, str]) -> dict[str, str]:
-    """Our variables, as meant by who wrote them into a file for systemd, Docker or a shell.
+    """Our variables, cleaned up: they may come from a file for systemd, Docker or a shell.
 
-    A file of Windows leaves CR behind each value; Docker hands on quotation marks.
+    A Windows file leaves a CR after each value, and Docker keeps quotation marks.
     """
     settings = {}
     for name, said in environment.items():
@@ -319,7 +318,7 @@ def auto_compaction_beside(given: str, options: Sequence[str]) -> str:
     own = next((option for option in options if option.startswith("--auto-compaction-")), "")
     if own and given:
         raise BadUsage(
-            f"-auto-compaction-retention={given} and -etcd-option={own[2:]}: give only one"
+            f"-auto-compaction-retention={given} and -etcd-option={own[2:]}: set only one"
         )
     return "0" if own else given
 
@@ -370,7 +369,7 @@ def _meant(name: str, flags: Iterable[Flag]) -> str:
     keys = [flag.key.upper() for flag in flags if not flag.without_effect]
     said = name.upper().removeprefix(ENVIRONMENT_PREFIX)
     near = difflib.get_close_matches(said, keys, n=1)
-    return f": is {ENVIRONMENT_PREFIX}{near[0]} meant?" if near else ""
+    return f": did you mean {ENVIRONMENT_PREFIX}{near[0]}?" if near else ""
 
 
 # What -help prints: flags in their groups, each with its default and its variable.
@@ -439,7 +438,7 @@ def _example(program: str, arguments: str | None) -> list[str]:
 
 
 def _described(flag: Flag) -> list[str]:
-    again = "; may be given several times" if flag.repeatable else ""
+    again = "; can be repeated" if flag.repeatable else ""
     short = f"-{flag.short}, " if flag.short else ""
     said = f" (default: {default(flag)})" if default(flag) else ""
     name, variable = f"  {short}-{flag.name}={wanted(flag)}", f"${flag.variable}"

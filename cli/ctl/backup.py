@@ -37,17 +37,17 @@ from .target import NO_TARGET, Folder, NoBackup, opened
 Values = Mapping[str, Any]
 
 FLAGS = (
-    f.Flag("at", moments.moment, None, f"fetch, verify: the moment, which is {moments.FORMS}",
+    f.Flag("at", moments.moment, None, f"the moment to fetch or verify: {moments.FORMS}",
            takes="MOMENT"),
     *target.READING_FLAGS,
     f.Flag("backup", f.text, "", "the same as NAME"),
-    f.Flag("wait", f.boolean, False, "now: show the progress, and return when it is complete"),
-    f.Flag("to", f.text, "", "fetch: the file to write"),
-    f.Flag("restore", f.boolean, False, "verify: also restore it in a separate folder, start "
-           "etcd on it, count the keys and compare their hash"),
-    f.Flag("etcd-bin", f.text, "", "path of etcd, by default on PATH"),
-    f.Flag("etcdctl-bin", f.text, "", "path of etcdctl, by default beside etcd, or on PATH"),
-    f.Flag("etcdutl-bin", f.text, "", "path of etcdutl, by default beside etcd, or on PATH"),
+    f.Flag("wait", f.boolean, False, "with now, show progress and wait until the backup finishes"),
+    f.Flag("to", f.text, "", "the file to write; required for fetch"),
+    f.Flag("restore", f.boolean, False, "with verify, also restore the backup in a separate "
+           "directory, start etcd on it, count the keys and compare their hash"),
+    f.Flag("etcd-bin", f.text, "", "path to etcd", unset="found on PATH"),
+    f.Flag("etcdctl-bin", f.text, "", "path to etcdctl", unset="next to etcd, or on PATH"),
+    f.Flag("etcdutl-bin", f.text, "", "path to etcdutl", unset="next to etcd, or on PATH"),
 )  # fmt: skip
 
 COLUMNS = {
@@ -65,7 +65,7 @@ _WINDOW = "restorable: {since} to {until} (revisions {first_revision} to {last_r
 
 
 def backup(client: AdminClient, values: Values, output: Output) -> None:
-    """What `values["action"]` says.  Raises EtcdMesosError."""
+    """Run `values["action"]`.  Raises EtcdMesosError."""
     action = ACTIONS.get(values["action"])
     if action is None:
         raise BadUsage(f"backup {values['action']}: must be one of {', '.join(ACTIONS)}")
@@ -100,7 +100,7 @@ def _asked(client: AdminClient) -> dict[str, Any]:
     status = client.get("status")
     if not told["backups"] and status["backups"]["count"] is None:
         raise NoBackup(
-            f"the scheduler has not read {told['target']} yet: try again, or give -backup-url"
+            f"the scheduler has not read {told['target']} yet: try again, or set -backup-url"
         )
     log = target.log_of(status)
     return {**told, "windows": log["windows"] if log else []}
@@ -112,7 +112,7 @@ def _read(values: Values) -> dict[str, Any]:
     catalogue = library.catalogue()
     if not (catalogue.backups or catalogue.unfinished or catalogue.broken):
         raise NoBackup(
-            f"there is nothing of cluster {values['cluster_name']} at {url}: give the "
+            f"found no backups of cluster {values['cluster_name']} at {url}: use the "
             "scheduler's -backup-url and -cluster-name"
         )
     backups = [_listed(one, catalogue.drills.get(one.name)) for one in catalogue.backups]
@@ -165,7 +165,7 @@ def _drilled(drill: Mapping[str, Any] | None) -> str:
 
 def _whose(backup: Mapping[str, Any]) -> str:
     if backup.get("leftover"):
-        return f"{backup['member']} (left behind)"
+        return f"{backup['member']} (former member)"
     return f"{backup['member']} (no quorum)" if backup["survivor"] else str(backup["member"])
 
 
@@ -196,7 +196,7 @@ def _read_back(folder: Folder, manifest: Manifest, values: Values) -> tuple[dict
     began = time.monotonic()
     folder.library.check(manifest, seconds=values["seconds"])
     seconds = round(time.monotonic() - began, 1)
-    tried = drill.result if drill else "was never restored: verify -restore tries that"
+    tried = drill.result if drill else "was never restored: test it with verify -restore"
     said = f"is complete and undamaged: read back in {seconds} s; it {tried}"
     return {"read_seconds": seconds}, said
 
@@ -234,7 +234,7 @@ def _fetch(client: AdminClient, values: Values, output: Output) -> None:
     """Write one to a file, which appears under its name only once it is complete."""
     path = Path(values["to"])
     if not values["to"] or path.exists():
-        raise BadUsage("-to=FILE: give the name of a file that does not exist yet")
+        raise BadUsage("-to=FILE is required, and must name a file that does not exist yet")
     folder, route = target.find(client, values, output, values["backup"])
     try:
         made = target.write(folder, route, path, values, output)
@@ -251,7 +251,7 @@ def _tools(manifest: Manifest, values: Values) -> Iterator[Tools]:
     version = programs.etcd_version(etcd)
     tool = programs.restorer(values, etcd, version)
     if tool is None:
-        raise BadUsage("no etcdutl (before 3.5: etcdctl) beside etcd or on PATH")
+        raise BadUsage("cannot find etcdutl (etcdctl before 3.5) next to etcd or on PATH")
     folder = Path(values["work_dir"]) if values["work_dir"] else None
     try:
         yield Tools(etcd=etcd, restorer=tool, version=version, folder=folder)
@@ -260,7 +260,7 @@ def _tools(manifest: Manifest, values: Values) -> Iterator[Tools]:
 
 
 def _good(found: Rehearsal) -> str:
-    hashed = "is that of the members" if found.hash_compared else "was not compared"
+    hashed = "matches the members' hash" if found.hash_compared else "was not compared"
     return (
         f"is good: {found.keys} keys at revision {found.revision}; fetched in "
         f"{found.fetch_seconds:.1f} s, restored in {found.restore_seconds:.1f} s, served after "

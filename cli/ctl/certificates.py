@@ -23,20 +23,20 @@ if TYPE_CHECKING:
 Values = Mapping[str, Any]
 
 AUTHORITY_FLAGS = (
-    f.Flag("ca-cert-file", f.text, "ca.crt", "the authority's certificate"),
-    f.Flag("ca-key-file", f.text, "ca.key", "its private key"),
+    f.Flag("ca-cert-file", f.text, "ca.crt", "the CA certificate"),
+    f.Flag("ca-key-file", f.text, "ca.key", "the CA's private key"),
 )
 CA_FLAGS = (
     *AUTHORITY_FLAGS,
-    f.Flag("valid-for", f.duration, 3650 * DAY, "how long the authority is valid"),
+    f.Flag("valid-for", f.duration, 3650 * DAY, "how long the CA certificate is valid"),
 )
 CLIENT_FLAGS = (
     *AUTHORITY_FLAGS,
-    f.Flag("into", f.text, ".", "folder for NAME.crt and NAME.key"),
+    f.Flag("into", f.text, ".", "directory for NAME.crt and NAME.key"),
     f.Flag("valid-for", f.duration, 365 * DAY, "how long the certificate is valid"),
-    f.Flag("serves", f.text, "", "host names and addresses, comma separated, at which its owner "
-           "serves: for a member outside, as move-out says"),
-    f.Flag("as-user", f.boolean, False, "it also logs in as etcd's user NAME, without a password; "
+    f.Flag("serves", f.text, "", "comma-separated host names and addresses to include in a server "
+           "certificate; move-out prints the value for an external member"),
+    f.Flag("as-user", f.boolean, False, "also authenticate as etcd user NAME, without a password; "
            "not for use with etcd-mesos-proxy, grpc-proxy or the JSON gateway"),
 )  # fmt: skip
 INIT = "init"
@@ -59,18 +59,18 @@ def ca(_client: AdminClient, values: Values, output: Output) -> None:
     certificate, key = Path(values["ca_cert_file"]), Path(values["ca_key_file"])
     for path in (certificate, key):
         if path.exists():
-            raise BadUsage(
-                f"{path} exists: members that trust it would not trust another authority"
-            )
+            raise BadUsage(f"{path} exists: members that trust it would not trust a new CA")
     now = _now()
     made = new_authority(now - CLOCKS_APART, now + _valid_for(values))
     _write_both(certificate, key, made)
     told = {"ca_cert_file": str(certificate), "ca_key_file": str(key)}
     lines = [
-        Line(f"made {certificate} and {key}"),
-        Line("Put both on the machine of every scheduler of the cluster, and start them with"),
+        Line(f"created {certificate} and {key}"),
+        Line("Copy both files to every scheduler's host, and start the schedulers with"),
         Line(f"  -ca-cert-file={certificate} -ca-key-file={key}", whole=True),
-        Line("Keep the key secret: with it, anybody can make certificates for members and users."),
+        Line(
+            "Keep the key secret: anyone who has it can issue certificates for members and users."
+        ),
     ]
     output.show(told, lines)
 
@@ -120,7 +120,7 @@ def _write(path: Path, content: bytes, mode: int) -> None:
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     except FileExistsError:
-        raise BadUsage(f"{path} exists: remove it, or choose another folder") from None
+        raise BadUsage(f"{path} exists: remove it, or choose another directory") from None
     except OSError as error:
         raise BadUsage(f"{path} cannot be written: {error.strerror}") from None
     with os.fdopen(descriptor, "wb") as file:

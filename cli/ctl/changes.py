@@ -27,12 +27,12 @@ from .keys import shown
 from .output import Line, Output, Values
 
 FLAGS = (
-    f.Flag("prefix", f.text, "", "only the keys that begin with this"),
-    f.Flag("since", moments.bound, None, f"only changes from then on: 1h, a date, {moments.FORMS}",
+    f.Flag("prefix", f.text, "", "only keys with this prefix"),
+    f.Flag("since", moments.bound, None, f"start of the period: 1h, a date, {moments.FORMS}",
            takes="MOMENT"),
-    f.Flag("until", moments.bound, None, "only changes up to then; like -since", takes="MOMENT"),
-    f.Flag("values", f.boolean, False, "print the values, too; they may be secret"),
-    f.Flag("limit", f.whole_number, 0, "stop after this many changes; 0: no limit"),
+    f.Flag("until", moments.bound, None, "end of the period, written like -since", takes="MOMENT"),
+    f.Flag("values", f.boolean, False, "also print the values, which may contain secrets"),
+    f.Flag("limit", f.whole_number, 0, "stop after this many changes; 0 means no limit"),
     *target.PLACE_FLAGS,
 )  # fmt: skip
 
@@ -160,6 +160,6 @@ def _how_to_restore(listing: _Listing, found: Sequence[Log], values: Values) -> 
     what = f"-prefix={values['prefix']}" if values["prefix"] else "-over-living"
     command = shlex.join([PROGRAM, "restore", *source, f"-at={before}", what, "-dry-run"])
     return (
-        "to restore to just before a change, give its revision minus 1; for the last one listed: "
+        "to restore to just before a change, use its revision minus 1; for the last change listed: "
         + command
     )

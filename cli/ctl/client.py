@@ -1,4 +1,4 @@
-"""A client of the schedulers' admin interface: it finds the scheduler that leads, and asks it.
+"""A client of the schedulers' admin interface: it finds the active scheduler, and asks it.
 
 Every request ends within SECONDS, however slowly an answer comes, unless it is a stream.  Callers
 interpret the answers.
@@ -81,12 +81,12 @@ class Message:
 
 @frozen
 class Token:
-    """What changes need; `given_by` is the flag or variable that it came from."""
+    """The admin token; `given_by` is the flag or variable that it came from."""
 
     text: str = ""
     given_by: str = ""
-    missing: str = "this needs the token: give -token-file=FILE, or set ETCD_MESOS_TOKEN"
-    """What is told to who asks for a change without one."""
+    missing: str = "this command needs the token: set -token-file=FILE or ETCD_MESOS_TOKEN"
+    """The error for a command that needs the token and has none."""
 
 
 NO_TOKEN = Token()
@@ -165,7 +165,7 @@ class AdminClient:
         self.require_token()
         address, stats = self._found()
         if stats["role"] != LEADER:
-            raise Refused(f"{address} is not the leading scheduler: {stats['why']}")
+            raise Refused(f"{address} is not the active scheduler: {stats['why']}")
         headers = {
             "Authorization": f"Bearer {self._token.text}",
             "Content-Type": "application/json",
@@ -271,7 +271,7 @@ class AdminClient:
     def _decoded(self, address: str, path: str, status: int, body: bytes) -> Any:
         if status == http.client.UNAUTHORIZED and self._token.text:
             raise Refused(
-                f"the token is wrong: {self._token.given_by} has another one than the "
+                f"the token is wrong: {self._token.given_by} does not match the "
                 "-admin-token-file of the scheduler"
             )
         if detail := _detail(body):
@@ -315,12 +315,12 @@ class AdminClient:
         """What to do if one side speaks HTTPS and the other does not; "" for any other failure."""
         if url.startswith(HTTPS):
             if "certificate is not trusted" in str(error):
-                return "; -admin-ca-file=FILE must be its scheduler's -ca-cert-file"
+                return "; -admin-ca-file=FILE must be the scheduler's -ca-cert-file"
             plain = "wrong version number" in str(error)
-            return ": it speaks no HTTPS, so leave out -admin-ca-file and https://" if plain else ""
+            return ": it does not use HTTPS, so omit -admin-ca-file and https://" if plain else ""
         if isinstance(error, NotConnected) or not _speaks_tls(url):
             return ""
-        return ": it speaks HTTPS, so give -admin-ca-file=FILE, its scheduler's -ca-cert-file"
+        return ": it uses HTTPS, so set -admin-ca-file=FILE to the scheduler's -ca-cert-file"
 
 
 def _speaks_tls(url: str) -> bool:

@@ -54,7 +54,7 @@ COLUMNS = {
     "WHY": "why",
 }
 USUAL_NAME = "etcd-"
-"""So begins a framework's name without -framework-name."""
+"""The prefix of a framework's default name."""
 ZOOKEEPER_SECONDS = 10.0
 """For the masters' leader."""
 
@@ -88,7 +88,7 @@ def _on_mesos(client: AdminClient, values: Values) -> Iterator[Mapping[str, Any]
             place = addresses(framework.webui_url)
         except ValueError:
             if framework.value:
-                why = "-framework-weburi leads elsewhere: ask its scheduler by -admin"
+                why = "-framework-weburi is not a scheduler's address: set -admin to query it"
                 yield _silent(framework.name, framework.value, why, framework.webui_url)
             continue
         told = _described(framework.name, client.of(place), framework.value)
@@ -100,7 +100,7 @@ def _at_its_master(client: AdminClient, values: Values) -> tuple[Labelled, ...]:
     """The frameworks at the master of the scheduler at -admin.  Raises BadUsage and Unreadable."""
     master = client.get("status")["master"]
     if not master:
-        raise BadUsage("the scheduler at -admin is not connected to Mesos: give -master")
+        raise BadUsage("the scheduler at -admin is not connected to Mesos: set -master")
     try:
         return _frameworks(master, values)
     except Unreadable as error:
@@ -157,7 +157,7 @@ CONNECT_SECONDS = 10.0
 WORD_SECONDS = 2.0
 ELECTION = "election"
 MASTER = "json.info_"
-AS_WHOM = "give zk://USER:PASSWORD@…, best as ETCD_MESOS_ADMIN"
+AS_WHOM = "use zk://USER:PASSWORD@…, preferably in ETCD_MESOS_ADMIN"
 
 
 class ZooKeeperSchedulers:
@@ -233,7 +233,7 @@ class ZooKeeperSchedulers:
         names = self._children(path)
         if any(name.startswith(MASTER) for name in names):
             raise BadUsage(
-                f"-admin={self._url}: Mesos masters are registered there, not schedulers; give the "
+                f"-admin={self._url}: Mesos masters are registered there, not schedulers; use the "
                 "value of -zk-framework-persist"
             )
         if ELECTION in names:

@@ -35,7 +35,7 @@ def script(shell: str, program: str, flags: Sequence[f.Flag], commands: Sequence
     """To be sourced by `shell`.  `flags` are those of every command."""
     scripts = {"bash": _bash, "zsh": _zsh, "fish": _fish}
     if shell not in scripts:
-        raise BadUsage(f"{shell!r:.80} is neither {' nor '.join(SHELLS)}")
+        raise BadUsage(f"{shell!r:.80} is not one of {', '.join(SHELLS)}")
     return scripts[shell](program, flags, commands)
 
 
@@ -138,7 +138,7 @@ def _bash_value(program: str, flag: f.Flag) -> str:
 
 _ZSH = """\
 #compdef {program}
-# Completion of {program} for zsh.  In ~/.zshrc, behind compinit:
+# Completion of {program} for zsh.  In ~/.zshrc, after compinit:
 #     source <({program} completion zsh)
 {names_of}{function}() {{
     local curcontext=$curcontext state line program=$words[1]

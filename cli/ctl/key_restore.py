@@ -78,14 +78,14 @@ class KeyRestore:
             self._report(without_backup=True)
             return
         for _ in range(ATTEMPTS):
-            if not self._report(lacking="no backup is taken first, and the history omits this"):
+            if not self._report(lacking="no backup is taken first, and no event is recorded"):
                 return
             self._output.note("taking a backup before any key is changed")
             status = self._await_backup(status)
             newest = status["backups"]["newest"]
             if newest["revision"] >= revision:
                 self.backup = newest["name"]
-                self._output.note(f"backup {self.backup} has the keys as they were until now")
+                self._output.note(f"backup {self.backup} has the keys from before this restore")
                 return
         raise CutShort(f"the backup lacks revision {revision}")
 
@@ -95,7 +95,7 @@ class KeyRestore:
         while True:
             status: Status = self._client.get("status")
             if status["role"] != LEADER:
-                raise CutShort("no scheduler leads")
+                raise CutShort("no scheduler is active")
             if outcome(status) is not None:
                 return status
             if status["backups"]["under_way"] is not None:
@@ -105,7 +105,7 @@ class KeyRestore:
                 raise CutShort(f"no backup started within {STARTS_WITHIN:g} s: {why}")
             time.sleep(LOOK_AGAIN)
 
-    def _report(self, lacking: str = "the history omits this", **more: Any) -> bool:
+    def _report(self, lacking: str = "no event is recorded", **more: Any) -> bool:
         """Whether the scheduler accepted the request.  If not, warns of what is `lacking`, once."""
         if self._silent:
             return False

@@ -38,14 +38,14 @@ Values = Mapping[str, Any]
 
 ACCESS_FLAGS = (
     *target.READING_FLAGS,
-    f.Flag("etcd-credentials-file", f.text, "", "file with user:password, if etcd has users"),
-    f.Flag("ca-cert-file", f.text, "", "for members with TLS: certificate of their authority"),
-    f.Flag("cert-file", f.text, "", "a certificate made by client-cert"),
-    f.Flag("key-file", f.text, "", "its private key"),
+    f.Flag("etcd-credentials-file", f.text, "", "file with user:password for etcd authentication"),
+    f.Flag("ca-cert-file", f.text, "", "the CA certificate, if the members use TLS"),
+    f.Flag("cert-file", f.text, "", "a client certificate, as created by client-cert"),
+    f.Flag("key-file", f.text, "", "the private key of -cert-file"),
 )  # fmt: skip
 """Where the backups are, and how to reach etcd."""
 SKIP_LEASED = f.Flag(
-    "skip-leased", f.boolean, False, "leave out keys that had a lease or have one, such as locks"
+    "skip-leased", f.boolean, False, "skip keys that had or have a lease, such as locks"
 )
 
 ANSWER_SECONDS = 10.0
@@ -62,7 +62,7 @@ class NotPutBack(EtcdMesosError):
 
 
 class Teller:
-    """Prints how far it is, now and then."""
+    """Prints the progress at intervals."""
 
     def __init__(self, output: Output) -> None:
         self._output = output
@@ -140,7 +140,7 @@ def local_snapshot(path: Path, values: Values) -> Iterator[Path]:
 
 
 def check_snapshot(path: Path) -> None:
-    """Raises BadUsage unless a whole snapshot lies there."""
+    """Raises BadUsage unless the file is a complete snapshot."""
     found = SnapshotHash()
     try:
         with path.open("rb") as file:
@@ -149,13 +149,13 @@ def check_snapshot(path: Path) -> None:
     except OSError as error:
         raise BadUsage(f"file://{path}: {error.strerror}") from None
     if not found.sound:
-        raise BadUsage(f"file://{path}: is not a whole snapshot: it does not end in its own hash")
+        raise BadUsage(f"file://{path}: the snapshot is incomplete or damaged: its hash is wrong")
 
 
 def gateways(client: AdminClient, values: Values) -> Sequence[Gateway]:
     urls, who = serving_urls(client), _who(values)
     if who is None and urls[0].startswith("https:"):
-        raise BadUsage("members speak TLS: give -ca-cert-file, -cert-file and -key-file")
+        raise BadUsage("the members use TLS: set -ca-cert-file, -cert-file and -key-file")
     path, user = values["etcd_credentials_file"], None
     if path:
         read = partial(read_user, "etcd-credentials-file", path)
@@ -171,7 +171,7 @@ def _who(values: Values) -> Who | None:
     if not any(given):
         return None
     if not all(given):
-        raise BadUsage("-ca-cert-file, -cert-file and -key-file: give all of them, or none")
+        raise BadUsage("-ca-cert-file, -cert-file and -key-file must be set together")
     return of_files(*given)
 
 

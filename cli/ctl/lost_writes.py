@@ -48,8 +48,8 @@ Leftover = Mapping[str, Any]
 """One of the `leftovers` of /v1/status."""
 
 FLAGS = (
-    f.Flag("key", f.text, (), "only this key; repeat the flag for more", repeatable=True),
-    f.Flag("prefix", f.text, "", "only the keys that begin with this"),
+    f.Flag("key", f.text, (), "only this key", repeatable=True),
+    f.Flag("prefix", f.text, "", "only keys with this prefix"),
     f.Flag("put-back", f.boolean, False, "write the chosen keys to the cluster; requires -key, "
            "-prefix or -all"),
     f.Flag("all", f.boolean, False, "choose all keys"),
@@ -93,11 +93,11 @@ def lost_writes(client: AdminClient, values: Values, output: Output) -> None:
 def _check_flags(values: Values) -> None:
     choices = sum(bool(values[name]) for name in ("key", "prefix", "all"))
     if choices > 1:
-        raise BadUsage("give only one of -key, -prefix and -all")
+        raise BadUsage("set only one of -key, -prefix and -all")
     if values["put_back"] and not choices:
         raise BadUsage("-put-back requires -key, -prefix or -all")
     if values["snapshot"] and not values["name"]:
-        raise BadUsage("-snapshot requires the name of the member that it was taken of")
+        raise BadUsage("-snapshot requires the name of the member that it came from")
     for name in ("overwrite", "skip_leased", "dry_run"):
         if values[name] and not values["put_back"]:
             raise BadUsage(f"-{name.replace('_', '-')} requires -put-back")
@@ -111,7 +111,7 @@ def _chosen(leftovers: Sequence[Leftover], name: str) -> Leftover | None:
     named = next((one for one in leftovers if one["member"] == name), None)
     if named is None:
         known = ", ".join(one["member"] for one in leftovers) or "none"
-        raise NotPutBack(f"no data of a former member {name:.80} is kept; kept are: {known}")
+        raise NotPutBack(f"no data is kept for {name:.80}; former members with data: {known}")
     if not named["revision"]:
         raise NotPutBack(named["text"])
     return named
@@ -190,7 +190,7 @@ def _list(writes: list[dict[str, Any]], leftover: Leftover, output: Output) -> N
 
 def _lines(writes: Sequence[Mapping[str, Any]], member: str) -> Iterator[Line]:
     if not writes:
-        yield Line(f"this cluster lacks none of these writes of {member}")
+        yield Line(f"this cluster already has all selected writes of {member}")
         return
     yield Line(f"{'WRITE':<12}{'REVISION':<12}{'IN THIS CLUSTER':<17}KEY", BOLD)
     for one in writes:
@@ -250,9 +250,9 @@ def _put_back(found: Iterable[LostWrite], keys: Keys, values: Values, output: Ou
     lines = [
         Line(f"{counted} put back: {told['put']}; {counted} deleted: {deleted}"),
         *named_keys(progress.unleased, f"{would}put back without the lease that they had"),
-        *named_keys(progress.skipped, "skipped, as they had or have a lease"),
-        *named_keys(changed, "skipped, as this cluster has changed them since (see -overwrite)"),
-        *named_keys(progress.left, "skipped, as a client changed them just now"),
-        *named_keys(progress.too_large, "skipped, as etcd rejects a request of that size"),
+        *named_keys(progress.skipped, "skipped because they had or have a lease"),
+        *named_keys(changed, "skipped because the cluster has newer changes (see -overwrite)"),
+        *named_keys(progress.left, "skipped because a client changed them just now"),
+        *named_keys(progress.too_large, "skipped because they exceed etcd's request size limit"),
     ]
     output.show(told, lines)

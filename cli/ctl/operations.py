@@ -32,7 +32,7 @@ Steps = Callable[[Status], list[str]]
 
 
 def _during(phase: str) -> Steps:
-    """The progress of the operation under way in `phase`; other phases have other operations."""
+    """The progress of the operation in progress in `phase`; other phases have other operations."""
 
     def steps(status: Status) -> list[str]:
         return doing(status) if status["phase"] == phase else []
@@ -60,11 +60,11 @@ class Asked:
 
 
 class CutShort(EtcdMesosError):
-    """The operation failed or was given up."""
+    """The operation failed or was abandoned."""
 
 
 def uninstall(client: AdminClient, values: Values, output: Output) -> None:
-    """End the cluster of this name."""
+    """Remove the named cluster."""
 
     def ended(status: Status) -> str | None:
         return str(status["why"]) if status["reasons"][0]["reason"] == "uninstalled" else None
@@ -139,6 +139,7 @@ def confirm_restore(client: AdminClient, values: Values, told: Mapping[str, Any]
         loss = "This replaces all data: the cluster loses every write after the restored revision."
         _confirm(client, values, "restore", told, loss)
     elif values["over_living"] and not values["dry_run"]:
+        client.require_token()
         with suppress(NoAnswer, Refused):  # the request itself reports these
             if warning := dry_run(client, "restore", told).get("already_restored"):
                 complain(warning)
@@ -158,9 +159,9 @@ def _paused(seconds: float) -> Outcome:
         if status["phase"] == "paused":
             return str(status["why"])
         if time.monotonic() > over:
-            raise CutShort("what was under way took longer than the pause was to last")
+            raise CutShort("the pause expired before the operation in progress finished")
         if not status.get("pause", "not told by earlier versions"):
-            raise CutShort("somebody has ended the pause before it began")
+            raise CutShort("an operator ended the pause before it began")
         return None
 
     return outcome
@@ -187,7 +188,7 @@ def _replaced(name: str) -> Outcome:
     def outcome(status: Status) -> str | None:
         leaving = {member["name"]: member["leaving"] for member in status["members"]}
         if not leaving.get(name, "gone"):
-            raise CutShort(f"{name} stays: somebody has taken the order back")
+            raise CutShort(f"{name} stays in the cluster: the replacement was cancelled")
         done = name not in leaving and status["phase"] == "healthy"
         return f"{name} has been replaced" if done else None
 
@@ -206,7 +207,7 @@ def restart(client: AdminClient, values: Values, output: Output) -> None:
             if not task_of(status):
                 raise CutShort(f"{name} is no longer a member: it is being replaced")
             well = status["phase"] == "healthy" and task_of(status) != task_of(before)
-            return f"{name} serves again" if well else None
+            return f"{name} is serving again" if well else None
 
         return outcome
 
@@ -233,9 +234,9 @@ def rollout(client: AdminClient, values: Values, output: Output) -> None:
         if codes.keys() & {"rolling", "rollout_paused"} or status["phase"] != "healthy":
             return None
         if action == "undo":
-            return "all members are as they were before the rollout"
+            return "all members have been rolled back"
         if not client.get("operations/rollout/dry-run?action=start")["refused"]:
-            raise CutShort("somebody has stopped the rollout: members still differ from the flags")
+            raise CutShort("an operator stopped the rollout: members still differ from the flags")
         return "all members match the scheduler's flags"
 
     waited_for = (lambda _: rolled) if action in ("start", "resume", "undo") else None
@@ -260,7 +261,7 @@ def resize(client: AdminClient, values: Values, output: Output) -> None:
 
     def resized(status: Status) -> str | None:
         if status["cluster_size"] != size:
-            raise CutShort(f"somebody has asked for {status['cluster_size']} members since")
+            raise CutShort(f"a later resize changed the size to {status['cluster_size']} members")
         well = status["phase"] == "healthy" and len(status["members"]) == size
         return f"there are {size} members" if well else None
 
@@ -274,7 +275,7 @@ def doing(status: Status) -> list[str]:
 
 
 def move_in(client: AdminClient, values: Values, output: Output) -> None:
-    """Have members here take the place of those outside."""
+    """Replace the external members with members on Mesos."""
 
     _ask(client, values, output, Asked("move-in", {}, outcome=lambda _: _inside, steps=doing))
 
@@ -282,17 +283,16 @@ def move_in(client: AdminClient, values: Values, output: Output) -> None:
 def _inside(status: Status) -> str | None:
     outside = status["outside"]
     if outside is not None and outside["stage"] == "out":
-        raise CutShort("somebody lets the cluster go since: etcd-mesos-ctl move-out")
+        raise CutShort("the move-in was cancelled by etcd-mesos-ctl move-out")
     if status["phase"] != "healthy" or (outside is not None and outside["stage"]):
         return None
     left = [one["name"] for one in (outside or {"may_be_stopped": ()})["may_be_stopped"]]
-    may = f"; {', '.join(left)} may be stopped" if left else ""
-    return f"all members run here{may}"
+    may = f"; you can now stop {', '.join(left)}" if left else ""
+    return f"all members run on Mesos{may}"
 
 
 def move_out(client: AdminClient, values: Values, output: Output) -> None:
-    """Let the cluster go; prints the command that starts the next member outside, and nothing else
-    on standard output."""
+    """Move the cluster out.  Stdout has only the command that starts the next external member."""
     told = {"member": values["member"] or ""}
     name = told["member"].partition("=")[0]
     if values["dry_run"] or not name:
@@ -312,7 +312,7 @@ def move_out(client: AdminClient, values: Values, output: Output) -> None:
     complain(client.ask_for("move-out", told))
     command = await_outcome(client, output, listed, lambda _: [])
     if first := (client.get("status")["outside"] or {"certificate": ""})["certificate"]:
-        complain(f"copy ca.crt there, and what this makes: {first}")
+        complain(f"copy ca.crt to that machine, with the files that this command creates: {first}")
     if output.form != "table":
         output.show({"command": command}, [])
         return
@@ -336,8 +336,8 @@ def _led(before: Status) -> Outcome:
     def outcome(status: Status) -> str | None:
         leader = status["leader"]
         if leader == before["leader"] and time.monotonic() > limit:
-            raise CutShort(f"{leader} still leads: etcd has not handed over")
-        return f"{leader} leads" if leader not in ("", before["leader"]) else None
+            raise CutShort(f"{leader} is still the leader: etcd did not transfer leadership")
+        return f"{leader} is now the leader" if leader not in ("", before["leader"]) else None
 
     return outcome
 
@@ -475,10 +475,10 @@ def restored(before: Status) -> Outcome:
         if now is not None and (began or now != before["restore"]):
             began.append(now)
             if now["stage"] == "failed":
-                raise CutShort(f"given up: {now['failure']}")
+                raise CutShort(f"the restore failed: {now['failure']}")
         elif began or _taken_over(before, status):
-            why = "".join(f", as {said}" for said in abandoned[-1:])
-            raise CutShort(f"it was not carried out{why}; the cluster is {status['phase']}")
+            why = "".join(f" ({said})" for said in abandoned[-1:])
+            raise CutShort(f"the restore was abandoned{why}; the cluster is {status['phase']}")
         return None
 
     return outcome
@@ -493,7 +493,7 @@ def _reseeded(before: Status) -> Outcome:
         if status["reseed"] is not None:
             began.append(status["reseed"])
         elif began or _taken_over(before, status):
-            raise CutShort(f"the reseed was given up: {status['why']}")
+            raise CutShort(f"the reseed was abandoned: {status['why']}")
         return None
 
     return outcome
@@ -530,11 +530,11 @@ def backed_up(before: Status) -> Outcome:
 
 
 def _taken_over(before: Status, status: Status) -> bool:
-    """Whether another scheduler leads: it goes on with nothing but what it shows."""
+    """Whether another scheduler is active now.  It continues only what its status shows."""
     return bool(status["epoch"] != before["epoch"])
 
 
 def _same_scheduler(before: Status, status: Status) -> None:
-    """What is not on record ends with its scheduler."""
+    """An operation that is not stored in the record stops when its scheduler exits."""
     if _taken_over(before, status):
         raise CutShort("another scheduler has taken over: run the command again")

@@ -44,13 +44,13 @@ Values = Mapping[str, Any]
 SOURCES = (LATEST,)
 """What the shell offers as the first word."""
 FLAGS = (
-    f.Flag("at", moments.moment, None, f"the moment to restore, which is {moments.FORMS}",
-           unset="for latest after a loss, the end of the change log; else the snapshot",
+    f.Flag("at", moments.moment, None, f"the moment to restore: {moments.FORMS}",
+           unset="the snapshot, or the end of the change log for latest in a lost cluster",
            takes="MOMENT"),
-    f.Flag("over-living", f.boolean, False, "set a living cluster back, after a backup of it; "
-           "nothing is served for some seconds"),
-    f.Flag("prefix", f.text, "", "only put back the keys that begin with this, while the cluster "
-           "serves; the flags below are for that"),
+    f.Flag("over-living", f.boolean, False, "restore over a running cluster, after taking an undo "
+           "backup; the cluster is unavailable for several seconds"),
+    f.Flag("prefix", f.text, "", "restore only the keys with this prefix, without an outage; "
+           "the flags below apply to this mode"),
     f.Flag("delete-newer", f.boolean, False, "delete keys that the backup does not have"),
     SKIP_LEASED,
     f.Flag("without-backup", f.boolean, False, "do not take a backup before keys are changed"),
@@ -61,13 +61,13 @@ FLAGS = (
 def restore(client: AdminClient, values: Values, output: Output) -> None:
     """Restore the cluster, or with a prefix the keys below that.  Raises EtcdMesosError."""
     if values["prefix"] and (values["over_living"] or values["older"]):
-        raise BadUsage("-prefix puts back some keys: leave out -over-living and -older")
+        raise BadUsage("-prefix cannot be used with -over-living or -older")
     if values["prefix"]:
         _put_back(client, values, output)
         return
     for name in ("delete_newer", "skip_leased", "without_backup"):
         if values[name]:
-            raise BadUsage(f"-{name.replace('_', '-')} is for some keys: give their -prefix")
+            raise BadUsage(f"-{name.replace('_', '-')} requires -prefix")
     if values["backup_private_key_file"] and not (values["at"] and values["dry_run"]):
         complain(
             "-backup-private-key-file has no effect without -prefix: the scheduler restores a "
@@ -138,7 +138,7 @@ def _put_back(client: AdminClient, values: Values, output: Output) -> None:
         except NotReadable as error:
             raise NotPutBack(f"{path}: {error}") from None
         except GatewayError as error:
-            raise NotPutBack(f"etcd: {error}; repeat it for the rest") from None
+            raise NotPutBack(f"etcd: {error}; repeat the command for the remaining keys") from None
     output.show({**_told(outcome), "backup_before": restoring.backup}, _lines(outcome, asked))
 
 
@@ -171,8 +171,10 @@ def _lines(outcome: Progress, asked: Wanted) -> Iterator[Line]:
         yield Line(f"{'would be deleted' if asked.dry_run else 'deleted'}: {new} newer keys")
     if outcome.newer:
         yield Line(f"newer keys that stay: {outcome.newer} (-delete-newer deletes them)")
-    yield Line(f"as they were: {outcome.same}")
+    yield Line(f"unchanged: {outcome.same}")
     yield from named_keys(outcome.unleased, f"{put} without the lease that they had")
-    yield from named_keys(outcome.skipped, "left out, as they had or have a lease")
-    yield from named_keys(outcome.left, "left alone, as somebody changed them meanwhile")
-    yield from named_keys(outcome.too_large, "left alone, as etcd takes no request so large")
+    yield from named_keys(outcome.skipped, "skipped because they had or have a lease")
+    yield from named_keys(outcome.left, "skipped because a client changed them during the restore")
+    yield from named_keys(
+        outcome.too_large, "skipped because they exceed etcd's request size limit"
+    )

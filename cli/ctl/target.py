@@ -43,8 +43,8 @@ PLACE_FLAGS = (
 )  # fmt: skip
 READING_FLAGS = (
     *PLACE_FLAGS,
-    f.Flag("seconds", f.duration, 3600.0, "how long it may take to read a backup"),
-    f.Flag("work-dir", f.text, "", "folder to restore in, by default a temporary one"),
+    f.Flag("seconds", f.duration, 3600.0, "timeout for reading a backup"),
+    f.Flag("work-dir", f.text, "", "directory to restore in", unset="a temporary directory"),
 )  # fmt: skip
 """For commands that read a backup on this machine."""
 
@@ -71,7 +71,7 @@ def located(client: AdminClient, values: Values) -> Values:
         told = client.get("backups")
         cluster = client.get("status")["cluster_name"]
     except NoAnswer as error:
-        instead = "without a scheduler, give -backup-url and -cluster-name"
+        instead = "without a scheduler, set -backup-url and -cluster-name"
         raise NoAnswer(f"{error}; {instead}") from None
     if told["target"] is None:
         raise NoBackup(NO_TARGET)

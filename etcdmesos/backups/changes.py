@@ -145,7 +145,7 @@ def encode(segment: Segment) -> bytes:
 def decode(data: bytes, cluster_id: str, extent: Extent) -> Segment:
     """The segment in `data`, which must be of that cluster and extent.  Raises BadSegment."""
     if hashlib.sha256(memoryview(data)[:-_HASH_BYTES]).digest() != data[-_HASH_BYTES:]:
-        raise BadSegment("is damaged: it does not end in its own hash")
+        raise BadSegment("is damaged: its checksum does not match")
     try:
         start = data.index(b"\n") + 1
         header = json.loads(data[:start])

@@ -54,7 +54,7 @@ class Drill:
     def result(self) -> str:
         """The rest of a sentence that begins with the backup's name."""
         if not self.passed:
-            return f"failed its restore drill, as it {self.failure}"
+            return f"failed its restore drill because it {self.failure}"
         hashed = "has the members' hash" if self.hash_compared else "its hash was not compared"
         logged = f" with its change log up to revision {self.log_revision}"
         said = f"passed its restore drill{logged if self.log_revision else ''}"

@@ -103,4 +103,4 @@ def described(found: Sequence[Window]) -> str:
     if not found:
         return "there is no change log, so only whole backups can be restored"
     earlier = f", and {len(found) - _SHOWN} earlier windows" if len(found) > _SHOWN else ""
-    return f"restorable is {' and '.join(map(str, found[-_SHOWN:]))}{earlier}"
+    return f"the change log covers {' and '.join(map(str, found[-_SHOWN:]))}{earlier}"

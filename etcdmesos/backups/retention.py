@@ -54,9 +54,9 @@ class Keep:
             ) from None
         given = dict(rules)
         if len(given) < len(rules):
-            raise ValueError(f"'{text}': give the number, the age and each tier only once")
+            raise ValueError(f"'{text}': set the number, the age and each tier only once")
         if 0 in (given.get("count"), given.get("seconds")) or not any(given.values()):
-            raise ValueError(f"'{text}': the newest backup is always kept, so 1 is the least")
+            raise ValueError(f"'{text}': the newest backup is always kept, so the minimum is 1")
         seconds = given.pop("seconds", None)
         return cls(seconds=seconds, **{name: int(number) for name, number in given.items()})
 
@@ -176,7 +176,7 @@ def _ages(ours: tuple[Manifest, ...], read_at: float, apart: float) -> dict[str,
 
 
 def _unwanted(number: int, age: float, keep: Keep) -> bool:
-    """Whether nobody wants the backup of that age (seconds) that `number` newer ones precede."""
+    """Whether no rule keeps the backup of that age (seconds) that `number` newer ones precede."""
     by_count = keep.count is not None and number < keep.count
     by_age = keep.seconds is not None and age <= keep.seconds
     return age > YOUNG and not by_count and not by_age

@@ -83,7 +83,7 @@ class Source:
         if (is_name(last) or last == LATEST) and folder.partition("://")[0] in _ELSEWHERE:
             return cls(name=f"{_address(folder)}/{last}")
         if not target:
-            raise BadUsage("must be the address of a backup, as there is no -backup-url")
+            raise BadUsage("must be the address of a backup, because there is no -backup-url")
         if text == LATEST:
             return cls()
         where = f"{target}/{cluster}"
@@ -130,7 +130,7 @@ class Unsound(EtcdMesosError):
 
 
 NO_WHOLE = (
-    "is damaged: its manifest cannot be read, or is another cluster's, or its snapshot is gone"
+    "is damaged: its manifest is unreadable or from another cluster, or its snapshot is missing"
 )
 
 
@@ -193,5 +193,5 @@ def _nothing(names: list[str], source: Source, refused: tuple[str, ...]) -> str:
     if refused:
         return f"there is no backup before {refused[-1]}"
     if names:
-        return f"there is no backup of this framework; the newest of another one is {names[0]}"
+        return f"there is no backup of this framework; another framework's newest is {names[0]}"
     return "there is no backup"

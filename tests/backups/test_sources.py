@@ -179,7 +179,7 @@ def test_a_survivors_is_taken_unless_it_has_less_than_a_quorums() -> None:
 def test_there_being_none_is_said() -> None:
     with pytest.raises(NoSuchBackup, match=r"there is no backup$"):
         choose(catalogue(), Source(), OURS)
-    with pytest.raises(NoSuchBackup, match="newest of another one is"):
+    with pytest.raises(NoSuchBackup, match="another framework's newest is"):
         choose(catalogue(manifest(2, OTHERS)), Source(), OURS)
 
 

@@ -3,7 +3,6 @@
 import shlex
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -30,10 +29,10 @@ def help_of(capsys, *command):
 
 @pytest.mark.parametrize("name", FLAGS)
 def test_each_program_has_an_example_and_marks_required_flags(name):
-    path = Path(sys.executable).parent / f"etcd-mesos-{name}"
-    text = subprocess.check_output([path, "-help"], text=True, timeout=60)
+    code = f"from etcdmesos.cli.{name} import main; main()"
+    text = subprocess.check_output([sys.executable, "-c", code, "-help"], text=True, timeout=60)
     program, *arguments = example_in(text)
-    assert program == path.name
+    assert program == f"etcd-mesos-{name}"
     values = f.parse(program, "", FLAGS[name], arguments, {}, ["command"] if name == "ctl" else [])
     required = name in ("scheduler", "proxy")
     assert ("-master=ADDRESS (required)" in text) == bool(values.get("master")) == required

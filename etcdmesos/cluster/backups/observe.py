@@ -164,7 +164,9 @@ def take_backup_report(context: Context) -> Context:
     if not isinstance(report, BackupReport) or report.task_id != run.task_id:
         return context
     if report.epoch > context.model.record.epoch:
-        return fail(context, f"{run.member} obeys a newer scheduler (epoch {report.epoch})")
+        return fail(
+            context, f"{run.member} is controlled by a newer scheduler (epoch {report.epoch})"
+        )
     if report.name != run.name or _is_older(report, run.report):
         return context
     settings = context.model.settings.backups
@@ -205,10 +207,10 @@ def _back_up(context: Context, *, before_restore: bool) -> Context:
     if refusal := not_now(context):
         return refused(context, refusal)
     if view.run is not None and not view.run.of_leftover:
-        return accepted(context, f"a backup of {view.run.member} is under way")
+        return accepted(context, f"a backup of {view.run.member} is in progress")
     look_at = min(view.look_at, context.now)
     asked = evolve(view, asked=True, reason=MANUAL, before_restore=before_restore, look_at=look_at)
-    when = "as soon as a member can give one"
+    when = "as soon as a member is available"
     if context.model.phase == "recovering":
-        when = "once Mesos has reported on all members: etcd-mesos-ctl explain"
-    return accepted(context.update(backups=asked), f"takes a backup {when}")
+        when = "once Mesos has reported on all members (see etcd-mesos-ctl explain)"
+    return accepted(context.update(backups=asked), f"a backup will start {when}")

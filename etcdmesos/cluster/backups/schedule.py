@@ -59,7 +59,7 @@ def chosen(model: Model, state: Assessment, now: float) -> Member | None:
         member
         for member in model.record.members
         if member.name in state.agreeing
-        and member.outside is None  # nobody there takes orders
+        and member.outside is None  # external members have no executor
         and member.id not in corrupt
         and not suspected(model, member)
         and not defragmenting(model, member)
@@ -217,7 +217,7 @@ def _plan_run(context: Context, settings: BackupSettings) -> Context:
     run = context.model.backups.run
     assert run is not None
     if context.now >= run.ends_at:
-        return fail(context, "it took too long")
+        return fail(context, "it timed out")
     context = context.wake_by(run.ends_at)
     if run.stage is BackupStage.COMPARING:
         return _verify(context, run, settings)
@@ -225,7 +225,7 @@ def _plan_run(context: Context, settings: BackupSettings) -> Context:
         return context  # the target's answer is awaited, with its own time limit
     member = context.model.record.holder(run.task_id)
     if member is None or context.model.known_dead(run.task_id):
-        return fail(context, f"{run.member} has ended")
+        return fail(context, f"{run.member} has exited")
     report = run.report
     if report is not None and report.sending is Sending.FAILED:
         if lacks_access(report.reason) and not (run.second or run.of_leftover):

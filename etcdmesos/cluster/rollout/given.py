@@ -171,7 +171,7 @@ def differences(model: Model, member: Member, wanted: Mapping[str, str]) -> tupl
         return ()
     had = member.given
     if not had:
-        return ("it is not known what it was launched with",)
+        return ("its launch settings are unknown",)
     changed = [
         _change(name, had.get(name, ""), value)
         for name, value in wanted.items()
@@ -180,7 +180,7 @@ def differences(model: Model, member: Member, wanted: Mapping[str, str]) -> tupl
     if role := role_missed(member, model.settings):
         changed.append(f"{ROLE} {role} -> {model.settings.role}")
     misplaced = _misplaced(model, member)
-    return (*changed, *([f"breaks {misplaced}"] if misplaced else []))
+    return (*changed, *([f"violates {misplaced}"] if misplaced else []))
 
 
 def _change(name: str, old: str, new: str) -> str:

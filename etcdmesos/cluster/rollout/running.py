@@ -65,19 +65,19 @@ def objection_to_undo(model: Model) -> str:
     rollout = model.record.rollout
     if rollout is None:
         return (
-            "there is no rollout: to undo one that is complete, start the schedulers with the "
-            "former flags, then begin a rollout"
+            "there is no rollout: to undo a completed rollout, start the schedulers with the "
+            "previous flags, then start a rollout"
         )
     flags, had = model.flags or model.settings, rollout.former
     if not had:
-        return "it is not known what the members had before this rollout"
+        return "the members' settings before this rollout are unknown"
     now = given_now(model.record, flags)
     if changed := [name for name in BY_FLAGS if had.get(name, "") != now[name]]:
-        return f"{' and '.join(changed)} can only be changed back by the schedulers' flags"
+        return f"{' and '.join(changed)} can only be rolled back with the schedulers' flags"
     if (artifacts := _former_programs(flags, had)) is None:
         return (
             f"this scheduler has not kept etcd {had['etcd']} and executor {had['executor']} "
-            "(-artifact-dir): start the schedulers with the former flags, then begin a rollout"
+            "(-artifact-dir): start the schedulers with the previous flags, then start a rollout"
         )
     former = _former_settings(model.record, flags, had, artifacts)
     reason = barred(evolve(model, settings=former))
@@ -169,7 +169,7 @@ def outdated(model: Model) -> dict[str, tuple[str, ...]]:
     return {name: changes for name, changes in found.items() if changes}
 
 
-UP_TO_DATE = "no member differs from the present flags"
+UP_TO_DATE = "no member differs from the current flags"
 
 
 def objection_to_rollout(model: Model) -> str:

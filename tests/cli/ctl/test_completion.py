@@ -77,5 +77,5 @@ def test_other_shells_understand_their_scripts(capsys, tmp_path, shell):
 
 
 def test_another_shell_is_refused():
-    with pytest.raises(BadUsage, match="'csh' is neither bash nor zsh nor fish"):
+    with pytest.raises(BadUsage, match="'csh' is not one of bash, zsh, fish"):
         ctl.run(["completion", "csh"], {})

@@ -47,7 +47,7 @@ def test_status_says_phase_and_why(leader: Scheduler, capsys: pytest.CaptureFixt
 
 def test_clusters_of_a_mesos_that_nobody_knows_yet(leader: Scheduler) -> None:
     """The scheduler that is asked follows no master at the moment."""
-    with pytest.raises(BadUsage, match="not connected to Mesos: give -master"):
+    with pytest.raises(BadUsage, match="not connected to Mesos: set -master"):
         ctl.run([f"-admin={leader.address}", "clusters"], {})
 
 
@@ -102,7 +102,7 @@ def test_who_forgets_about_tls_is_told(
         for address in (front.address, f"https://{front.address}"):
             with pytest.raises(NoAnswer, match="-admin-ca-file=FILE"):
                 ctl.run([f"-admin={address}", "status"], {})
-        with pytest.raises(NoAnswer, match="leave out -admin-ca-file"):
+        with pytest.raises(NoAnswer, match="omit -admin-ca-file"):
             ctl.run([f"-admin={leader.address}", f"-admin-ca-file={front.ca_file}", "status"], {})
 
 
@@ -219,7 +219,7 @@ def test_the_operators_word_is_carried_with_the_token(
     flags = [f"-token-file={file}", f"-admin={leader.address}"]
     with pytest.raises(Refused, match="Mesos has not removed framework"):
         ctl.run([*flags, "forget", "c"] if before else ["forget", *flags, "c"], {})
-    with pytest.raises(Refused, match="the token is wrong: ETCD_MESOS_TOKEN has another"):
+    with pytest.raises(Refused, match="the token is wrong: ETCD_MESOS_TOKEN does not match"):
         ctl.run(["forget", "c", *flags[1:]], {"ETCD_MESOS_TOKEN": TOKEN + "x"})
     with pytest.raises(BadUsage, match="needs the token"):
         ctl.run(["forget", "c", *flags[1:]], {})
@@ -283,8 +283,8 @@ def test_nobody_answers() -> None:
     ("arguments", "says"),
     [
         ([], "a command is missing (-help lists them)"),
-        (["resise", "5"], "there is no command 'resise'; is resize meant?"),
-        (["help", "resise"], "there is no command 'resise'; is resize meant?"),
+        (["resise", "5"], "there is no command 'resise'; did you mean resize?"),
+        (["help", "resise"], "there is no command 'resise'; did you mean resize?"),
         (["-admin=::1:23400", "status"], "an IPv6 address needs brackets"),
         (["-admin=ftp://x:1", "status"], "'ftp://x:1' is not host:port"),
         (["-admin=nonsense", "status"], "'nonsense' is not host:port"),

@@ -54,7 +54,7 @@ def test_on_the_way_to_tls(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("changes", "why"),
     [
-        ({}, "this needs the token"),
+        ({}, "this command needs the token"),
         ({"backups": None}, "this scheduler takes no backups"),
         ({"outside": {"members": ["m"]}}, "external members cannot be backed up"),
     ],

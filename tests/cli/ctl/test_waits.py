@@ -53,7 +53,7 @@ def test_nobody_waits_for_members_to_move_in_while_they_move_out() -> None:
     """Somebody else has thought better of it."""
     stage = Stage()
     assert operations._inside(status(stage, "given-outside a b c\nmove-in")) is None
-    with pytest.raises(CutShort, match="lets the cluster go"):
+    with pytest.raises(CutShort, match="move-in was cancelled"):
         operations._inside(status(stage, "move-out"))
 
 

@@ -122,7 +122,7 @@ def test_a_record_that_is_not_for_everybody():
     ours = ZooKeeperUrl.parse(shared(1).url(path)).with_credentials("u", "secret")
     with closing(ZooKeeperSession(ours)) as session:
         session.ask(lambda zk: zk.create_async(path, acl=CREATOR_ALL_ACL), wait_seconds=30.0)
-    with pytest.raises(NoAnswer, match=r"access control denied .* give zk://USER"):
+    with pytest.raises(NoAnswer, match=r"access control denied .* use zk://USER"):
         status(shared(1).url(path))
     with pytest.raises(NoAnswer, match="no scheduler is running"):
         status(shared(1).url(path).replace("zk://", "zk://u:secret@"))
