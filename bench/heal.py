@@ -28,7 +28,7 @@ STEPS = (
     ("task", "is TASK_FAILED"),
     ("launch", ""),
     ("member", "is joining"),
-    ("change", "promote"),
+    ("change", "promoting"),
     ("phase", "-> healthy"),
 )
 """Kind and words of the first event of each step."""

@@ -149,6 +149,7 @@ OF_ANY_PROGRAM = (
     "until",
     "valid-for",
     "values",
+    "verbose",
     "volume",
     "volume-size",
     "volume-type",

@@ -36,6 +36,7 @@ from etcdmesos.cli import (
     scheduler_settings,
     tls_flags,
 )
+from etcdmesos.cluster.status.entry import phase_and_why
 from etcdmesos.embedded import EmbeddedMesos
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
@@ -322,7 +323,7 @@ def _follow(process: subprocess.Popen[bytes], values: Mapping[str, Any]) -> None
     while process.poll() is None:
         stats = _stats(values["admin_port"])
         if stats is not None:
-            line = f"{stats['phase']}: {stats['why']}"
+            line = ": ".join(phase_and_why(stats))
             if without_seconds(line) != said:
                 say(f"{time.monotonic() - began:7.1f} s  {line}")
                 said = without_seconds(line)
@@ -333,7 +334,7 @@ def _follow(process: subprocess.Popen[bytes], values: Mapping[str, Any]) -> None
 
 
 def _announce(stats: Mapping[str, Any], values: Mapping[str, Any]) -> None:
-    endpoints = ",".join(member["clientURL"] for member in stats["members"])
+    endpoints = ",".join(member["client_url"] for member in stats["members"])
     admin = f"127.0.0.1:{values['admin_port']}"
     token = Path(values["admin_token_file"]).absolute()
     ctl = str(_beside_this() / "etcd-mesos-ctl")

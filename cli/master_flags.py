@@ -45,6 +45,7 @@ MASTER = f.Flag(
     f.address,
     "",
     "the Mesos master: host:port, https://host:port, or zk://host:port,host:port/mesos",
+    required=True,
 )
 CLUSTER_NAME = f.Flag("cluster-name", f.text, "default", "name of the cluster")
 FRAMEWORK_NAME = f.Flag(

@@ -200,8 +200,10 @@ def _groups(flags: Iterable[Flag]) -> list[str]:
 
 
 def _commands() -> list[str]:
-    lines = ["", "| command | what it does |", "|---|---|"]
-    lines += [f"| {_code(c.usage)} | {_text(c.help)} |" for c in ctl.COMMANDS]
+    lines = []
+    for task, commands in ctl.TASKS.items():
+        lines += ["", f"### {task}", "", "| command | what it does |", "|---|---|"]
+        lines += [f"| {_code(c.usage)} | {_text(c.help)} |" for c in commands]
     lines += ["", " ".join(ctl.EXIT_STATUSES.split())]
     for command in ctl.COMMANDS:
         if own := command.own_flags():
@@ -222,6 +224,7 @@ def _row(flag: Flag) -> str:
     else:
         written += f"={wanted(flag)}"
     shown = _text(default) if flag.unset or not default else _code(default)
+    shown = "**required**" if flag.required else shown
     return f"| {_code(written)} | {shown} | {_text(flag.help + again)} |"
 
 

@@ -128,4 +128,4 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.job }}: the scheduler's etcd version cannot join the cluster, so no member can be replaced"
-          action: "set `-etcd-bin` to a compatible version (docs/etcd.md, another version)"
+          action: "set `-etcd-bin` to a compatible version (docs/etcd.md, upgrade etcd)"

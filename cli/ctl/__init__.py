@@ -74,16 +74,21 @@ _CHANGES = "etcdmesos.cli.ctl.changes"
 _CLUSTERS = "etcdmesos.cli.ctl.clusters"
 _COMPLETION = "etcdmesos.cli.ctl.completion"
 _EXPLAIN = "etcdmesos.cli.ctl.explain"
+_INCIDENTS = "etcdmesos.cli.ctl.incidents"
 _LOST_WRITES = "etcdmesos.cli.ctl.lost_writes"
 _OPERATIONS = "etcdmesos.cli.ctl.operations"
 _RESTORE = "etcdmesos.cli.ctl.restore"
 _STATUS = "etcdmesos.cli.ctl.status"
 
 _INSPECT = (
-    Command("status", _STATUS, "show the state of the cluster",
-            flags=(f.Flag("watch", f.boolean, False, "refresh the status when it changes; in a "
-                          "file or pipe, print only the changes", short="w"),),
-            details="The status also says what the scheduler is waiting for.", example="-watch"),
+    Command("status", _STATUS, "show whether clients can write, and what happens next",
+            flags=(
+                f.Flag("watch", f.boolean, False, "keep the status up to date; in a file or pipe, "
+                       "print only the changes", short="w"),
+                f.Flag("verbose", f.boolean, False, "also show the phase, IDs, the last reseed and "
+                       "restore, and all problems", short="v"),
+            ),
+            details="Problems, members, backups and security follow.", example="-watch"),
     Command("members", _STATUS, "list the members and their client URLs", example="-o json"),
     Command("endpoints", _STATUS, "print the client URLs, separated by commas",
             details=f"To use them with etcdctl: export ETCDCTL_ENDPOINTS=$({PROGRAM} endpoints)",
@@ -106,6 +111,13 @@ _INVESTIGATE = (
             offers=lambda module: module.names(),
             details="WORD is a term from status or events, or a section of the manual.  The "
             "explanation includes what to do.", example="nospace"),
+    Command("incidents", _INCIDENTS, "summarise each outage or member failure", ("id?",),
+            offers=lambda module: (module.LATEST,),
+            details="The output is Markdown, for a post-mortem.  With an ID or latest, it shows "
+            "one incident and its events.", example="latest"),
+    Command("acknowledge", _OPERATIONS, "clear the warning that writes may have been lost",
+            details="After a reseed or an automatic restore, the warning and its alert stay until "
+            "you run this.", example="-token-file=token"),
     Command("events", _STATUS, "show the events of the last month",
             flags=(
                 f.Flag("follow", f.boolean, False, "keep printing new events", short="f"),

@@ -32,6 +32,7 @@ from etcdmesos.adapters.zookeeper.client import (
 from etcdmesos.cli import flags as f
 from etcdmesos.cli import master_flags, tls_flags
 from etcdmesos.cli.logs import BOLD, GREEN, YELLOW
+from etcdmesos.cluster.status.entry import phase_and_why
 from etcdmesos.cluster.tasks.launch import CLUSTER
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.mesos.master_state import Labelled, LabelledFrameworks
@@ -47,6 +48,7 @@ FLAGS: tuple[f.Flag, ...] = (
 )
 COLUMNS = {
     "NAME": "cluster_name",
+    "STATUS": "verdict",
     "PHASE": "phase",
     "SERVING": "serving",
     "FRAMEWORK": "name",
@@ -139,16 +141,18 @@ def _described(framework: str, client: AdminClient, cluster: str = "") -> Mappin
     return {
         "name": framework,
         "cluster_name": status["cluster_name"],
+        "verdict": status.get("verdict", {}).get("label", ""),
         "phase": status["phase"],
         "serving": f"{sum(one['serving'] for one in voters)} of {len(voters)}",
         "dashboard": dashboard,
-        "why": status["why"],
+        "why": phase_and_why(status)[1],
     }
 
 
 def _silent(framework: str, cluster: str, why: str, dashboard: str = "") -> Mapping[str, Any]:
     names = {"name": framework, "cluster_name": cluster}
-    return {**names, "phase": "", "serving": "", "dashboard": dashboard, "why": why}
+    unknown = {"verdict": "", "phase": "", "serving": ""}
+    return {**names, **unknown, "dashboard": dashboard, "why": why}
 
 
 # Schedulers by what they wrote into ZooKeeper

@@ -14,7 +14,7 @@ from attrs import frozen
 
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import complain, say, without_seconds
-from etcdmesos.cluster.status.entry import step_in_words
+from etcdmesos.cluster.status.entry import phase_and_why, step_in_words
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import shown_seconds
 
@@ -415,7 +415,7 @@ def wait(client: AdminClient, values: Values, output: Output) -> None:
             if _well(status):
                 output.show(status, [Line(str(status["why"]))])
                 return
-            now = f"{status['phase']}, {status['why']}"
+            now = ", ".join(phase_and_why(status))
         except (NoAnswer, Refused) as error:
             now = str(error)
         if values["timeout"] and time.monotonic() - began >= values["timeout"]:

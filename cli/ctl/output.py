@@ -20,6 +20,7 @@ from attrs import frozen
 
 from etcdmesos.cli.logs import complain, say
 from etcdmesos.foreign_text import cut, printable
+from etcdmesos.units import duration
 
 Values = Mapping[str, Any]
 
@@ -117,13 +118,9 @@ def wrapped(line: Line, width: int) -> list[str]:
     return textwrap.wrap(text, width, subsequent_indent="  ", break_on_hyphens=False) or [""]
 
 
-def age(since: str) -> str:
-    """The time since an ISO 8601 timestamp, as in 45s, 90m, 5h or 3d."""
-    seconds = max(0, int((datetime.now(UTC) - datetime.fromisoformat(since)).total_seconds()))
-    for unit, length in (("d", 86400), ("h", 3600), ("m", 60)):
-        if seconds >= 2 * length:
-            return f"{seconds // length}{unit}"
-    return f"{seconds}s"
+def age(since: str, now: datetime | None = None) -> str:
+    """The time since an ISO 8601 timestamp, as in 45s, 1h30m or 3d."""
+    return duration(((now or datetime.now(UTC)) - datetime.fromisoformat(since)).total_seconds())
 
 
 def for_pasting(command: str) -> list[str]:

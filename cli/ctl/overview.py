@@ -16,7 +16,7 @@ from etcdmesos.cluster.status.entry import step_in_words
 from etcdmesos.units import duration
 
 from .client import LEADER
-from .output import Line, for_pasting, table, wrapped
+from .output import Line, age, for_pasting, table, wrapped
 
 Status = Mapping[str, Any]
 """The body of /v1/status."""
@@ -79,7 +79,7 @@ def _headline(status: Status, now: datetime | None) -> Line:
     if verdict["since"] and now is not None:
         today = verdict["since"].startswith(now.date().isoformat())
         day, _, time = verdict["since"].partition("T")
-        since = f" since {time if today else day} ({_ago(verdict['since'], now)})"
+        since = f" since {time if today else day} ({age(verdict['since'], now)})"
     colour = _COLOURS.get(verdict["state"], YELLOW)
     text = f"{status['cluster_name']}: {verdict['label']}{since}.  {verdict['text']}"
     return Line(text, YELLOW if colour == GREEN and status["findings"] else colour)
@@ -92,10 +92,6 @@ def _when(at: str, now: datetime | None) -> str:
         return f"Next, at {at}"
     left = (datetime.fromisoformat(at) - now).total_seconds()
     return f"Next, in {duration(left)}" if left >= 1 else "Next, any moment"
-
-
-def _ago(since: str, now: datetime) -> str:
-    return duration((now - datetime.fromisoformat(since)).total_seconds())
 
 
 def _problems(status: Status) -> Iterator[Line]:
@@ -142,8 +138,8 @@ def _backups(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
         yield "Backups", "off (set -backup-url)"
         return
     if (newest := backups["newest"]) is not None:
-        age = _ago(newest["taken_at"], now)
-        yield "Backups", f"the newest is {age} old, at revision {newest['revision']}"
+        old = age(newest["taken_at"], now)
+        yield "Backups", f"the newest is {old} old, at revision {newest['revision']}"
     else:
         yield "Backups", "not listed yet" if backups["count"] is None else "none yet"
     if (log := backups.get("change_log")) and log["windows"]:
@@ -194,7 +190,7 @@ def _row(status: Status, member: Mapping[str, Any], now: datetime) -> dict[str, 
         "role": "leader" if member["leader"] else member["role"],
         "state": _state(status, member) if status["role"] == LEADER else "",
         "db": None if member["db_size"] is None else size(member["db_size"]),
-        "age": member["launched_at"] and _ago(member["launched_at"], now),
+        "age": member["launched_at"] and age(member["launched_at"], now),
     }
 
 

@@ -48,7 +48,7 @@ def status(client: AdminClient, values: Values, output: Output) -> None:
     """The overview.  With -w, a terminal gets it again and again, and a pipe gets what changes."""
 
     def lines(body: Status) -> list[Line]:
-        return overview(body, datetime.now(UTC), output.width, verbose=values.get("verbose", False))
+        return overview(body, datetime.now(UTC), output.width, verbose=values["verbose"])
 
     if not values["watch"]:
         body = client.get("status")

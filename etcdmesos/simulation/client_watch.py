@@ -42,7 +42,9 @@ class ClientWatch:
         users = any(one.serving_peers and one.raft.state.users for one in world.etcd.processes)
         knows_members = model.in_charge and model.record.served
         can_probe = knows_members and (world.options.etcd_user or not users)
-        seen = (scheduler.process, writable, can_probe, [(p, p.raft.term) for p in committing])
+        # A new term or process shows an outage that was over between two looks.
+        quorums = [(leader.raft.term, self._voters(leader)) for leader in committing]
+        seen = (scheduler.process, writable, can_probe, writable and quorums)
         if seen != self._seen:
             self._seen, self._since = seen, world.clock.now
         if writable is not None:

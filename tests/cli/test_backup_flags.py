@@ -78,19 +78,19 @@ def test_what_cannot_be_is_refused_in_one_line(arguments: list[str], says: str) 
     ("arguments", "says"),
     [
         (["backup", "burn"], "must be one of list, now, verify, fetch"),
-        (["backup", "now"], "this needs the token"),
+        (["backup", "now"], "this command needs the token"),
         (["backup", "verify", "-backup-url=file:///x", "-backup=y"], "is not the name of a backup"),
         (["backup", "verify", "-backup-url=file:///x", "y"], "is not the name of a backup"),
         (["backup", "list", "y"], "backup list y: takes no name"),
         (["backup", "fetch", "-backup-url=file:///x"], "-to=FILE"),
-        (["restore", "-delete-newer"], "-delete-newer is for some keys: give their -prefix"),
-        (["restore", "-prefix=/a/", "-over-living"], "leave out -over-living and -older"),
-        (["restore", "-over-living"], "this needs the token"),
+        (["restore", "-delete-newer"], "-delete-newer requires -prefix"),
+        (["restore", "-prefix=/a/", "-over-living"], "cannot be used with -over-living or -older"),
+        (["restore", "-over-living"], "this command needs the token"),
         (["lost-writes", "-put-back"], "-put-back requires -key, -prefix or -all"),
-        (["lost-writes", "-all", "-key=a"], "give only one of"),
+        (["lost-writes", "-all", "-key=a"], "set only one of"),
         (["lost-writes", "-overwrite"], "-overwrite requires -put-back"),
         (["lost-writes", "-snapshot=x"], "-snapshot requires the name"),
-        (["release", "etcd-2"], "this needs the token"),
+        (["release", "etcd-2"], "this command needs the token"),
     ],
 )
 def test_what_ctl_cannot_do_is_refused_in_one_line(arguments: list[str], says: str) -> None:
@@ -100,7 +100,7 @@ def test_what_ctl_cannot_do_is_refused_in_one_line(arguments: list[str], says: s
 
 
 def test_without_a_scheduler_it_must_be_told_where_backups_are() -> None:
-    with pytest.raises(NoAnswer, match="give -backup-url and -cluster-name"):
+    with pytest.raises(NoAnswer, match="set -backup-url and -cluster-name"):
         ctl.run(["backup", "verify", "-admin=127.0.0.1:1"], {})
 
 
@@ -142,7 +142,7 @@ def test_the_moment_of_a_new_cluster() -> None:
         ),
         (["-backup-url=s3://b", "-restore-from=x"], "-restore-from=x: is neither latest nor"),
         (["-restore-policy=auto"], "-restore-policy=auto needs -backup-url"),
-        (["-restore-policy=never"], "'never' is neither auto nor manual"),
+        (["-restore-policy=never"], "'never' is not one of auto, manual"),
     ],
 )
 def test_what_cannot_be_restored_is_refused_in_one_line(arguments: list[str], says: str) -> None:

@@ -51,6 +51,6 @@ def test_a_variable_that_nobody_reads() -> None:
         OTHER="x",
     )
     assert misspelt.startswith("ETCD_MESOS_RESEED_TIMOUT in the environment has no effect")
-    assert misspelt.endswith("is ETCD_MESOS_RESEED_TIMEOUT meant?")
+    assert misspelt.endswith("did you mean ETCD_MESOS_RESEED_TIMEOUT?")
     assert unknown == "ETCD_MESOS_SECRET in the environment has no effect"
-    assert small.endswith("is ETCD_MESOS_CLUSTER_SIZE meant?")
+    assert small.endswith("did you mean ETCD_MESOS_CLUSTER_SIZE?")

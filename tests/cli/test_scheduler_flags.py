@@ -426,7 +426,7 @@ def test_ones_own_options_for_auto_compaction_count() -> None:
     own = "-etcd-option=auto-compaction-mode=revision"
     made = settings(own, "-etcd-option=auto-compaction-retention=1000")
     assert made.auto_compaction == "0"
-    assert "give only one" in refused(own, "-auto-compaction-retention=1h")
+    assert "set only one" in refused(own, "-auto-compaction-retention=1h")
 
 
 def test_the_secret_comes_from_a_file(tmp_path: Path) -> None:

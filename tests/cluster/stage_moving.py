@@ -108,7 +108,7 @@ class MovingDirectives:
     def do_move_out(self, member: str = "") -> None:
         """Asked over the admin interface, after a dry run: `move-out x=http://x:2380`."""
         assert self.model is not None
-        for line in dry_run_of_move_out(self.model, member)["lines"]:
+        for line in dry_run_of_move_out(self.model, member, self.now)["lines"]:
             self.say(f"dry run: {line}")
         self.feed(e.MoveOutAsked(number=1, member=member), member)
 

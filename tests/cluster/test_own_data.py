@@ -37,7 +37,7 @@ def memory_after(reason: str, room: str) -> float:
     stage.play(f"offers a:{room}")
     task = next(c for c in reversed(stage.asked) if isinstance(c, Launch)).tasks[0]
     stage.play("starting etcd-1-2\nrunning etcd-1-2 sandbox=/1\ntick 1\nrollout start")
-    assert "no member differs from the present flags" in stage.lines[-2]
+    assert "no member differs from the current flags" in stage.lines[-2]
     return sum(r.amount for r in (*task.resources, *task.executor_resources) if r.name == "mem")
 
 

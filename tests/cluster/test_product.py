@@ -339,6 +339,7 @@ def events_of(model: Model) -> Iterator[Event]:
     yield e.DefragAsked(number=1)
     yield e.PauseAsked(number=1, seconds=60, reason="switches")
     yield e.ResumeAsked(number=1)
+    yield e.AcknowledgeAsked(number=1)
     for action in ("start", "pause", "resume", "stop", "nonsense"):
         yield e.RolloutAsked(number=1, action=action)
     for size in (1, 3, 5, 8):

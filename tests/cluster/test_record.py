@@ -109,6 +109,7 @@ histories = st.builds(
     past=st.lists(texts, max_size=2).map(tuple),
     survivor_revision=counts,
     log_fault=texts,
+    unacknowledged=st.booleans(),
 )
 restores = st.builds(
     Restore,
@@ -131,6 +132,7 @@ restores = st.builds(
 restored = st.builds(
     Restored,
     generation=counts,
+    unacknowledged=st.booleans(),
     at=moments,
     source=texts,
     taken_at=moments,
@@ -314,11 +316,13 @@ def test_what_the_change_log_recovered_adds_no_field() -> None:
         by_operator=False,
         past=("etcd-1 on a in /sandbox",),
     )
-    extended = evolve(plain, survivor_revision=100, log_fault="a segment is damaged")
+    extended = evolve(
+        plain, survivor_revision=100, log_fault="a segment is damaged", unacknowledged=True
+    )
     record = evolve(RECORD, reseeds=(plain, extended))
     first, second = json.loads(encode(record))["reseeds"]
     assert first.keys() == second.keys()
-    assert not first.keys() & {"survivor_revision", "log_fault"}
+    assert not first.keys() & {"survivor_revision", "log_fault", "unacknowledged"}
     assert decode(encode(record)) == record
 
 

@@ -15,6 +15,7 @@ import pytest
 from attrs import frozen
 
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, FileServer, file_server
+from tests.cli.ctl.operating import without_ages
 from tests.end_to_end.stand import (
     BIN,
     Daemon,
@@ -137,7 +138,8 @@ def _tried_out(here: Stand) -> None:
     listed = here.ctl("backup", "list")
     assert listed.returncode == 0, listed.stderr
     assert newest["name"] in listed.stdout
-    assert here.ctl_at_the_target("backup", "list").stdout == listed.stdout
+    at_the_target = here.ctl_at_the_target("backup", "list")
+    assert without_ages(at_the_target.stdout) == without_ages(listed.stdout)
     read_back = here.ctl("backup", "verify", f"-backup-credentials-file={here.folder}/credentials")
     assert "is complete and undamaged" in read_back.stdout, read_back.stderr
     file = here.folder / "fetched.db"

@@ -97,7 +97,7 @@ def test_a_port_in_use_ends_the_local_command_with_one_line(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("flags", "says"),
     [
-        (["-mesos=fake"], "-mesos: 'fake' is neither real nor embedded"),
+        (["-mesos=fake"], "-mesos: 'fake' is not one of real, embedded"),
         (["-mesos=real", "-mesos-library=/nowhere"], "/nowhere/libmesos.so does not exist"),
         pytest.param(
             ["-mesos=real", "-masters=2", "-zk=zk://127.0.0.1:1/mesos"],

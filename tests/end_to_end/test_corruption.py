@@ -95,7 +95,7 @@ def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
         assert " is held" not in here.ctl("events")
         tried = ("backup", "verify", "-restore", f"-etcd-bin={etcd_binary(VERSION)}")
         assert f"{bad} does not restore: " in here.ctl(*tried, status=1)
-        assert "its hash is that of the members" in here.ctl(*tried, good)
+        assert "its hash matches the members' hash" in here.ctl(*tried, good)
 
         here.scheduler.kill()
         here.scheduler = here.stand.scheduler(*here.flags, "-backup-drill-interval=1s")
@@ -116,7 +116,7 @@ def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
 
         said = here.ctl("restore", "-over-living", "-older", "-wait")
         assert f"restored from {good}" in said
-        assert f"{bad} failed its restore drill, as it does not restore" in said
+        assert f"{bad} failed its restore drill because it does not restore" in said
         assert keys(healthy(here.scheduler)["members"][0]["clientURL"], "key-") == here.written
 
 

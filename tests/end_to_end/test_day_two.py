@@ -107,7 +107,7 @@ def test_a_rollout_is_undone_on_the_way_and_then_done(tmp_path: Path) -> None:
             # The next one has its turn once all have been healthy for ten seconds.
             until(lambda: versions() == [OLD, OLD, VERSION], "one member has the new etcd")
             said = ctl(second, tmp_path, "rollout", "undo", "-wait")
-            assert said == "all members are as they were before the rollout"
+            assert said == "all members have been rolled back"
             assert versions() == [OLD] * 3
 
             second.daemon.end(signal.SIGTERM)
@@ -202,4 +202,4 @@ def test_a_rollout_stops_by_itself(tmp_path: Path) -> None:
             assert [one["id"] for one in healthy(second)["members"]] == [m["id"] for m in before]
             assert [one["given"] for one in here.last_tasks()] == had
             said = ctl(second, tmp_path, "rollout", "undo", "-wait")
-            assert said == "all members are as they were before the rollout"
+            assert said == "all members have been rolled back"

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.age_keys import Key, age, needs_age
+from tests.cli.ctl.operating import without_ages
 from tests.end_to_end.acknowledged import call, coded, keys, put
 from tests.end_to_end.schedulers import VERSION, healthy, stand
 from tests.end_to_end.stand import destroy, etcd_binary, until
@@ -72,7 +73,7 @@ def _read_by_ctl(here: Restores, stored: Path, snapshot: bytes) -> None:
     listed = here.ctl("backup", "list")
     assert [line.split()[-1] for line in listed.splitlines()][:2] == ["ENCRYPTED", "yes"]
     place = (f"-backup-url=file://{folder}/backups", "-cluster-name=mycluster")
-    assert here.ctl("backup", "list", *place) == listed
+    assert without_ages(here.ctl("backup", "list", *place)) == without_ages(listed)
     url = here.scheduler.stats()["members"][0]["clientURL"]
     for words, said in (
         (("backup", "verify"), "is complete and undamaged"),

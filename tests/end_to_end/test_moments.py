@@ -33,8 +33,8 @@ def test_a_mistake_is_found_and_undone(tmp_path: Path) -> None:
 
         for dry_run in ((), ("-dry-run",)):
             said = here.ctl("restore", "-over-living", "-at", "-1h", *dry_run, status=1)
-            assert "restorable is" in said or "would not be restored" in said
-        assert "restorable is" in here.ctl("restore", "-over-living", "-at=9999", status=1)
+            assert "the change log covers" in said or "would not be restored" in said
+        assert "the change log covers" in here.ctl("restore", "-over-living", "-at=9999", status=1)
         answer = get(admin, "/v1/operations/restore/dry-run?at=soon")[1]
         assert "'soon' is not a point in time" in json.loads(answer)["refused"]
         said = here.ctl("restore", "-over-living", f"-at={moment}", "-dry-run")

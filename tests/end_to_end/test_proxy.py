@@ -144,8 +144,8 @@ def test_two_clusters_on_one_master_each_with_its_proxy(tmp_path: Path) -> None:
                 through.put("who", name)
             listed = run(str(BIN / "etcd-mesos-ctl"), f"-master={here.master}", "clusters")
             assert [line.split()[:2] for line in listed.splitlines()[1:]] == [
-                ["etcd-mycluster", "healthy"],
-                ["etcd-other", "healthy"],
+                ["mycluster", "healthy"],
+                ["other", "healthy"],
             ]
             assert (ours.value("who"), theirs.value("who")) == ("mycluster", "other")
 

@@ -177,7 +177,7 @@ def test_the_members_are_compared_and_a_backup_passes_its_drill(cluster) -> None
         cluster.ctl("backup", "now", "-wait")
         compared = stats(cluster.admin)["comparison"]
         assert len(set(compared["hashes"].values())) == 1
-        matches = "its hash is that of the members" in cluster.ctl(*verify)
+        matches = "its hash matches the members' hash" in cluster.ctl(*verify)
         return matches and len(compared["hashes"]) == 3 and not compared["failure"]
 
     until(back_up_and_drill, "all three members are compared, and the backup has their hash")

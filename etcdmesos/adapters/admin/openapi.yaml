@@ -756,6 +756,8 @@ components:
         etcd_version: {type: string}
         survivor: {type: boolean, description: "Taken without quorum, before a reseed"}
         leftover: {type: boolean, description: "Of a former member that returned; it is never `latest`"}
+        reason: {type: string, description: "Why it was taken, for people; empty if an earlier version stored no reason"}
+        undo: {type: boolean, description: "Taken just before a restore, so restoring it undoes that restore"}
         recipients: {type: array, items: {type: string}, description: "The age public keys that it is encrypted to; absent if it is not encrypted"}
         drill: {$ref: "#/components/schemas/Drill"}
       required: [name, taken_at, revision, size, sha256, member, generation, cluster_id, etcd_version, survivor]
@@ -811,6 +813,7 @@ components:
       properties:
         refused: {type: string, description: Why nothing would be done}
         lines: {type: array, items: {type: string}, description: What would be done}
+        already_restored: {type: string, description: "A warning if this restore repeats an earlier one; also in `lines`"}
       required: [refused, lines]
     Moment: {type: string, format: date-time}
     MomentOrNone:

@@ -178,7 +178,7 @@ OPERATIONS = (
         asks=MoveOutAsked,
         summary="Move the cluster off Mesos, to external members",
         about={"member": "the next external member that you will start, as NAME=PEER_URL"},
-        dry_run=lambda model, _now, told: dry_run_of_move_out(model, told["member"]),
+        dry_run=lambda model, now, told: dry_run_of_move_out(model, told["member"], now),
     ),
     Operation(
         name="reseed",

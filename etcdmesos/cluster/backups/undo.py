@@ -41,7 +41,7 @@ def repeat_warning(restores: Sequence[Restored], source: Source, backup: Manifes
 def repeat_note(restores: Sequence[Restored], one: Restored) -> str:
     """What to append to the description of `one`; "" unless it repeated an earlier restore."""
     first = earlier_restore(restores[: restores.index(one)], one.source, one.revision)
-    return f".  Note: {_described(first)}" if first else ""
+    return f"  Note: {_described(first)}." if first else ""
 
 
 def _described(first: Restored) -> str:

@@ -12,7 +12,8 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import decide, refused_in
-from etcdmesos.cluster.health.assessment import learner
+from etcdmesos.cluster.health.assessment import assess, learner
+from etcdmesos.cluster.membership.departure import in_leaving_order
 from etcdmesos.cluster.moving.decisions import (
     MOVE,
     AllInside,
@@ -68,13 +69,14 @@ def take_move_out(context: Context) -> Context:
     return accepted(decide(MOVE, context, OutsiderInvited(name=name, peer_url=peer_url)), said)
 
 
-def dry_run_of_move_out(model: Model, text: str) -> dict[str, Any]:
+def dry_run_of_move_out(model: Model, text: str, now: float) -> dict[str, Any]:
     """What moving the cluster out would do; `lines` is for people."""
     refused = refused_in(model.phase, MoveOutAsked) or objection_to_move_out(model, text)
     if refused:
         return {"refused": refused, "lines": [f"nothing would be done: {refused}"]}
     record = model.record
-    here = [member.name for member in record.members if member.outside is None]
+    order = in_leaving_order(record.members, assess(model, now))
+    here = [member.name for member in order if member.outside is None]
     lacking = record.target_size - len(outsiders(record))
     add = (
         f"1. add external members one by one ({lacking} more): etcd-mesos-ctl move-out "

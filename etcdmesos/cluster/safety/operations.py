@@ -30,7 +30,7 @@ class Operation(enum.Enum):
     MEMBERSHIP = "the change of membership"
     RESTART = "the restart of a member"
     PAUSE = "the pause"
-    PREPARE_RESTORE = "the restore over the living cluster"
+    PREPARE_RESTORE = "the restore over the running cluster"
     DEFRAGMENT = "the defragmentation"
 
 

@@ -99,6 +99,8 @@ class BackupView:
     """(task id, name) of a failed backup that the executor has yet to be told about."""
     asked: bool = False
     """A backup is wanted now, whether due or not."""
+    reason: str = ""
+    """Why the next complete backup was requested; "" if it was not."""
     before_restore: bool = False
     """The next complete backup was requested for a restore of some keys."""
     refused_at: float | None = None

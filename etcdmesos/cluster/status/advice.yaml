@@ -16,8 +16,8 @@ reasons:
     off, [declare its member dead](#members-that-mesos-has-lost-sight-of)
   framework_removed: >-
     All schedulers were down for longer than `-failover-timeout-seconds`, so Mesos killed the members.  Copy the data
-    that you need [before Mesos deletes it](mesos.md#how-long-a-sandbox-stays), and [free the
-    volumes](mesos.md#what-a-removed-framework-leaves).  Stop all other schedulers, so that none of them bootstraps an
+    that you need [before Mesos deletes it](mesos.md#how-long-a-sandbox-is-kept), and [free the
+    volumes](mesos.md#clean-up-after-a-removed-framework).  Stop all other schedulers, so that none of them bootstraps an
     empty cluster.  Then run `etcd-mesos-ctl forget` with the cluster's name, and start all schedulers with
     [`-restore-from=latest`](restoring.md)
   record_outdated: >-
@@ -43,7 +43,7 @@ reasons:
     reseed` discards the seed member and its writes, and tries the next member
   data_takes_room: >-
     Add an agent, or wait until the data is deleted.  If you do not need [the writes that it may
-    contain](reseeding.md#data-that-takes-the-room-of-a-new-member), run `etcd-mesos-ctl release` with the names in the
+    contain](reseeding.md#when-old-data-blocks-a-new-member), run `etcd-mesos-ctl release` with the names in the
     message
   waiting_for_offers, too_few_offers, waiting_for_room: >-
     The message says why agents are excluded.  Free resources on them, lower `-sandbox-*-limit`, add agents, or relax
@@ -65,17 +65,17 @@ reasons:
     `--resources`).  Until then, the scheduler cannot repair the cluster
   quorum_lost, not_serving: See [a majority is lost](#a-majority-is-lost)
   waiting_for_own_data: >-
-    The listed agents hold [the members' data](mesos.md#members-that-ended-and-their-data).  Start them, reactivate them
+    The listed agents hold [the members' data](mesos.md#restarting-members-with-their-data).  Start them, reactivate them
     (`REACTIVATE_AGENT`), or free resources on them
   too_little_offered: >-
     Free the missing resource, lower `-sandbox-*-limit`, or remount the disk that holds the volume.  The member then
     restarts with its data.  It needs its previous address and ports, because the other members connect to them
   waiting_for_learner: No action is needed.  If the learner does not catch up, the scheduler replaces it
   not_taken_in: >-
-    The next lines of the status list the blockers.  [`-adopt-dry-run`](migrating.md#look-first) reports them
+    The next lines of the status list the blockers.  [`-adopt-dry-run`](migrating.md#start-with-a-dry-run) reports them
     immediately
   outsider_refuses_peers: >-
-    Restart the external members one by one with [the required options](migrating.md#look-first).  If they reject only
+    Restart the external members one by one with [the required options](migrating.md#start-with-a-dry-run).  If they reject only
     the scheduler's machine, set `-adopt-accept=peers`
   adoption_stopped: >-
     The cluster keeps serving.  `status` also shows whether a test handshake with an external member fails
@@ -86,7 +86,7 @@ reasons:
   outsiders_vote: >-
     The scheduler cannot tell whether these external members are serving.  Either restart them, or stop them permanently
     and [declare them dead](#members-that-mesos-has-lost-sight-of)
-  moved_out: Stop all schedulers, then [delete the record](migrating.md#out-as-it-serves)
+  moved_out: Stop all schedulers, then [delete the record](migrating.md#move-a-running-cluster-out)
   reseeding: No action is needed.  See [reseeding](reseeding.md) for the stages
   all_members_gone: See [all members are dead](#all-members-are-dead)
   restoring: No action is needed, unless the status also shows `waiting_for_room`
@@ -149,20 +149,20 @@ findings:
   no_access:
     means: etcd refuses this scheduler's requests.  The cluster is serving, but the scheduler cannot repair it
     do: >-
-      Give the scheduler [an etcd user](etcd.md#users-and-roles), or [the CA](tls.md#the-authority) that the members
+      Give the scheduler [an etcd user](etcd.md#users-and-roles), or [the CA](tls.md#the-ca) that the members
       trust
   cluster_id_mismatch:
     means: Another cluster answers at a member's address
     do: Find out which process uses that host and port
   etcd_version:
     means: The etcd version in `-etcd-bin` cannot join the cluster, or cannot use the data of members that exited
-    do: Start the scheduler with the version in the message; see [compatible versions](etcd.md#another-version)
+    do: Start the scheduler with the version in the message; see [compatible versions](etcd.md#upgrade-etcd)
   mixed_versions:
     means: >-
       Authentication is enabled, and members run both etcd 3.4 and 3.5.  The 3.4 members store new passwords as empty
     do: >-
       Finish the rollout or the adoption.  Then reset every password that was set while versions were mixed; see [3.4 to
-      3.5](etcd.md#another-version)
+      3.5](etcd.md#upgrade-etcd)
   quota:
     means: The database is larger than the quota of new members, so no member can be replaced
     do: Start the scheduler with the same [quota](etcd.md#the-quota) as the existing members
@@ -172,7 +172,7 @@ findings:
       Run `setAcl -R PATH digest:USER:HASH:cdrwa,world:anyone:r` as a ZooKeeper user who is allowed to change the ACL
   certificate:
     means: The CA expires soon, or a member cannot start because the CA is not allowed to sign for its address
-    do: Switch to [a new CA](tls.md#change-to-another-authority)
+    do: Switch to [a new CA](tls.md#rotate-the-ca)
   principal:
     means: The cluster is still registered with Mesos without the configured principal
     do: >-
@@ -182,7 +182,7 @@ findings:
     means: "`-mesos-role` was changed, and members have volumes that are reserved for the former role"
     do: >-
       Start the scheduler with the former role.  To change the role, [run a
-      rollout](operating.md#roll-members-on-to-something-new) while all members are serving
+      rollout](operating.md#roll-out-changes) while all members are serving
   closed:
     means: >-
       Writes are stopped for a [move to another data centre](disaster-recovery.md), or a restored snapshot contained the
@@ -207,7 +207,7 @@ findings:
     do: The message gives the cause; see [restore drills](corruption.md#restore-drills)
   change_log:
     means: Recent writes are not in the change log, so a restore would lack them
-    do: The message gives the cause; see [the change log](change-log.md#when-it-cannot-go-on)
+    do: The message gives the cause; see [the change log](change-log.md#gaps-in-the-log)
 
 # What else `etcd-mesos-ctl status` shows.
 figures:

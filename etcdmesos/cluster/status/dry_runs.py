@@ -14,6 +14,7 @@ from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import LATEST, SNAPSHOT_ALONE, NoSuchBackup, Source, Unsound
 from etcdmesos.cluster.backups.change_log import restorable
+from etcdmesos.cluster.backups.undo import repeat_warning
 from etcdmesos.cluster.cutover import highest_revision, published, raises_revisions, revision_of
 from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.health.assessment import assess, silent_for
@@ -196,7 +197,9 @@ def dry_run_of_restore(
     refused = refused or unfit(model, source) or outside_the_log(model, source, now)
     found = _of_the_source(model, source, backup, living=living)
     lines = [*found, *([_nothing(refused)] if refused else steps)]
-    return {"refused": refused, "backup": backup.name if backup else None, "lines": lines}
+    told = {"refused": refused, "backup": backup.name if backup else None, "lines": lines}
+    repeat = repeat_warning(model.record.restores, source, backup)
+    return {**told, "lines": [*lines, repeat], "already_restored": repeat} if repeat else told
 
 
 def _of_the_source(

@@ -67,6 +67,17 @@ def label_of(state: str) -> str:
     return "DOWN" if state == "down" else state.replace("_", " ")
 
 
+def phase_and_why(status: Mapping[str, Any]) -> tuple[str, str]:
+    """/v1/status for a single line.  The phase and `why` alone would show an outage, a lost member
+    and planned work alike."""
+    state = status.get("verdict", {}).get("state")
+    if state == "down":
+        return label_of(state), status["why"]
+    if state == "healthy" and status["under_way"] is not None:
+        return "planned work", step_in_words(status["under_way"])
+    return status["phase"], status["why"]
+
+
 def step_in_words(operation: Mapping[str, Any]) -> str:
     """`under_way` of /v1/status in one line: `rollout, step 2 of 3: update etcd-2`."""
     steps = operation["steps"]

@@ -7,6 +7,7 @@ from typing import Any
 
 from attrs import asdict
 
+from etcdmesos.cluster.backups.undo import repeat_note
 from etcdmesos.cluster.cutover import left_behind
 from etcdmesos.cluster.health.assessment import (
     has_quorum,
@@ -423,7 +424,7 @@ def restore_stats(model: Model) -> dict[str, Any]:
                 "at": iso(one.at),
                 "taken_at": iso(one.taken_at),
                 "past": list(one.past),
-                "text": of_a_restore(one),
+                "text": of_a_restore(one) + repeat_note(record.restores, one),
             }
             for one in record.restores
         ],

@@ -96,8 +96,8 @@ def test_the_dashboard_links_to_both_logs_as_text():
         ("member=etcd-1&offset=-1", 400, "must be a number of bytes"),
         ("member=etcd-1&before=true", 404, "knows of no earlier task of 'etcd-1'"),
         ("member=../etcd-1", 404, "there is no member ../etcd-1; there are: etcd-1"),
-        ("member=a", 404, "a runs outside: its logs are where it was started"),
-        ("member=b", 404, "b runs outside: its logs are where it was started"),
+        ("member=a", 404, "a is an external member: read its logs on its machine"),
+        ("member=b", 404, "b is an external member: read its logs on its machine"),
     ],
 )
 def test_nothing_else_can_be_read(query, status, why):

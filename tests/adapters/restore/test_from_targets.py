@@ -106,7 +106,7 @@ def test_a_folder_that_was_copied_for_another_cluster_says_so(server: FileServer
     wanted = CheckBackup(source=Source(), origin="", refused=(), seconds=60.0)
     event = checked(wanted, Library(backups.target, "staging", lambda: 0.0))
     assert isinstance(event, BackupDamaged)
-    assert "is another cluster's" in event.reason
+    assert "from another cluster" in event.reason
 
 
 def test_an_address_is_void_after_its_time_and_when_another_is_given(

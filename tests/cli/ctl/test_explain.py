@@ -75,7 +75,7 @@ def test_whatever_explanations_refer_to_is_printed(capsys):
     """No page has to be looked for: an installation may have come without a browser."""
     ctl.run(["explain", "etcd.md#the-quota"], {})
     text = capsys.readouterr().out
-    assert text.startswith("At its quota etcd refuses all writes.")
+    assert text.startswith("When the database reaches its quota, etcd rejects all writes.")
     assert "\n    etcd-mesos-ctl defrag\n" in text
     referred = {
         address

@@ -36,7 +36,7 @@ from tests.cluster.test_scripts import blocks
 
 HEALTHY = "given healthy"
 ONE_DEAD = 'given healthy\netcd etcd-1 etcd-3\nfailed etcd-2 message="gone"\ntick 3'
-NO_SPACE = "given healthy\netcd etcd-1 etcd-2 etcd-3 alarms=NOSPACE:etcd-1\ntick 3"
+NO_SPACE = "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-1\ntick 3"
 MOVES_OUT = "given healthy\nmove-out x=http://x:2380\noutcome done add x\ntick 3"
 
 
