@@ -53,7 +53,7 @@ SCHEDULER_STOP = 10.0
 CLIENT = "client"
 """The name of the client certificate made with -tls."""
 POLL = 0.25
-"""Seconds between two looks at the scheduler's /stats."""
+"""Seconds between two looks at the scheduler's /v1/status."""
 PR_SET_PDEATHSIG = 1
 
 
@@ -321,20 +321,20 @@ def _follow(process: subprocess.Popen[bytes], values: Mapping[str, Any]) -> None
     """Print what changes about the cluster, until the scheduler ends or we are interrupted."""
     began, said, announced = time.monotonic(), "", False
     while process.poll() is None:
-        stats = _stats(values["admin_port"])
-        if stats is not None:
-            line = ": ".join(phase_and_why(stats))
+        status = _status(values["admin_port"])
+        if status is not None:
+            line = ": ".join(phase_and_why(status))
             if without_seconds(line) != said:
                 say(f"{time.monotonic() - began:7.1f} s  {line}")
                 said = without_seconds(line)
-            if stats["phase"] == "healthy" and not announced:
-                _announce(stats, values)
+            if status["phase"] == "healthy" and not announced:
+                _announce(status, values)
                 announced = True
         time.sleep(POLL)
 
 
-def _announce(stats: Mapping[str, Any], values: Mapping[str, Any]) -> None:
-    endpoints = ",".join(member["client_url"] for member in stats["members"])
+def _announce(status: Mapping[str, Any], values: Mapping[str, Any]) -> None:
+    endpoints = ",".join(member["client_url"] for member in status["members"])
     admin = f"127.0.0.1:{values['admin_port']}"
     token = Path(values["admin_token_file"]).absolute()
     ctl = str(_beside_this() / "etcd-mesos-ctl")
@@ -364,13 +364,13 @@ def _etcdctl(values: Mapping[str, Any]) -> str:
         return "etcdctl"
 
 
-def _stats(admin_port: int) -> dict[str, Any] | None:
-    """The scheduler's /stats; None while it does not answer."""
+def _status(admin_port: int) -> dict[str, Any] | None:
+    """The scheduler's /v1/status; None while it does not answer."""
     connection = http.client.HTTPConnection("127.0.0.1", admin_port, timeout=2)
     try:
-        connection.request("GET", "/stats")
-        stats: dict[str, Any] = json.load(connection.getresponse())
-        return stats
+        connection.request("GET", "/v1/status")
+        status: dict[str, Any] = json.load(connection.getresponse())
+        return status
     except (http.client.HTTPException, OSError, ValueError):
         return None
     finally:

@@ -32,7 +32,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job }}: restored from a backup; later writes are missing"
-          action: "tell the cluster's users; `etcd-mesos-ctl status -v` shows the revision after which writes may be missing"
+          action: "tell the cluster's users; `etcd-mesos-ctl status` shows the revision after which writes may be missing"
       - alert: EtcdNobodyActs
         expr: sum by (job) (etcd_mesos_role{role="leader"}) != 1
           or sum by (job) (up{job=~"etcd-.*",job!~".*-members"}) == 0

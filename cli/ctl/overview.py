@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any
 
 from etcdmesos.cli.logs import BOLD, GREEN, RED, YELLOW
@@ -43,9 +43,13 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
     """All lines.  On a terminal, the problems that would not fit on a screen need `verbose`."""
     top = [*summary(status, now), *_external(status.get("outside"), width)]
     members = [Line(), *member_table(status, MEMBERS, now, width)] if status["members"] else []
-    facts = [*_backups(status, now), *_security(status), *(_internals(status) if verbose else ())]
+    facts = [
+        *_backups(status, now),
+        *_security(status),
+        *(_internals(status, now) if verbose else ()),
+    ]
     bottom = [*members, Line(), *(Line(f"{name + ':':<12}{text}") for name, text in facts)]
-    problems = list(_problems(status))
+    problems = list(_problems(status, now))
     if width is not None and not verbose:
         problems = _fitting(problems, SCREEN[1] - 2 - _rows([*top, *bottom]))
     return [*top, *([Line(), *problems] if problems else []), *bottom]
@@ -68,7 +72,7 @@ def summary(status: Status, now: datetime | None = None) -> Iterator[Line]:
 def changes(status: Status, now: datetime) -> Iterator[Line]:
     """The status without the figures that always change."""
     yield from summary(status)
-    yield from _problems(status)
+    yield from _problems(status, now)
     for row in (_row(status, member, now) for member in status["members"]):
         about = ", ".join(filter(None, (row["role"], row["state"])))
         yield Line(f"{row['name']} on {row['hostname']}: {about}")
@@ -94,7 +98,7 @@ def _when(at: str, now: datetime | None) -> str:
     return f"Next, in {duration(left)}" if left >= 1 else "Next, any moment"
 
 
-def _problems(status: Status) -> Iterator[Line]:
+def _problems(status: Status, now: datetime) -> Iterator[Line]:
     if status["role"] != LEADER:
         yield Line("This scheduler is not active, so it only shows the stored state.", YELLOW)
     yield from map(Line, (status.get("next") or {}).get("details", ()))
@@ -104,6 +108,12 @@ def _problems(status: Status) -> Iterator[Line]:
     for leftover in status.get("leftovers", ()):
         if leftover["state"] in ("awaited", "measuring", "corrupt"):  # the others are findings
             yield Line(leftover["text"])
+    yield from (Line(one["text"]) for one in status["restores"][-1:] if _recent(one, now))
+
+
+def _recent(restore: Mapping[str, Any], now: datetime) -> bool:
+    """For a day, operators need to know what a restore has dropped, and how to undo it."""
+    return now - datetime.fromisoformat(restore["at"]) < timedelta(days=1)
 
 
 def _fitting(lines: list[Line], rows: int) -> list[Line]:
@@ -157,7 +167,7 @@ def _security(status: Status) -> Iterator[tuple[str, str]]:
         yield "Security", f"TLS {tls}, authentication {users}"
 
 
-def _internals(status: Status) -> Iterator[tuple[str, str]]:
+def _internals(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
     yield "Phase", f"{status['phase']} since {status['phase_since']}"
     yield (
         "Cluster",
@@ -170,7 +180,9 @@ def _internals(status: Status) -> Iterator[tuple[str, str]]:
     master = status["master"] or "no Mesos master"
     yield "Framework", f"{status['framework_id'] or 'not registered'} at {master}"
     yield from (("Reseed", one["text"]) for one in status["reseeds"][-1:])
-    yield from (("Restore", one["text"]) for one in status["restores"][-1:])
+    yield from (
+        ("Restore", one["text"]) for one in status["restores"][-1:] if not _recent(one, now)
+    )
 
 
 def member_table(

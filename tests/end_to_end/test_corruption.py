@@ -128,5 +128,5 @@ def test_a_lost_cluster_skips_a_backup_that_does_not_restore(tmp_path):
         break_entry(database_of(tmp_path, "etcd-1"), b"key-7")
         bad, before = here.backed_up(), here.scheduler.stats()
         here.lose()
-        assert f"skipped: {bad} does not restore" in here.ctl("restore", "-older", "-wait")
+        assert f"Skipped: {bad} does not restore" in here.ctl("restore", "-older", "-wait")
         assert here.restored(before)["source"] == good

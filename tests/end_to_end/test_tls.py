@@ -252,7 +252,10 @@ def test_schedulers_speak_https(tmp_path) -> None:
             return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
         said("wait", "healthy")
-        until(lambda: "healthy, all 3" in said("status"), "the status is read over HTTPS")
+        until(
+            lambda: "Clients can write: 3 members up" in said("status"),
+            "the status is read over HTTPS",
+        )
         assert "paused" in said("pause", "-wait") + said("status")
         host, _, port = admin.partition(":")
         assert _answer(host, int(port), None) is None
@@ -283,7 +286,7 @@ def test_mesos_and_zookeeper_with_tls(tmp_path) -> None:
         healthy(scheduler)
         record = f"-admin=zk://{zookeeper.address}/{tmp_path.name}"
         ctl = (str(BIN / "etcd-mesos-ctl"), record, "status")
-        assert "healthy, all 3" in run(*ctl, *_files("zk", zookeeper))
+        assert "Clients can write: 3 members up" in run(*ctl, *_files("zk", zookeeper))
         others = subprocess.run([*ctl, *_files("zk", mesos)], capture_output=True, check=False)
         assert b"its certificate is not trusted" in others.stderr
 

@@ -116,8 +116,8 @@ def test_the_history_has_the_moment_and_the_caveat() -> None:
         past=(),
     )
     said = of_a_restore(restored)
-    assert f"restored to revision 9 as of {iso(TAKEN)}, from b, as the operator asked" in said
-    assert said.endswith("; warning: other users; skipped: a is damaged")
+    assert f"restored to revision 9 as of {iso(TAKEN)}, from b, at an operator's request" in said
+    assert said.endswith("  Warning: other users.  Skipped: a is damaged.")
 
 
 def test_an_unclear_time_restores_no_new_cluster() -> None:
