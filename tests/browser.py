@@ -1,4 +1,4 @@
-"""A real browser without a screen, driven by the WebDriver protocol: Chromium."""
+"""Headless Chromium, driven through the WebDriver protocol."""
 
 import base64
 import http.client
@@ -49,7 +49,7 @@ class Browser:
         self._call("DELETE", self._session)
 
     def look(self, *, width=1280, height=900, scheme="light"):
-        """As wide as that from now on, in a light or dark scheme."""
+        """Set the window's size and its colour scheme."""
         size = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600}
         self.cdp("Emulation.setDeviceMetricsOverride", **size)
         media = [{"name": "prefers-color-scheme", "value": scheme}]
@@ -64,8 +64,7 @@ class Browser:
         return self._call("POST", f"{self._session}/execute/sync", told)
 
     def wait(self, condition, *arguments):
-        """Until the JavaScript expression is true, which the page is asked at each of its frames;
-        its value."""
+        """Wait until the JavaScript expression is true, and return its value."""
         script = """
             const [done, ...rest] = [arguments[arguments.length - 1], ...arguments];
             const look = () => {
@@ -90,14 +89,50 @@ class Browser:
             label,
         )
 
+    def fill(self, selector, value):
+        """Set the value of an input or a select."""
+        self.wait("document.querySelector(arguments[0])", selector)
+        script = """const input = document.querySelector(arguments[0]);
+            input.value = arguments[1];
+            input.dispatchEvent(new Event("input"));"""
+        self.run(script, selector, value)
+
+    def texts(self, selector):
+        script = "return [...document.querySelectorAll(arguments[0])].map(x => x.textContent)"
+        return self.run(script, selector)
+
+    def hover(self, selector, part=0.5):
+        """Move the mouse to that part of the element's width."""
+        self._mouse(self._move_to(selector, part))
+
+    def click(self, selector, part=0.5):
+        self.drag(selector, part, part)
+
+    def drag(self, selector, start, end):
+        down, up = ({"type": kind, "button": 0} for kind in ("pointerDown", "pointerUp"))
+        self._mouse(self._move_to(selector, start), down, self._move_to(selector, end), up)
+
+    def _move_to(self, selector, part):
+        self.wait("document.querySelector(arguments[0])", selector)
+        script = """const element = document.querySelector(arguments[0]);
+            element.scrollIntoView({block: "center"});
+            const box = element.getBoundingClientRect();
+            return [box.left + arguments[1] * box.width, box.top + box.height / 2];"""
+        x, y = self.run(script, selector, part)
+        return {"type": "pointerMove", "x": round(x), "y": round(y)}
+
+    def _mouse(self, *actions):
+        mouse = {"type": "pointer", "id": "mouse", "actions": actions}
+        self._call("POST", f"{self._session}/actions", {"actions": [mouse]})
+
     def errors(self):
-        """What the browser complained of since the last time."""
+        """The errors in the console since the last call."""
         told = self._call("POST", f"{self._session}/se/log", {"type": "browser"})
         return [entry["message"] for entry in told if entry["level"] == "SEVERE"]
 
-    def picture(self, path):
-        """The whole page, as a PNG."""
-        shot = self.cdp("Page.captureScreenshot", captureBeyondViewport=True)
+    def picture(self, path, *, whole=True):
+        """Save the whole page, or only its visible part, as a PNG."""
+        shot = self.cdp("Page.captureScreenshot", captureBeyondViewport=whole)
         path.write_bytes(base64.b64decode(shot["data"]))
 
     def cdp(self, command, **parameters):
@@ -116,7 +151,7 @@ class Browser:
 
 @contextmanager
 def browser(profile):
-    """One that keeps all it has in the folder `profile`."""
+    """A browser that stores its files in the folder `profile`."""
     process = subprocess.Popen([DRIVER, "--port=0"], stdout=subprocess.PIPE, text=True)
     try:
         found = (re.search(r"started successfully on port (\d+)", line) for line in process.stdout)

@@ -1,14 +1,18 @@
 """The dashboard of real schedulers, as the built executables serve it."""
 
+import json
 import shutil
 import signal
+import time
+from datetime import datetime
 
 import pytest
 
 from tests.browser import browser, needs_browser
 from tests.end_to_end import schedulers
+from tests.end_to_end.acknowledged import keys, put
 from tests.end_to_end.schedulers import OF_SESSION, healthy, stand
-from tests.end_to_end.stand import BIN, get, until
+from tests.end_to_end.stand import BIN, etcd_binary, get, local, until
 from tests.free_ports import free_port
 from tests.real_zookeeper import shared
 
@@ -17,7 +21,7 @@ SHOWN = "document.getElementById('{}').innerText.includes(arguments[0])"
 
 @needs_browser
 def test_whoever_looks_at_a_standby_sees_the_cluster_also_when_it_takes_over(tmp_path):
-    """The leader is killed meanwhile; the page goes on, and one can act there."""
+    """When the active scheduler is killed, the page keeps working and offers commands."""
     record = f"-zk-framework-persist={shared(1).url('/dashboard')}"
     flags = (record, OF_SESSION)
     with stand(tmp_path / "run") as on, browser(tmp_path / "profile") as window:
@@ -27,13 +31,13 @@ def test_whoever_looks_at_a_standby_sees_the_cluster_also_when_it_takes_over(tmp
         until(lambda: standby.stats()["holder"], "it stands by")
         window.open(f"http://{standby.admin}/")
         window.wait(SHOWN.format("standby"), leader.admin)
-        window.wait(SHOWN.format("state"), "All 3 members are healthy")
-        assert window.run("return document.querySelectorAll('#members .good').length") == 3
+        window.wait(SHOWN.format("state"), "Clients can write: 3 members")
+        window.wait("document.querySelectorAll('#members .good').length === 3")
         window.look(width=390)
         window.picture(tmp_path / "standby.png")
         leader.kill()
-        window.wait(SHOWN.format("actions"), "Change the size")
-        window.wait(SHOWN.format("state"), "All 3 members are healthy")
+        window.wait(SHOWN.format("actions"), "Resize")
+        window.wait(SHOWN.format("state"), "Clients can write: 3 members")
         assert window.run("return document.getElementById('standby').innerText") == ""
         window.picture(tmp_path / "leader.png")
 
@@ -46,8 +50,8 @@ def test_a_scheduler_that_stands_still_is_not_taken_for_healthy(tmp_path):
         healthy(scheduler)
         window.open(f"http://{scheduler.admin}/")
         window.wait("document.documentElement.dataset.state === 'good'")
-        window.run("document.querySelector('#members a').click()")
-        window.wait(SHOWN.format("dialog"), "etcd.log of the etcd:")
+        window.run("document.querySelector('#members button').click()")
+        window.wait("document.querySelector('.lines .info')")
         window.press("Close")
         scheduler.signal(signal.SIGSTOP)
         window.wait(SHOWN.format("connection"), "No answer from the scheduler")
@@ -56,10 +60,43 @@ def test_a_scheduler_that_stands_still_is_not_taken_for_healthy(tmp_path):
         window.wait("document.documentElement.dataset.state === 'good'")
 
 
+@needs_browser
+def test_a_time_picked_on_the_timeline_is_restored(tmp_path):
+    flags = ("-cluster-name=c", "-cluster-size=1", "-agents=1", "-change-log-interval=1s")
+    flags += (f"-etcd-bin={etcd_binary('3.5.30')}", f"-backup-url=file://{tmp_path}/backups")
+    with local(tmp_path, *flags) as daemon, browser(tmp_path / "profile") as window:
+        url = daemon.wait_for("client endpoints: ")
+        admin = daemon.wait_for("dashboard: http://").partition("/")[0]
+
+        def status():
+            return json.loads(get(admin, "/v1/status")[1])
+
+        def logged_until():
+            put(url, "/other", "x")
+            windows = status()["backups"]["change_log"]["windows"]
+            return datetime.fromisoformat(windows[-1]["until"]).timestamp() if windows else 0
+
+        until(logged_until, "the change log has started")
+        put(url, "/key", "good")
+        written = time.time()
+        until(lambda: logged_until() > written + 8, "there is a window to click in", 0.5)
+        window.look()
+        window.open(f"http://{admin}/")
+        window.click(".restore path")
+        window.wait(SHOWN.format("timeline"), status()["backups"]["newest"]["name"])
+        window.click(".window rect", 0.7)
+        put(url, "/key", "a mistake")
+        window.press("Preview restore")
+        window.fill("#action [pattern]", "c")
+        window.fill("#action [type=password]", (tmp_path / "run/admin-token").read_text())
+        window.press("Restore to a point in time")
+        until(lambda: status()["restores"], "it is restored")
+        assert until(lambda: keys(url, "/key"), "it serves") == {"/key": "good"}
+
+
 @pytest.mark.parametrize("way", ["renamed", "written over"])
 def test_an_upgrade_takes_nothing_from_a_scheduler_that_runs_on(tmp_path, way):
-    """The package is replaced now, and the scheduler is started again some day: until then it has
-    all that was in its executable."""
+    """A running scheduler still serves its files after its executable is replaced."""
     installed, other = tmp_path / "etcd-mesos-scheduler", BIN / "etcd-mesos-proxy"
     shutil.copy(BIN / "etcd-mesos-scheduler", installed)
     with schedulers.on(tmp_path, f"127.0.0.1:{free_port()}") as here:

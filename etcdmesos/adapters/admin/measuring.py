@@ -1,7 +1,7 @@
-"""How much a cluster has to do, over the last month: for the graphs of the dashboard.
+"""The cluster's load over the last month, for the dashboard's graphs.
 
-The scheduler that leads asks the members every few seconds, makes a few numbers of what they tell
-Prometheus, and keeps these beside the record for the scheduler after it.
+The active scheduler reads each member's /metrics every few seconds and computes a few numbers.  It
+stores them next to the record, so that the next active scheduler can continue the graphs.
 """
 
 from __future__ import annotations
@@ -32,15 +32,15 @@ log = logging.getLogger(__name__)
 EVERY = 15
 """Seconds between two readings."""
 LEVELS = ((EVERY, 480), (300, 576), (3600, 744))
-"""Two hours in all detail, two days, and a month: (seconds, how many of them)."""
+"""Two hours in full detail, two days, and a month: (seconds per interval, number of intervals)."""
 KEPT = "measurements"
-"""The piece of the history that has them all, some 50 kB."""
+"""The name of the measurements in the history store.  They take about 50 kB."""
 KEEP_EVERY = 300.0
-"""Seconds.  So much may be missing after a scheduler was killed."""
+"""Seconds between two saves.  This much may be missing after a scheduler is killed."""
 _MEMBER_SECONDS = 2.0
 _CLOSE_SECONDS = 2.0
 
-# What the text of /metrics says, made into the numbers that are drawn.  Pure.
+# From the text of /metrics to the numbers in the graphs.  Pure.
 
 _SUMS = {
     "etcd_mvcc_put_total": "writes",
@@ -50,12 +50,12 @@ _SUMS = {
 _COMMITS = "etcd_disk_backend_commit_duration_seconds_bucket"
 _LINE = re.compile(rf'^({"|".join(_SUMS)}|{_COMMITS}\{{le="([^"]+)"\}}) (\S+)$', re.MULTILINE)
 _PART = 0.99
-"""Of all commits: how long the slowest of these took is shown."""
+"""The quantile of the commit latency that is shown."""
 
 
 @frozen(kw_only=True)
 class Reading:
-    """One member's /metrics.  Its counters begin anew with its process."""
+    """One member's /metrics.  Its counters reset when etcd restarts."""
 
     at: float
     """In seconds, on a clock that never goes back."""
@@ -63,11 +63,11 @@ class Reading:
     """Keys that were written or deleted."""
     db_bytes: float
     commits: Mapping[float, float]
-    """How many commits to its disk took no longer than so many seconds."""
+    """The histogram of disk commits: the count for each upper bound in seconds."""
 
     @classmethod
     def of(cls, text: str, at: float) -> Self:
-        """Raises ValueError if that is not what etcd says."""
+        """Raises ValueError if `text` is not etcd's /metrics."""
         found, commits = {"writes": 0.0, "db_bytes": -1.0}, {}
         for name, longest, value in _LINE.findall(text):
             if longest:
@@ -81,16 +81,16 @@ class Reading:
 
 @frozen(kw_only=True)
 class Measurement:
-    """Of a member, or of a whole cluster, over some seconds."""
+    """The load of a member or of the whole cluster during one interval."""
 
     writes_per_second: float
     commit_seconds: float | None
-    """So fast were 99 % of the commits to disk; None if there was none."""
+    """The 99th percentile of the disk commit latency; None if there was no commit."""
     db_bytes: int
 
 
 def between(before: Reading, after: Reading) -> Measurement | None:
-    """What one member did between two readings; None if it was started anew in between."""
+    """What one member did between two readings; None if it restarted in between."""
     seconds, writes = after.at - before.at, after.writes - before.writes
     commits = {
         longest: n - before.commits.get(longest, 0.0) for longest, n in after.commits.items()
@@ -105,7 +105,7 @@ def between(before: Reading, after: Reading) -> Measurement | None:
 
 
 def _quantile(counts: Mapping[float, float]) -> float | None:
-    """As Prometheus has it: within a bucket, the times are taken to be spread evenly."""
+    """Interpolates linearly within a bucket, as Prometheus does."""
     wanted = _PART * max(counts.values())
     if not wanted:
         return None
@@ -120,8 +120,8 @@ def _quantile(counts: Mapping[float, float]) -> float | None:
 
 
 def of_cluster(members: Iterable[Measurement]) -> Measurement | None:
-    """Of all that could be asked: the slowest disk, and the largest database.  Every voter carries
-    out all writes; the median leaves out one that is catching up."""
+    """The slowest disk and the largest database of the members that answered.  Every voter applies
+    all writes, so the write rate is the median, which ignores a member that is catching up."""
     known = tuple(members)
     if not known:
         return None
@@ -136,7 +136,7 @@ def of_cluster(members: Iterable[Measurement]) -> Measurement | None:
 
 @define
 class _Mean:
-    """Of the measurements in one stretch of time: the writes' mean, the most of all others."""
+    """One interval: the mean write rate, and the maximum of the other values."""
 
     count: int
     writes: float
@@ -153,15 +153,15 @@ class _Mean:
 
 @define
 class Series:
-    """The last `most` stretches of `every` seconds."""
+    """The last `most` intervals of `every` seconds."""
 
     every: int
     most: int
     _means: dict[int, _Mean] = field(factory=dict)
-    """By the number of the stretch since 1970."""
+    """By the number of the interval since 1970."""
 
     def add(self, at: float, new: Measurement) -> None:
-        """Take in what was measured at that time (Unix)."""
+        """Add a measurement taken at the Unix time `at`."""
         number = int(at // self.every)
         if number in self._means:
             self._means[number].add(new)
@@ -170,13 +170,13 @@ class Series:
 
     def _put(self, number: int, mean: _Mean) -> None:
         self._means[number] = mean
-        # Also from the future, if the clock was set back.
+        # Also delete future intervals, which exist if the clock was turned back.
         for old in [one for one in self._means if abs(number - one) >= self.most]:
             del self._means[old]
 
     def recall(self, since: float, told: Mapping[str, Any]) -> None:
-        """Take in what another process made of it with `to_json`, from that time on (Unix), before
-        anything is added.  Raises KeyError, TypeError and ValueError."""
+        """Load the output of `to_json`, which starts at the Unix time `since`.  Call this before
+        `add`.  Raises KeyError, TypeError and ValueError."""
         lists = (told["writes_per_second"], told["commit_seconds"], told["db_bytes"])
         for number, (writes, commit, db_bytes) in enumerate(zip(*lists, strict=True)):
             if db_bytes is not None:
@@ -184,8 +184,7 @@ class Series:
                 self._put(int(since // self.every) + number, mean)
 
     def to_json(self) -> dict[str, Any]:
-        """Each number by itself, from the oldest stretch to the newest; null where nothing could be
-        measured."""
+        """One list per value, oldest interval first, with null where nothing was measured."""
         first, last = min(self._means, default=0), max(self._means, default=-1)
         means = [self._means.get(number) for number in range(first, last + 1)]
         return {
@@ -201,37 +200,37 @@ class Series:
 
 
 class Measuring:
-    """Measures on a thread, from `begin` to `close`, which calls `recall`, `measure` and `keep`;
-    `to_json` is for any thread."""
+    """From `begin` to `close`, a thread calls `recall`, `measure` and `keep`.  Any thread may call
+    `to_json`."""
 
     def __init__(
         self, snapshot: Snapshot, store: HistoryStore | None = None, who: Who | None = None
     ) -> None:
-        """Members with TLS are asked by `who`."""
+        """`who` is the client identity for members that use TLS."""
         self._snapshot = snapshot
         self._store = store
         self._who = who
         self._lock = threading.Lock()
         self._levels = tuple(Series(every, most) for every, most in LEVELS)
         self._last: dict[str, Reading] = {}
-        """By the members' tasks."""
+        """By task id."""
         self._closed = threading.Event()
         self._thread: threading.Thread | None = None
 
     def begin(self) -> None:
-        """This scheduler leads.  Returns at once."""
+        """Start measuring when this scheduler becomes active.  Returns at once."""
         if self._thread is None:
             self._thread = threading.Thread(target=self._run, name="measuring", daemon=True)
             self._thread.start()
 
     def close(self) -> None:
-        """Keep what is left.  2 s at the very most."""
+        """Stop, and save the measurements.  Takes at most 2 s."""
         self._closed.set()
         if self._thread is not None:
             self._thread.join(_CLOSE_SECONDS)
 
     def to_json(self) -> dict[str, Any]:
-        """As GET /v1/measurements shows it."""
+        """The body of GET /v1/measurements."""
         with self._lock:
             return {"measurements": [series.to_json() for series in self._levels]}
 
@@ -249,7 +248,7 @@ class Measuring:
             log.exception("members are no longer measured because of an internal error")
 
     def measure(self) -> None:
-        """Ask every voter here, and take in what has come of it since the last time."""
+        """Read the metrics of every voter on Mesos, and add the load since the last reading."""
         model, _now = self._snapshot()
         before, self._last = self._last, {}
         found: list[Measurement] = []
@@ -264,7 +263,7 @@ class Measuring:
                 answer = ask(member.client_url, "/metrics", within, who=self._who)
                 reading = Reading.of(answer.body.decode(errors="replace"), self._snapshot()[1])
             except (GatewayError, BadUsage, ValueError):
-                continue  # the graph shows it, and probes say why
+                continue  # the probes report why the member does not answer
             self._last[task] = reading
             if task in before and (one := between(before[task], reading)) is not None:
                 found.append(one)
@@ -275,7 +274,7 @@ class Measuring:
                     series.add(model.unix_time(now), measured)
 
     def recall(self) -> None:
-        """Take in what the scheduler before this one kept; without that the graphs begin now."""
+        """Load the previous scheduler's measurements.  Without them, the graphs start now."""
         if self._store is None:
             return
         try:
@@ -286,13 +285,13 @@ class Measuring:
         except StoreUnavailable as error:
             log.warning("measurements cannot be read", extra={"reason": str(error)})
         except (ValueError, KeyError, TypeError, AttributeError) as error:
-            log.warning("the kept measurements are damaged", extra={"reason": repr(error)})
+            log.warning("the stored measurements are damaged", extra={"reason": repr(error)})
 
     def keep(self) -> None:
-        """Write all of it, for the next scheduler."""
+        """Save all measurements for the next scheduler."""
         if self._store is None:
             return
         try:
             self._store.write(KEPT, json.dumps(self.to_json()).encode())
         except StoreUnavailable as error:
-            log.warning("measurements cannot be kept", extra={"reason": str(error)})
+            log.warning("measurements cannot be saved", extra={"reason": str(error)})

@@ -1,7 +1,7 @@
-"""The admin HTTP interface: the model as JSON and as one line.  A GET changes nothing.
+"""The routes of the admin HTTP interface, and the dashboard's files.  A GET changes nothing.
 
-What the bodies hold is decided in `etcdmesos.cluster.status.report`; here are only paths and status
-codes.  What changes something is in `posts.py`.
+`etcdmesos.cluster.status.report` builds the bodies; this module has only paths and status codes.
+Requests that change something are in `posts.py`.
 """
 
 from __future__ import annotations
@@ -36,37 +36,39 @@ from etcdmesos.cluster.status.dry_runs import dry_run_of_reseed
 from etcdmesos.cluster.status.dry_runs import dry_run_of_restore as restore_dry_run
 from etcdmesos.cluster.status.entry import text_with_count
 from etcdmesos.cluster.status.progress import dry_run_of_defrag as defrag_dry_run
+from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.errors import BadUsage
 from etcdmesos.finding.holder import admin_of
 from etcdmesos.statemachine.definition import AUTOMATIC, read
 
-# The page at `/` of the admin interface: how the cluster stands, at a glance, for a person.
-#
-# The browser draws it from what /v1 says.  Its files are in `page/`.
+# The dashboard at `/`.  The browser draws it from /v1, with the files in `page/`.
 
 
 EVENTS_SHOWN = 20
-"""Without scripts."""
+"""Events on the page for clients without JavaScript."""
 TYPES = {
     "css": "text/css",
     "js": "text/javascript",
 }
-"""Of the files beside index.html."""
+"""Media types of the dashboard's files."""
 HEADERS = {
-    # All that the page needs comes from here; what it shows was said by Mesos, etcd and others.
+    # The page shows text from Mesos and etcd, so it may load only its own files.
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
     "connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; "
     "frame-ancestors 'none'",
     "X-Content-Type-Options": "nosniff",
-    # A scheduler of another version may answer at this address tomorrow.
+    # The files change when the scheduler is upgraded.
     "Cache-Control": "no-cache",
 }
 
 
 def page(stats: Mapping[str, Any], events: Sequence[Mapping[str, Any]]) -> str:
-    """The page.  Browsers fill it with what they are told then; of `stats`, the body of /stats, and
-    `events`, oldest first, as GET /events has them, it shows the most important without scripts:
-    in a terminal, say."""
+    """The dashboard's HTML.  For clients without JavaScript it includes a summary of `stats`, the
+    body of /stats, and of `events`, oldest first as in GET /events.  If `stats` also has the
+    `verdict` of /v1/status, the summary starts with it."""
+    head = stats.get("verdict", {"label": stats["phase"], "text": ""})
+    title = f"{stats['cluster_name']}: {head['label']}"
+    headline = f"{title}.  {head['text']}"
     findings = [finding["text"] for finding in stats["findings"]]
     members = [
         f"{member['name']} at {member['clientURL']}{', serving' if member['serving'] else ''}"
@@ -74,10 +76,10 @@ def page(stats: Mapping[str, Any], events: Sequence[Mapping[str, Any]]) -> str:
     ]
     lately = [f"{one['time'][:19]} {one['kind']}: {text_with_count(one)}" for one in events]
     values = {
-        "title": escape(f"{stats['cluster_name']}: {stats['phase']}"),
+        "title": escape(title),
         "told": "".join(
             f"<p>{escape(line)}</p>\n"
-            for line in (str(stats["why"]), *findings, *members, *reversed(lately))
+            for line in (headline, str(stats["why"]), *findings, *members, *reversed(lately))
         ),
     }
     html = _file("index.html").decode()
@@ -94,7 +96,7 @@ def beside(request: Request) -> Response:
     name = request.path_params["name"]
     if name == "chart.json":
         return Json(_chart(), headers=HEADERS)
-    known = re.fullmatch(r"[a-z]+\.(css|js)", name)
+    known = re.fullmatch(r"[a-z]+(?:\.min)?\.(css|js)", name)
     try:
         if known is not None:
             return Response(_file(name), media_type=TYPES[known[1]], headers=HEADERS)
@@ -105,7 +107,7 @@ def beside(request: Request) -> Response:
 
 @cache
 def _chart() -> dict[str, Any]:
-    """The states of a cluster, and the ways between them."""
+    """The phases of a cluster, and the automatic transitions between them."""
     chart = read("cluster")
     ways = [
         {"source": source, "dest": way.dest, "why": way.why}
@@ -117,11 +119,11 @@ def _chart() -> dict[str, Any]:
 
 
 def _file(name: str) -> bytes:
-    """Also out of an executable, which is a zip.  Raises OSError."""
+    """Also works inside an executable, which is a zip file.  Raises OSError."""
     return pkgutil.get_data("etcdmesos.adapters.admin.page", name) or b""
 
 
-# A program written for the first release may take these; the browser has its own.
+# Public names of the first release.  The dashboard no longer uses them.
 RELOAD_SECONDS = 2
 GREEN = "#2a7d2a"
 COLUMNS = {
@@ -139,38 +141,38 @@ COLUMNS = {
 }
 
 
-# What the scheduler that holds the cluster says, passed on by one that stands by: whoever looks at
-# 3 a.m. has one address, and it need not be the leader's.  The browser itself may not ask another
-# address.  Only what anybody may read is passed on, and nothing that the browser sent goes along.
+# A standby relays the active scheduler's answers, so that the dashboard works at any scheduler's
+# address.  The Content-Security-Policy keeps the browser from asking another address itself.  Only
+# paths that need no token are relayed, and no part of the browser's request is forwarded.
 
-LEADERS_PATHS = ("status", "events", "measurements")
-"""Of /v1."""
+LEADERS_PATHS = ("status", "events", "measurements", "incidents", "backups")
+"""The paths in /v1 that are relayed."""
 LEADER_SECONDS = 4.0
-"""For one answer."""
+"""The timeout of one request."""
 LEADER_FRESH = 1.0
-"""Seconds for which an answer, or its absence, serves all who ask."""
+"""Seconds for which an answer or a failure is cached."""
 LONGEST_ANSWER = 16 * 1024 * 1024
 
 
 class Leader:
-    """Of one scheduler that stands by.  Asks for one thing at a time, however many look."""
+    """A standby's relay to the active scheduler.  It sends one request at a time."""
 
     def __init__(self, snapshot: Snapshot, who: Who | None = None) -> None:
-        """With `who` schedulers speak HTTPS."""
+        """With `who`, schedulers use HTTPS."""
         self._snapshot = snapshot
         self._who = who
         self._lock = threading.Lock()
         self._known: dict[str, tuple[float, int, bytes]] = {}
 
     def answer(self, asked: Request) -> Response:
-        """To GET /dashboard/leader/PATH."""
+        """The answer to GET /dashboard/leader/PATH."""
         path = asked.path_params["path"]
         model, _now = self._snapshot()
         leader = admin_of(model.leadership.holder)
         if path not in LEADERS_PATHS or model.leadership.held or not leader:
-            return Text("no other scheduler is known to lead\n", status_code=404)
+            return Text("no other scheduler is known to be active\n", status_code=404)
         if not self._lock.acquire(timeout=LEADER_SECONDS):
-            return Text("too many requests for the leader\n", status_code=503)
+            return Text("too many requests for the active scheduler\n", status_code=503)
         try:
             url = f"{'https' if self._who else 'http'}://{leader}/v1/{path}"
             at, status, body = self._known.get(url, (-LEADER_FRESH, 0, b""))
@@ -182,7 +184,7 @@ class Leader:
         return Response(body, status, media_type="application/json" if status == 200 else None)
 
     def _of(self, address: str) -> dict[str, tuple[float, int, bytes]]:
-        """What is known of that leader: those before it are forgotten."""
+        """The cached answers of the scheduler at `address`."""
         return {url: one for url, one in self._known.items() if f"//{address}/" in url}
 
 
@@ -191,14 +193,14 @@ def _ask(url: str, who: Who | None) -> tuple[int, bytes]:
         with request("GET", url, limits=Limits(total=LEADER_SECONDS), who=who) as answer:
             if answer.status == 200:
                 return 200, answer.body(LONGEST_ANSWER)
-            return 502, f"the leader answered with {answer.status}\n".encode()
+            return 502, f"the active scheduler answered with {answer.status}\n".encode()
     except RequestFailed as error:
-        return 502, f"the leader does not answer: {error}\n".encode()
+        return 502, f"the active scheduler does not answer: {error}\n".encode()
 
 
 ID_DIGITS = 19
 STUCK = 60.0
-"""Seconds that no event takes: the longest wait is that for ZooKeeper, which ends much sooner."""
+"""No event takes this many seconds.  The longest wait, for ZooKeeper, times out much sooner."""
 
 
 def admin_app(
@@ -214,10 +216,10 @@ def admin_app(
 ) -> Starlette:
     """The ASGI application that serves what `snapshot` returns at each request.
 
-    What is posted goes to `operator`, for those who show one of `tokens`; without any nobody may.
-    `phases` are all that the cluster may be in.  With `who` schedulers speak HTTPS.  `busy_seconds`
-    is how long the scheduler has been at one event.  Without `logs` those of members are not shown.
-    `measured` is the body of GET /v1/measurements.
+    POST requests go to `operator` and need one of `tokens`; with no tokens, all are rejected.
+    `phases` lists all phases of a cluster.  With `who`, schedulers use HTTPS.  `busy_seconds` is
+    how long the scheduler has been handling the current event.  Without `logs`, members' logs are
+    not served.  `measured` returns the body of GET /v1/measurements.
     """
     metrics = Metrics(snapshot, events, phases)
 
@@ -235,11 +237,11 @@ def admin_app(
         well, line = report.health(*snapshot())
         return Text(line + "\n", status_code=200 if well else 500)
 
-    async def livez(_: Request) -> Response:  # async: it waits for no thread that others keep busy
+    async def livez(_: Request) -> Response:  # async: it must not wait for a free worker thread
         if (seconds := busy_seconds()) < STUCK:
             return Text("the scheduler is alive\n")
-        line = f"the scheduler has been stuck for {seconds:.0f} s: restart it; members serve on\n"
-        return Text(line, status_code=503)
+        stuck = f"the scheduler has been stuck for {seconds:.0f} s"
+        return Text(f"{stuck}: restart it; the members keep serving\n", status_code=503)
 
     def happened(request: Request) -> Response:
         after = request.query_params.get("after", "0")
@@ -254,12 +256,13 @@ def admin_app(
 
     def written(request: Request) -> Response:
         if logs is None:
-            raise Refused(404, "no logs are shown here")
+            raise Refused(404, "this scheduler does not serve logs")
         return Text(logs.text(request, snapshot, tokens), headers=HEADERS)
 
     def dashboard(_: Request) -> Response:
         entries = [entry.to_json() for entry in events.since(None)[0][-EVENTS_SHOWN:]]
-        return page_response(report.stats(*snapshot()), entries)
+        model, now = snapshot()
+        return page_response({**report.stats(model, now), "verdict": verdict(model, now)}, entries)
 
     return Starlette(
         routes=[
@@ -283,7 +286,7 @@ def admin_app(
 
 
 def _dry_runs(snapshot: Snapshot) -> list[Route]:
-    """What a POST would lead to, for those that are better thought over."""
+    """The routes that show what a risky POST would do."""
 
     def reseed(request: Request) -> Response:
         return Json(dry_run_of_reseed(*snapshot(), request.query_params.get("member", "")))

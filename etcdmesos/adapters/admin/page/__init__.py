@@ -1,5 +1,5 @@
-"""What the browser gets of the dashboard: HTML, CSS and JavaScript, served as they lie here.
+"""The dashboard's HTML, CSS and JavaScript.  They are served as they are, with no build step.
 
-`index.html` is filled in by `etcdmesos.adapters.admin.routes`.  Nothing is built, and nothing
-comes from elsewhere.
+`etcdmesos.adapters.admin.routes` fills in `index.html`.  The `uplot.*` files are unchanged copies
+from the npm package uplot; docs/dependencies.md says how to upgrade them.
 """

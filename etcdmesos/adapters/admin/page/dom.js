@@ -1,9 +1,9 @@
-// Makes the page look like a description of it, and touches only what differs: a selection, an open
-// menu or the focus stay.  Whatever is text is put in as text, never as HTML.
+// Updates the DOM to match a description.  Only differences are applied, so the selection, open menus
+// and the focus are kept.  Strings are always inserted as text, never as HTML.
 
 const SVG = "http://www.w3.org/2000/svg";
 
-/** Describes an element.  Children that are null or false are left out; lists are taken apart. */
+/** Describes an element.  A name such as ".value" sets a property.  Null and false children are skipped. */
 export function h(tag, attributes, ...children) {
   return { tag, attributes: attributes ?? {}, children: flat(children) };
 }
@@ -43,15 +43,19 @@ function update(node, wanted) {
     if (node.data !== String(wanted)) node.data = String(wanted);
     return;
   }
+  if (node.description === wanted) return;
+  node.description = wanted;
+  show(node, wanted.children); // first, because the value of a select needs its options
   for (const { name } of [...node.attributes]) {
-    // `open` is the reader's: what was unfolded stays so.
+    // The browser sets `open` when the user expands an element.
     if (!(name in wanted.attributes) && name !== "open") node.removeAttribute(name);
   }
   for (const [name, value] of Object.entries(wanted.attributes)) {
     if (name === "key") continue;
     if (name.startsWith("on")) node[name] = value;
-    else if (value === false || value === null || value === undefined) node.removeAttribute(name);
+    else if (name.startsWith(".")) {
+      if (node[name.slice(1)] !== value) node[name.slice(1)] = value;
+    } else if (value === false || value === null || value === undefined) node.removeAttribute(name);
     else if (node.getAttribute(name) !== String(value)) node.setAttribute(name, value === true ? "" : value);
   }
-  show(node, wanted.children);
 }

@@ -1,80 +1,111 @@
-// How much the cluster has had to do, over the same time as the timeline above.
-import { h } from "./dom.js";
-import { measured } from "./source.js";
-import { moment, octets } from "./words.js";
+// Graphs of the cluster's load, for the same period as the timeline.  uPlot draws them.
+import { h, show } from "./dom.js";
+import { period, ticks, zoom } from "./period.js";
+import { polled } from "./source.js";
+import { bytes, moment } from "./words.js";
 
-const writes = (value) => value.toLocaleString("en", { maximumFractionDigits: value < 10 ? 1 : 0 });
-const milliseconds = (value) => `${value < 0.01 ? (1000 * value).toFixed(1) : Math.round(1000 * value)} ms`;
-const GRAPHS = {
-  writes_per_second: ["Writes a second", writes],
-  commit_seconds: ["99 % of commits to disk within", milliseconds],
-  db_bytes: ["Database", octets],
-};
-const POINTS = 480; // more would not be seen apart
-const LATE = 60000; // milliseconds without a measurement that mean nothing
-const [WIDTH, HEIGHT, TOP] = [1000, 40, 4];
+const number = (value) => value.toLocaleString("en", { maximumFractionDigits: value < 10 ? 2 : 0 });
+const GRAPHS = [
+  { field: "writes_per_second", title: "Writes per second", label: "Writes", format: number, empty: 1 },
+  { field: "commit_seconds", title: "Disk commit latency, p99", label: "Slowest member", format: (value) => `${number(1000 * value)} ms`, empty: 0.01 },
+  { field: "db_bytes", title: "Database size", label: "Largest member", format: bytes, empty: 1024, steps: Array.from({ length: 44 }, (_, power) => 2 ** power) },
+];
+const HEIGHT = 140;
+const LONGEST_GAP = 15000; // in milliseconds: a single late measurement does not interrupt the line
 
-let pointed = null; // where the reader points, from 0 (the left) to 1
+const colour = (name) => () => getComputedStyle(document.documentElement).getPropertyValue(name);
 
-/** From `from` until `now`, in milliseconds. */
-export function graphs(from, now, redraw) {
-  if (!measured.series?.length) return null;
-  const series = measured.series.find((one) => one.every_seconds * POINTS >= (now - from) / 1000) ?? measured.series.at(-1);
-  const every = 1000 * series.every_seconds;
-  const begin = Date.parse(series.since);
-  const stretches = series.db_bytes.map((known, index) => ({
-    index, known: known !== null, from: begin + index * every, until: begin + (index + 1) * every,
-  })).filter((one) => one.known && one.until > from);
-  const unknown = gaps(stretches, from, now);
-  const x = (time) => (Math.min(Math.max(time, from), now) - from) / (now - from);
-  const at = pointed === null ? now : from + pointed * (now - from);
-  const there = stretches.findLast((one) => one.from <= at && at < one.until + LATE);
-  const point = (event) => {
-    const { left, width } = event.currentTarget.getBoundingClientRect();
-    pointed = Math.min(1, Math.max(0, (event.clientX - left) / width));
-    redraw();
-  };
-  const leave = () => {
-    pointed = null;
-    redraw();
-  };
-  return Object.entries(GRAPHS).map(([name, [title, shown]]) => {
-    const values = stretches.map((one) => series[name][one.index]).filter((value) => value !== null);
-    const most = Math.max(0, ...values);
-    const value = there ? series[name][there.index] : null;
-    return h("figure", { class: "graph", onpointermove: point, onpointerleave: leave },
-      h("figcaption", {}, `${title}: `, h("strong", {}, value === null ? "–" : shown(value)),
-        h("small", {}, pointed === null ? values.length > 0 && ` at most ${shown(most)}` : ` at ${moment(at, now)}`)),
-      h("svg", { role: "img", "aria-label": `${title}, at most ${shown(most)}` },
-        unknown.map((one) => h("svg", { class: "unmeasured", x: percent(x(one.from)), width: percent(x(one.until) - x(one.from)) },
-          h("title", {}, `Not measured from ${moment(one.from, now)} to ${moment(one.until, now)} UTC`),
-          h("rect", { width: "100%", height: "100%" }),
-          h("text", { x: 5, y: 14 }, "not measured"))),
-        h("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none" },
-          h("path", { d: line(stretches, series[name], x, most) })),
-        pointed !== null && h("line", { x1: percent(pointed), x2: percent(pointed), y1: 0, y2: "100%" })));
+let plots = null;
+let dragging = false;
+addEventListener("mouseup", () => (dragging = false));
+
+export function drawGraphs(view, redraw) {
+  if (!polled.measurements?.length || dragging) return;
+  plots ??= create(redraw);
+  const shown = period(view);
+  const series = finest(polled.measurements, shown.from);
+  GRAPHS.forEach(({ field, format }, index) => {
+    const plot = plots[index];
+    const [times, values] = points(series, field, shown);
+    const known = values.filter((value) => value !== null);
+    const width = plot.root.parentElement.clientWidth;
+    plot.batch(() => {
+      if (width !== plot.width) plot.setSize({ width, height: HEIGHT });
+      plot.setData([times, values], false);
+      plot.setScale("x", { min: shown.from, max: shown.until });
+    });
+    plot.setLegend({ idx: plot.cursor.idx });
+    show(plot.root.closest("figure").querySelector("small"), known.length ? `peak ${format(Math.max(...known))}` : "no data");
   });
 }
 
-const percent = (part) => `${(100 * part).toFixed(3)}%`;
-
-/** When nothing was measured. */
-function gaps(stretches, from, now) {
-  const ends = [from, ...stretches.map((one) => one.until)];
-  const begins = [...stretches.map((one) => one.from), now];
-  return ends.map((end, index) => ({ from: end, until: begins[index] })).filter((gap) => gap.until - gap.from > LATE);
+/** The most detailed series that has all that was measured since `from`. */
+function finest(all, from) {
+  const start = (series) => Date.parse(series.since);
+  return all.find((series, index) =>
+    start(series) <= from || all.slice(index + 1).every((coarser) => start(series) < start(coarser) + 1000 * coarser.every_seconds));
 }
 
-/** A level piece for each stretch of time, joined where nothing is missing in between. */
-function line(stretches, values, x, most) {
-  let last = null;
-  return stretches.map((one) => {
-    const value = values[one.index];
-    if (value === null) return "";
-    const joined = last !== null && one.from - last <= LATE;
-    last = one.until;
-    const height = HEIGHT - (most ? ((HEIGHT - TOP) * value) / most : 0);
-    const [left, right] = [x(one.from), x(one.until)].map((part) => (WIDTH * part).toFixed(1));
-    return `${joined ? "L" : "M"}${left} ${height.toFixed(1)}H${right}`;
-  }).join("");
+/** The times and the values in the period.  A null value interrupts the line. */
+function points(series, field, { from, until }) {
+  const [start, every] = [Date.parse(series.since), 1000 * series.every_seconds];
+  const all = series[field].map((value, index) => ({ time: start + index * every, value }));
+  const [times, values] = [[], []];
+  let gap = [];
+  for (const point of all.filter(({ time }) => time > from - every && time <= until)) {
+    gap.push(point);
+    if (point.value === null) continue;
+    for (const { time, value } of (gap.length - 1) * every > LONGEST_GAP ? gap : [point]) {
+      times.push(Math.max(time, from));
+      values.push(value);
+    }
+    gap = [];
+  }
+  return [times, values];
+}
+
+function create(redraw) {
+  const parent = document.getElementById("graphs");
+  show(parent, GRAPHS.map(({ title }) =>
+    h("figure", { class: "graph" }, h("figcaption", {}, h("h2", {}, title), h("small", {})), h("div", {}))));
+  return GRAPHS.map((graph, index) => {
+    const plot = new uPlot(options(graph, redraw), [[], []], parent.children[index].lastChild);
+    plot.over.addEventListener("mousedown", (event) => (dragging = event.button === 0));
+    return plot;
+  });
+}
+
+function options({ label, format, empty, steps }, redraw) {
+  const line = { stroke: colour("--grid"), width: 1 };
+  const axis = { stroke: colour("--quiet"), font: "11px system-ui, sans-serif", grid: line, ticks: { ...line, size: 4 } };
+  const times = (plot) => ticks({ from: plot.scales.x.min, until: plot.scales.x.max }, plot.width - 90);
+  // The legend shows the value under the pointer, or else the newest one.
+  const legend = (text) => (plot, value, series, index) => {
+    const shown = (index === null ? plot.data?.[series].at(-1) : value) ?? null;
+    return shown === null ? "no data" : text(shown);
+  };
+  const selected = (plot) => {
+    const { left, width } = plot.select;
+    if (!width) return;
+    zoom(plot.posToVal(left, "x"), plot.posToVal(left + width, "x"));
+    for (const one of plots) one.setSelect({ width: 0, height: 0 }, false);
+    requestAnimationFrame(redraw);
+  };
+  return {
+    width: 200,
+    height: HEIGHT,
+    padding: [8, 26, 0, 0],
+    legend: { markers: { stroke: () => "var(--link)", fill: () => "var(--area)" } },
+    cursor: { y: false, sync: { key: "graphs" }, drag: { setScale: false, dist: 8 }, bind: { dblclick: () => null } },
+    scales: { x: { time: false, range: (_plot, min, max) => [min, max] }, y: { range: (_plot, _min, max) => [0, 1.15 * (max || empty)] } },
+    axes: [
+      { ...axis, size: 24, splits: (plot) => times(plot).map((one) => one.time), values: (plot) => times(plot).map((one) => one.label) },
+      { ...axis, size: 66, space: 24, ...(steps && { incrs: steps }), values: (_plot, values) => values.map(format) },
+    ],
+    series: [
+      { label: "Time", value: legend((time) => moment(time, Date.now())) },
+      { label, value: legend(format), stroke: colour("--link"), fill: colour("--area"), width: 1.5, points: { size: 4, fill: colour("--link") } },
+    ],
+    hooks: { setSelect: [selected] },
+  };
 }

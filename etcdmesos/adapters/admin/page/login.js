@@ -1,36 +1,33 @@
-// Who acts: the token is asked for once, and kept until the tab is closed.
+// The operator's login.  The page asks for the token once, and keeps it until the tab is closed.
 import { h } from "./dom.js";
+import { request } from "./source.js";
 
 const KEY = "token";
 
-export const account = { name: null }; // null: nobody has logged in
+export const account = { name: null }; // null: not logged in
 
 export const authorization = () => ({ Authorization: `Bearer ${sessionStorage.getItem(KEY)}` });
 
-/** What is wrong with the token; "" if nothing is. */
+/** Returns an error message, or "" if the token is valid. */
 export async function logIn(token) {
   sessionStorage.setItem(KEY, token);
-  try {
-    const found = await fetch("v1/whoami", { headers: authorization() });
-    const told = await found.json();
-    if (found.ok) {
-      account.name = told.name || "the operator";
-      return "";
-    }
-    logOut();
-    return told.detail;
-  } catch {
-    return "No answer from the scheduler.";
-  }
+  const { ok, status, body } = await request("v1/whoami", { headers: authorization() });
+  if (ok) account.name = body.name || "operator";
+  else if (status) logOut();
+  return ok ? "" : body.detail;
 }
 
-export function logOut() {
+function logOut() {
   sessionStorage.removeItem(KEY);
   account.name = null;
 }
 
-export function login({ acts }, redraw) {
-  if (!acts || account.name === null) return null;
+export const tokenField = () => h("label", { key: KEY }, "Admin token",
+  h("input", { type: "password", autocomplete: "current-password", required: true }),
+  h("small", {}, "A token from -admin-token-file.  The browser keeps it until you close this tab."));
+
+export function login(_view, redraw) {
+  if (account.name === null) return null;
   return [`${account.name} `, h("button", { type: "button", class: "plain", onclick: () => {
     logOut();
     redraw();

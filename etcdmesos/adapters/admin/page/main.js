@@ -1,53 +1,62 @@
-// Shows the scheduler's status.  Each section of the page is a function of it.
-import { actions, dialog, remedies } from "./actions.js";
-import { chart } from "./chart.js";
+// Draws the page.  Each section is a function of the view: the status, the events and the time.
+import { actions, dialog } from "./actions.js";
+import { backups, past } from "./backups.js";
 import { h, show } from "./dom.js";
-import { backups, events, past } from "./history.js";
+import { events } from "./events.js";
+import { drawGraphs } from "./graphs.js";
+import { incidents } from "./incidents.js";
 import { login } from "./login.js";
+import { logs } from "./logs.js";
 import { members } from "./members.js";
 import { progress } from "./progress.js";
-import { follow, leader, own, standsBy } from "./source.js";
-import { findings, identity, named, state, urgency } from "./state.js";
+import { active, follow, isStandby, own } from "./source.js";
+import { findings, identity, loss, masthead, state, tiles } from "./state.js";
+import { statechart } from "./statechart.js";
 import { timeline } from "./timeline.js";
+import { urgency, verdictOf } from "./verdict.js";
 import { duration } from "./words.js";
 
 const SECTIONS = {
-  login, state, remedies, findings, progress, members, timeline, backups, actions, past, events, chart, identity, dialog,
+  masthead, login, loss, state, findings, progress, tiles, members, timeline, incidents, events,
+  backups, actions, past, statechart, identity, dialog, logs,
 };
-const OLD = 13; // seconds without a word
+const STALE_SECONDS = 13;
 
 function draw() {
-  const view = standsBy() && leader.status ? leader : own;
-  const age = (performance.now() - view.heard) / 1000;
-  const lost = view.lost || age > OLD;
-  const { status } = view;
-  show(document.getElementById("connection"), lost && [
-    `No answer from the ${view === own ? "scheduler" : "leader"}${status ? ` for ${duration(age)}` : ""}.`,
-    status && "  This was its last status:",
+  const source = isStandby() && active.status ? active : own;
+  const age = (performance.now() - source.heard) / 1000;
+  const stale = source.lost || age > STALE_SECONDS;
+  const { status } = source;
+  show(document.getElementById("connection"), stale && [
+    `No answer from the ${source === own ? "" : "active "}scheduler${status ? ` for ${duration(age)}` : ""}.`,
+    status && "  This page shows the last known status.",
   ]);
   if (status === null) return;
-  show(document.getElementById("standby"), standsBy() && standby());
-  const now = view.time + (lost ? 0 : age * 1000);
-  const told = { status, events: view.events, now, acts: !standsBy() };
+  show(document.getElementById("standby"), isStandby() && standby());
+  const now = source.time + (stale ? 0 : age * 1000);
+  const view = { status, events: source.events, now, acts: !isStandby() };
   for (const [id, section] of Object.entries(SECTIONS)) {
-    show(document.getElementById(id), section(told, draw));
+    show(document.getElementById(id), section(view, draw));
   }
-  const kind = lost ? "unknown" : urgency(status);
+  const kind = stale ? "unknown" : urgency(status);
   document.documentElement.dataset.state = kind;
-  document.title = `${status.cluster_name}: ${lost ? "no answer" : named(status)}`;
+  document.documentElement.classList.toggle("no-green", stale || Boolean(status.data_loss));
+  document.title = `${status.cluster_name}: ${stale ? "no answer" : verdictOf(status).label}${status.data_loss ? ", possible data loss" : ""}`;
   document.querySelector("link[rel=icon]").href = icon(kind);
+  drawGraphs(view, draw);
 }
 
 function standby() {
-  const address = own.status.holder.match(/, admin (\S+)$/)?.[1];
+  const { holder } = own.status;
+  const address = holder.match(/, admin (\S+)$/)?.[1];
   return [
-    `This scheduler is ${own.status.why}.`,
-    leader.status && "  This is that scheduler's status:",
-    address && ["  ", h("a", { href: `${location.protocol}//${address}/` }, "Open its dashboard"), " to change anything."],
+    "This scheduler is a standby.",
+    holder !== "" && (active.status ? `  It shows the status from the active scheduler (${holder}).` : `  The active scheduler (${holder}) has not answered.`),
+    address && ["  To make changes, ", h("a", { href: `${location.protocol}//${address}/` }, "open its dashboard"), "."],
   ];
 }
 
-const COLOURS = { good: "#1a7f37", warning: "#d4820a", bad: "#d1242f", unknown: "#6e7781" };
+const COLOURS = { good: "#1a7f37", warning: "#d4820a", bad: "#d1242f", planned: "#0969da", unknown: "#6e7781" };
 
 function icon(kind) {
   const circle = `<circle cx="8" cy="8" r="7" fill="${COLOURS[kind]}"/>`;
@@ -55,5 +64,6 @@ function icon(kind) {
   return `data:image/svg+xml,${encodeURIComponent(picture)}`;
 }
 
-setInterval(draw, 1000); // ages grow
+setInterval(draw, 1000); // for ages and countdowns
+addEventListener("resize", draw);
 follow(draw);

@@ -1,60 +1,64 @@
-// The members, a row each; on a phone a card each.
-import { ofMember, showLogs } from "./actions.js";
+// The members: a table on a wide screen, cards on a narrow one.
+import { ofMember } from "./actions.js";
 import { h } from "./dom.js";
-import { STANDBY, urgency } from "./state.js";
-import { octets, since } from "./words.js";
+import { showLogs } from "./logs.js";
+import { styleOf, verdictOf } from "./verdict.js";
+import { bytes, since } from "./words.js";
 
 const COLUMNS = {
-  member: (member) => h("strong", {}, member.name),
-  health: health,
-  role: (member) => (member.leader ? h("strong", {}, "leader") : member.role),
-  host: (member) => member.hostname || member.host,
-  "clients at": endpoint,
-  etcd: (member) => member.version,
-  database: database,
-  "entries behind": (member) => member.apply_lag?.toLocaleString("en"),
-  "launched": (member, { now }) => member.launched_at && `${since(member.launched_at, now)} ago`,
-  logs: (member, _, redraw) => h("a", { href: `logs?member=${encodeURIComponent(member.name)}`,
-    "aria-label": `Show the logs of ${member.name}`, onclick: (event) => showLogs(event, member, redraw) }, "Show"),
-  orders: ofMember,
+  Member: (member) => h("strong", {}, member.name),
+  Health: health,
+  Role: (member) => (member.leader ? h("strong", {}, "leader") : member.role),
+  Host: (member) => member.hostname || member.host,
+  "Client address": (member) => member.client_url.replace(/^\w+:\/\//, "") || null,
+  Version: (member) => member.version || null,
+  Database: database,
+  "Apply lag": (member) => member.apply_lag?.toLocaleString("en"),
+  Age: (member, { now }) => (member.launched_at ? since(member.launched_at, now) : null),
+  Actions: (member, view, redraw) => [
+    h("button", { type: "button", "aria-label": `Logs of ${member.name}`, onclick: () => showLogs(member, redraw) }, "Logs"),
+    ofMember(member, view, redraw)],
 };
 
-export function members(told, redraw) {
-  const { members } = told.status;
+export function members(view, redraw) {
+  const { members } = view.status;
   return [
     h("h2", {}, "Members"),
     members.length
       ? h("table", {},
         h("thead", {}, h("tr", {}, Object.keys(COLUMNS).map((name) => h("th", { scope: "col" }, name)))),
-        h("tbody", {}, members.map((member) => row(member, told, redraw))))
-      : h("p", { class: "quiet" }, "None yet."),
+        h("tbody", {}, members.map((member) => row(member, view, redraw))))
+      : h("p", { class: "quiet" }, "No members."),
   ];
 }
 
-function row(member, told, redraw) {
+function row(member, view, redraw) {
   return h("tr", { key: member.name }, Object.entries(COLUMNS).map(([name, cell]) =>
-    h("td", { "data-label": name }, cell(member, told, redraw))));
+    h("td", { "data-label": name }, cell(member, view, redraw))));
 }
 
 function health(member, { status }) {
-  if (status.role === STANDBY) return h("span", { class: "mark unknown" }, "not known here");
-  if (member.alarms.length) return h("span", { class: "mark bad" }, member.alarms.join(", "));
-  if (member.serving) return h("span", { class: "mark good" }, "serves");
-  const wrong = status.findings.find((finding) => finding.member === member.name);
-  const name = wrong ? wrong.name.replaceAll("_", " ") : member.step === "voter" ? "does not serve" : member.step;
-  return h("span", { class: `mark ${urgency(status) === "bad" ? "bad" : "warning"}` }, name);
+  const mark = (kind, text) => h("span", { class: `mark ${kind}` }, text);
+  const { state } = verdictOf(status);
+  if (status.role === "standby") return mark("unknown", "unknown");
+  if (member.alarms.length) return state === "closed" ? mark("planned", "read-only") : mark("bad", member.alarms.join(", "));
+  if (member.serving) return mark("good", "serving");
+  // In a healthy cluster, only planned work keeps a member from serving.
+  return mark(state === "healthy" ? "planned" : styleOf(state).kind, whyNotServing(member, status));
 }
 
-function endpoint(member) {
-  const [, host, port] = member.client_url.match(/^\w+:..(.*)(:\d+)$/) ?? []; // one that has yet to be started outside
-  return [host, h("wbr"), port]; // broken there, if at all
+function whyNotServing(member, status) {
+  const finding = status.findings.find((one) => one.member === member.name);
+  if (finding) return finding.name.replace("out_of_reach", "unreachable").replaceAll("_", " ");
+  if (member.renewal) return "restarting";
+  if (member.step !== "voter") return member.step;
+  return verdictOf(status).state === "unknown" ? "unknown" : "not serving";
 }
 
-function database(member) {
-  if (member.db_size === null) return null;
-  const [size, quota] = [member.db_size, member.db_quota];
+function database({ db_size: size, db_quota: quota }) {
+  if (size === null) return null;
   return [
-    `${octets(size)} of ${octets(quota)}`,
-    h("meter", { "aria-label": "Database", min: 0, max: quota, low: 0.7 * quota, high: 0.9 * quota, optimum: 0, value: size }),
+    h("meter", { "aria-label": "Quota used", min: 0, max: quota, low: 0.7 * quota, high: 0.9 * quota, optimum: 0, value: size }),
+    `${bytes(size)} of ${bytes(quota)}`,
   ];
 }

@@ -1,9 +1,9 @@
-// The operation under way, as steps.
+// The steps of the operation in progress.
 import { h } from "./dom.js";
 import { capital } from "./words.js";
 
 const SIGNS = { done: "✓", now: "●", next: "○" };
-const SAID = { done: "done: ", now: "now: ", next: "" };
+const SPOKEN = { done: "done: ", now: "now: ", next: "" };
 
 export function progress({ status }) {
   if (!status.under_way) return null;
@@ -12,7 +12,7 @@ export function progress({ status }) {
     h("ol", { class: "steps" }, status.under_way.steps.map((step) =>
       h("li", { class: step.state, "aria-current": step.state === "now" && "step" },
         h("span", { "aria-hidden": "true" }, SIGNS[step.state]),
-        h("span", { class: "aloud" }, SAID[step.state]),
+        h("span", { class: "aloud" }, SPOKEN[step.state]),
         capital(step.text)))),
   ];
 }

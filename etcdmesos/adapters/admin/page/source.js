@@ -1,31 +1,42 @@
-// What schedulers say, as it comes: the stream of /v1/watch, read by hand, because EventSource hides
-// the heartbeats, and without them nobody knows that a machine is gone.
+// Fetches the data that the page shows.  /v1/watch is parsed here because EventSource hides heartbeats,
+// and the page needs them to notice that the scheduler's machine is gone.
 
-const SILENCE = 12000; // milliseconds; the scheduler says something every 5 s
+const SILENCE = 12000; // milliseconds; the scheduler sends a heartbeat every 5 s
 const PAUSE = 2000;
-const MEASURED_EVERY = 15000;
-const KEPT = 5000;
+const KEPT = 5000; // events
 
 const nothing = {
   status: null,
   events: [],
-  time: 0, // by the scheduler's clock, at `heard`
-  heard: 0, // on the clock of performance.now()
-  lost: false, // it did not answer when it was last asked
+  time: 0, // the scheduler's clock at `heard`
+  heard: 0, // performance.now() at the last answer
+  lost: false, // the last request failed
 };
 
-/** What the scheduler says that this page came from. */
+/** The data of the scheduler that served this page. */
 export const own = { ...nothing };
 
-/** What the one says that holds the cluster, while the other stands by. */
-export const leader = { ...nothing };
+/** The data of the active scheduler, if a standby served this page. */
+export const active = { ...nothing };
 
-/** How much the cluster has had to do, over the last two hours, two days and month. */
-export const measured = { series: null };
+/** The lists that are not part of the stream, by their path in /v1.  Each is null until it is loaded. */
+export const polled = { measurements: null, incidents: null, backups: null };
 
-export const standsBy = () => own.status?.role === "standby";
+export const isStandby = () => own.status?.role === "standby";
 
-/** What stays as it is, at `path`: its `value` is null until it has come. */
+export const sleep = (milliseconds) => new Promise((wake) => setTimeout(wake, milliseconds));
+
+/** Sends one request to /v1.  If it fails, `body.detail` says why.  `status` is 0 if there was no answer. */
+export async function request(path, options) {
+  try {
+    const answer = await fetch(path, { cache: "no-store", signal: AbortSignal.timeout(3 * SILENCE), ...options });
+    return { ok: answer.ok, status: answer.status, body: await answer.json() };
+  } catch {
+    return { ok: false, status: 0, body: { detail: "No answer from the scheduler." } };
+  }
+}
+
+/** Loads a document that never changes.  Its `value` is null until then. */
 export function fixed(path) {
   const found = { value: null };
   (async () => {
@@ -33,60 +44,59 @@ export function fixed(path) {
       try {
         found.value = await (await ask({}, path)).json();
       } catch {
-        await new Promise((wake) => setTimeout(wake, PAUSE));
+        await sleep(PAUSE);
       }
     }
   })();
   return found;
 }
 
-/** Keeps both up to date for ever, and calls `changed` whenever something is new. */
+/** Keeps all data up to date, and calls `changed` after each update. */
 export function follow(changed) {
   forever(async () => {
-    // When the stream fails, asking once tells whether the scheduler lives.
+    // If the stream fails, a single request shows whether the scheduler is still running.
     await stream(own, changed).catch(() => null);
     await once(own, "v1");
   }, own, changed);
   forever(async () => {
-    if (standsBy()) await once(leader, "dashboard/leader");
-    else Object.assign(leader, nothing);
-  }, leader, changed);
-  measure(changed);
+    if (isStandby()) await once(active, "dashboard/leader");
+    else Object.assign(active, nothing);
+  }, active, changed);
+  poll("measurements", 15000, changed);
+  poll("incidents", 5000, changed);
+  poll("backups", 5000, changed);
 }
 
-/** What cannot be had is asked for again; until then the graphs say that it is missing. */
-async function measure(changed) {
+/** Keeps the last list if a request fails.  A hidden tab sends no requests. */
+async function poll(name, every, changed) {
   for (;;) {
-    try {
-      const found = await fetch(`${standsBy() ? "dashboard/leader" : "v1"}/measurements`, { cache: "no-store" });
-      if (found.ok) measured.series = (await found.json()).measurements;
-      changed();
-    } catch {
-      // The page says that there is no answer.
-    }
-    await new Promise((wake) => setTimeout(wake, own.status ? MEASURED_EVERY : PAUSE));
+    while (own.status === null || document.hidden) await sleep(100);
+    const { ok, body } = await request(`${isStandby() ? "dashboard/leader" : "v1"}/${name}`);
+    if (ok) polled[name] = body[name];
+    changed();
+    await sleep(every);
   }
 }
 
-async function forever(attempt, view, changed) {
+async function forever(attempt, source, changed) {
   for (;;) {
     try {
       await attempt();
     } catch {
-      view.lost = true;
+      source.lost = true;
     }
     changed();
-    await new Promise((wake) => setTimeout(wake, PAUSE));
+    await sleep(PAUSE);
   }
 }
 
 /** Returns when the stream ends, and fails when it is silent or refused. */
-async function stream(view, changed) {
-  const last = view.events.at(-1)?.id;
+async function stream(source, changed) {
+  const last = source.events.at(-1)?.id;
   const silence = new AbortController();
   let timer = setTimeout(() => silence.abort(), SILENCE);
   try {
-    const answer = await ask(view, `v1/watch${last ? `?after=${last}` : ""}`, silence.signal);
+    const answer = await ask(source, `v1/watch${last ? `?after=${last}` : ""}`, silence.signal);
     const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
     let text = "";
     for (;;) {
@@ -96,8 +106,8 @@ async function stream(view, changed) {
       timer = setTimeout(() => silence.abort(), SILENCE);
       const messages = (text + value).split("\n\n");
       text = messages.pop();
-      for (const message of messages) take(view, message);
-      hear(view);
+      for (const message of messages) take(source, message);
+      hear(source);
       changed();
     }
   } finally {
@@ -106,42 +116,42 @@ async function stream(view, changed) {
   }
 }
 
-/** For when too many follow already, or something on the way holds streams back. */
-async function once(view, base) {
+/** The fallback for when the scheduler has too many streams, or a proxy buffers them. */
+async function once(source, base) {
   const signal = AbortSignal.timeout(SILENCE);
-  const answers = await Promise.all(["status", "events"].map((path) => ask(view, `${base}/${path}`, signal)));
+  const answers = await Promise.all(["status", "events"].map((path) => ask(source, `${base}/${path}`, signal)));
   const [status, { events }] = await Promise.all(answers.map((answer) => answer.json()));
-  Object.assign(view, { status, events });
-  hear(view);
+  Object.assign(source, { status, events });
+  hear(source);
 }
 
-async function ask(view, path, signal) {
+async function ask(source, path, signal) {
   const answer = await fetch(path, { cache: "no-store", signal });
   if (!answer.ok) throw new Error(`${path} was answered with ${answer.status}`);
-  view.time = Date.parse(answer.headers.get("date"));
-  view.heard = performance.now();
+  source.time = Date.parse(answer.headers.get("date"));
+  source.heard = performance.now();
   return answer;
 }
 
-function hear(view) {
+function hear(source) {
   const now = performance.now();
-  view.lost = false;
-  view.time += now - view.heard;
-  view.heard = now;
+  source.lost = false;
+  source.time += now - source.heard;
+  source.heard = now;
 }
 
-function take(view, message) {
+function take(source, message) {
   const lines = message.split("\n").map((line) => line.split(/: ?(.*)/s));
   const { event, data } = Object.fromEntries(lines);
-  if (event === "status") view.status = JSON.parse(data);
+  if (event === "status") source.status = JSON.parse(data);
   if (event === "repeat") {
     const repeated = JSON.parse(data);
-    view.events = view.events.map((one) => (one.id === repeated.id ? repeated : one));
+    source.events = source.events.map((one) => (one.id === repeated.id ? repeated : one));
   }
   if (event !== "event") return;
-  // A scheduler that begins to lead also tells what was kept, under the ids that it had.
-  const told = JSON.parse(data);
-  const others = view.events.filter((one) => one.id !== told.id);
-  const later = others.findLastIndex((one) => one.time <= told.time) + 1;
-  view.events = others.toSpliced(later, 0, told).slice(-KEPT);
+  // A scheduler that becomes active also sends the stored events, with their original ids.
+  const received = JSON.parse(data);
+  const others = source.events.filter((one) => one.id !== received.id);
+  const later = others.findLastIndex((one) => one.time <= received.time) + 1;
+  source.events = others.toSpliced(later, 0, received).slice(-KEPT);
 }

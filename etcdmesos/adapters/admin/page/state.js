@@ -1,101 +1,111 @@
-// The top of the page: the cluster's state, and what is wrong with it.
-import { remedy } from "./actions.js";
+// The top and the bottom of the page: the verdict, what needs attention, and the key figures.
+import { acknowledge, remedies, remedy } from "./actions.js";
 import { h } from "./dom.js";
-import { capital, since } from "./words.js";
+import { urgency, verdictOf } from "./verdict.js";
+import { capital, counted, duration, moment, sentence, since } from "./words.js";
 
-export const STANDBY = "standby";
-
-/** good, warning (look at it today), bad (clients are failing) or unknown. */
-export function kindOf(phase, serving) {
-  if (serving === undefined) return "unknown"; // a scheduler that has yet to ask the members
-  if (serving) return phase === "healthy" ? "good" : "warning";
-  // A new cluster has no clients yet; while the scheduler recovers, the cluster may well serve.
-  return { bootstrapping: "warning", recovering: "unknown" }[phase] ?? "bad";
-}
-
-const refusesWrites = (status) => status.members.some((member) => member.alarms.length);
-
-export function urgency(status) {
-  if (status.role === STANDBY) return "unknown";
-  if (refusesWrites(status)) return "bad";
-  const asking = status.reasons.some(({ reason }) => reason === "checking_members");
-  const kind = kindOf(status.phase, asking ? undefined : status.serving);
-  return kind === "good" && status.findings.length ? "warning" : kind;
-}
-
-/** What the cluster is called: where clients fail, that counts for more than its phase. */
-export function named(status) {
-  if (status.role === STANDBY) return STANDBY;
-  if (refusesWrites(status)) return "refuses writes";
-  if (!["degraded", "reconfiguring"].includes(status.phase) || urgency(status) !== "bad") return status.phase;
-  return status.findings.some((finding) => finding.name === "no_quorum") ? "no quorum" : "does not serve";
-}
-
-const SIGNS = { good: "✓", warning: "!", bad: "✕", unknown: "?" };
-
-const COUNTED = ["members_missing", "members_too_many", "not_serving"]; // `margin` says it
-
-/** The main reason, and the others without the findings, which have a list of their own. */
-function told(status) {
-  const wrong = status.findings.map((finding) => finding.text);
-  const reasons = status.reasons.filter(({ reason }, index) => !index || !COUNTED.includes(reason)).map((reason) => reason.text);
-  // "All members are healthy" is no headline if there are findings.
-  if (status.phase === "healthy" && wrong.length) reasons.shift();
-  const [first, ...rest] = reasons;
-  return { first, rest: rest.filter((text) => !wrong.includes(text)) };
-}
-
-export function state({ status, now }) {
-  const kind = urgency(status);
-  // How long writes have failed is part of the reason.
-  const lasting = [status.phase, STANDBY].includes(named(status)) && `${named(status)} for ${since(status.phase_since, now)}`;
-  const { first, rest } = told(status);
+export function masthead({ status }) {
+  const sections = ["members", "timeline", "incidents", "events", "backups"];
   return [
-    h("h1", {}, status.cluster_name),
-    h("p", { class: `phase ${kind}` }, h("span", { "aria-hidden": "true" }, SIGNS[kind]), " ",
-      named(status)),
-    h("p", { class: "why" }, `${capital(first)}.`),
-    rest.length ? h("p", {}, `${capital(rest.join("; "))}.`) : null,
-    h("p", { class: "quiet" }, margin(status), lasting && margin(status) && " · ", lasting),
+    h("h1", {}, h("span", {}, "etcd-mesos / "), status.cluster_name),
+    h("nav", { "aria-label": "Sections" }, sections.map((id) => h("a", { href: `#${id}` }, capital(id)))),
   ];
 }
 
-function margin(status) {
-  if (status.role === STANDBY || !status.members.length) return null;
-  const serving = status.members.filter((member) => member.serving).length;
-  const spare = status.failure_tolerance;
-  const more = status.serving ? `, ${spare || "no"} more may fail` : urgency(status) === "bad" ? ", no quorum" : "";
-  const voters = status.members.filter((member) => member.role === "voter").length;
-  const wanted = status.cluster_size === voters ? "" : `, ${status.cluster_size} ${status.cluster_size === 1 ? "is" : "are"} wanted`;
-  return h("strong", {}, `${serving} of ${voters} serve${more}${wanted}`);
+export function loss(view, redraw) {
+  const { data_loss } = view.status;
+  return data_loss && [
+    h("p", {}, h("strong", {}, "Possible data loss"), sentence(data_loss.text)),
+    acknowledge(view, redraw),
+  ];
+}
+
+const SIGNS = { good: "✓", warning: "!", bad: "✕", planned: "●", unknown: "?" };
+
+export function state(view, redraw) {
+  const { status, now } = view;
+  const verdict = verdictOf(status);
+  return [
+    h("p", { class: "verdict" }, h("span", { "aria-hidden": "true" }, SIGNS[urgency(status)]), " ", capital(verdict.label)),
+    h("div", { class: "headline" },
+      h("p", { class: "why" }, sentence(verdict.text)),
+      status.next && h("p", { class: "next" }, h("strong", {}, "Next: "), sentence(status.next.text), " ", countdown(status.next.at, now)),
+      status.next?.details.map((text) => h("p", { class: "quiet" }, sentence(text))),
+      remedies(view, redraw)),
+    verdict.since !== "" && h("p", { class: "lasting" }, h("strong", {}, `for ${since(verdict.since, now)}`), ` since ${moment(verdict.since, now)} UTC`),
+  ];
+}
+
+function countdown(at, now) {
+  if (!at) return null;
+  const left = (Date.parse(at) - now) / 1000;
+  const text = left >= 1 ? `in ${duration(left)}` : left > -5 ? "now" : `${duration(-left)} overdue`;
+  return h("time", { class: "countdown", datetime: at, title: `${moment(at, now)} UTC` }, text);
 }
 
 export function findings(view, redraw) {
   const { status } = view;
-  // Members of a new cluster take their time.
-  const usual = ["bootstrapping", "restoring"].includes(status.phase) ? "starting" : null;
-  const others = status.findings.filter((finding) => finding.text !== told(status).first && finding.name !== usual);
-  if (!others.length) return null;
+  // Data loss has its own banner, and it is normal that the members of a new cluster are starting.
+  const hidden = ["data_loss", ["bootstrapping", "restoring"].includes(status.phase) && "starting"];
+  const shown = status.findings.filter((finding) => !hidden.includes(finding.name) && finding.text !== status.next?.text);
+  if (!shown.length) return null;
   return [
     h("h2", {}, "Needs attention"),
-    h("ul", { class: `findings ${urgency(status)}` }, others.map((finding) => h("li", {}, capital(finding.text), " ", remedy(finding, view, redraw)))),
+    h("ul", { class: `findings ${urgency(status) === "bad" ? "bad" : "warning"}` }, shown.map((finding) =>
+      h("li", {}, sentence(finding.text), " ", remedy(finding, view, redraw)))),
   ];
+}
+
+export function tiles({ status, now }) {
+  if (status.role === "standby") return null;
+  const all = {
+    "Members serving": servingTile(status),
+    Leader: [status.leader || (verdictOf(status).state === "down" ? "None" : "Unknown"), `Revision ${status.highest_revision}`],
+    "Newest backup": backupTile(status, now),
+    "Restorable up to": windowTile(status, now),
+    Security: securityTile(status),
+  };
+  return Object.entries(all).map(([name, tile]) =>
+    tile && h("div", {}, h("dt", {}, name), h("dd", { class: "figure" }, tile[0]), h("dd", {}, tile[1])));
+}
+
+function servingTile(status) {
+  const { members, cluster_size, failure_tolerance: spare } = status;
+  const count = members.filter((member) => member.serving).length;
+  const tolerance = spare ? `Tolerates ${counted(spare, "failure")}` : "Tolerates no failure";
+  if (verdictOf(status).state === "unknown") return ["Unknown", `Cluster size is ${cluster_size}`];
+  return [`${count} of ${Math.max(count, cluster_size)}`, status.serving ? tolerance : `Cluster size is ${cluster_size}`];
+}
+
+function backupTile({ backups }, now) {
+  if (!backups) return ["None", "Backups are off"];
+  const { newest } = backups;
+  return newest ? [`${since(newest.taken_at, now)} ago`, `Revision ${newest.revision}`] : ["None yet", "Backups are on"];
+}
+
+function windowTile({ backups }, now) {
+  const newest = backups?.change_log?.windows.at(-1);
+  return newest && [moment(newest.until, now), `From ${moment(newest.since, now)} UTC`];
+}
+
+function securityTile({ security }) {
+  return security && [`TLS ${security.tls}`, `Authentication ${{ true: "on", false: "off", null: "unknown" }[security.authentication]}`];
 }
 
 export function identity({ status, acts }) {
   const facts = {
-    cluster: status.cluster_id,
-    generation: status.generation,
-    epoch: status.epoch,
-    revision: status.highest_revision,
-    framework: status.framework_id,
+    Phase: status.phase,
+    "Cluster ID": status.cluster_id,
+    Generation: status.generation,
+    Epoch: status.epoch,
+    "Framework ID": status.framework_id,
     "Mesos master": status.master,
-    "this scheduler": acts ? status.role : STANDBY,
+    "This scheduler": acts ? status.role.replace("leader", "active") : "standby",
   };
-  const pages = ["v1/status", "v1/events", "backups", "healthz", "metrics"];
+  const pages = ["v1/status", "v1/incidents", "v1/events", "v1/backups", "healthz", "metrics"];
   return [
     h("dl", {}, Object.entries(facts).map(([name, value]) =>
       h("div", {}, h("dt", {}, name), h("dd", {}, value === "" ? "none yet" : value)))),
-    h("nav", { "aria-label": "The same for programs" }, pages.map((page) => h("a", { href: page }, page))),
+    h("nav", { "aria-label": "HTTP API" }, pages.map((page) => h("a", { href: page }, `/${page}`))),
   ];
 }

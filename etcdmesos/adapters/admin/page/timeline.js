@@ -1,102 +1,100 @@
-// The cluster's history as a picture: its health, its leaders, and the operations on it.
+// The cluster's history in lanes: availability, leader, operations, and what can be restored.
 import { h } from "./dom.js";
-import { graphs } from "./graphs.js";
-import { kindOf } from "./state.js";
+import { period, ranges, ticks } from "./period.js";
+import { pickBackup, picked, picker, pickTime, windows } from "./picker.js";
+import { polled } from "./source.js";
+import { availability, leaders } from "./spans.js";
+import { STATES, styleOf } from "./verdict.js";
 import { capital, duration, moment } from "./words.js";
 
-const RANGES = { "10 min": 600, "1 h": 3600, "6 h": 21600, "24 h": 86400, "7 d": 604800, "30 d": 2592000 };
-const TICKS = 4;
-const OPERATIONS = ["backup", "reseed", "restore", "defrag", "change", "leadership"];
-const LANES = { health: 18, leader: 46, operations: 74 };
-const HEIGHT = 20;
+const OPERATIONS = ["order", "reseed", "restore", "defrag", "change", "closure", "leadership"];
+const [HEIGHT, PADDING, NARROWEST] = [22, 6, 3]; // in pixels
 
-let chosen = null;
+const ruler = document.createElement("canvas").getContext("2d");
+ruler.font = "12px system-ui, sans-serif"; // as `svg text` in style.css
+const widthOf = (text) => ruler.measureText(text).width;
 
-/** The shortest range that shows how the present state began, until the reader wants another. */
-function range(status, now) {
-  const age = (now - Date.parse(status.phase_since)) / 1000;
-  return chosen ?? Object.keys(RANGES).find((name) => RANGES[name] > 1.5 * age) ?? "30 d";
-}
+let hovered = ""; // describes what is under the pointer
 
-export function timeline({ status, events, now }, redraw) {
-  const present = range(status, now);
-  // Nothing is known of the time before the oldest event that is kept.  Operators' commands are kept longer.
-  const oldest = events.find((event) => event.kind !== "order");
-  const from = Math.max(now - RANGES[present] * 1000, Date.parse(oldest?.time ?? status.phase_since));
-  const at = (time) => `${((100 * (Math.max(time, from) - from)) / (now - from)).toFixed(3)}%`;
-  // An svg within the svg cuts off a label that is longer than its bar.
-  const bar = (lane) => (one) => one.until > from && h("svg",
-    { class: one.kind, x: at(one.from), width: width(at(one.from), at(one.until)), y: LANES[lane], height: HEIGHT },
-    h("title", {}, `${one.text}, ${moment(one.from, now)} UTC, for ${duration((one.until - one.from) / 1000)}`),
-    h("rect", { width: "100%", height: "100%" }),
-    h("text", { x: 5, y: 14 }, one.label));
-  const operations = events.filter((event) => OPERATIONS.includes(event.kind) && Date.parse(event.time) > from);
+export function timeline(view, redraw) {
+  const { status, events, now } = view;
+  const scale = scaleOf(view, redraw);
+  const states = availability(view).filter(scale.overlaps);
+  const lanes = {
+    // Outages are drawn last, so that a short one is not covered by its neighbour.
+    availability: ["planned", "unknown", "good", "warning", "bad"].map((kind) =>
+      states.filter((one) => styleOf(one.state).kind === kind).map((one) => bar(scale, one, kind, styleOf(one.state).label))),
+    leader: leaders(view).filter(scale.overlaps).map((one) => bar(scale, one, "term", one.member)),
+    operations: events.filter((event) => OPERATIONS.includes(event.kind) && scale.contains(event.time)).map((event) =>
+      h("circle", { class: event.warning ? "warning" : "unknown", cx: scale.x(Date.parse(event.time)), cy: HEIGHT / 2, r: 5,
+        "aria-label": `${moment(event.time, now)}: ${event.text}` })),
+    restore: status.backups && restorable(scale, view, redraw),
+  };
+  const hover = (event) => {
+    hovered = event.target.closest("svg [aria-label]")?.getAttribute("aria-label") ?? "";
+    redraw();
+  };
+  const legend = Object.entries(STATES).filter(([state], index) => index < 3 || states.some((one) => one.state === state));
   return [
-    h("h2", {}, "Timeline ", h("small", {}, "UTC")),
-    h("div", { class: "ranges", role: "group", "aria-label": "How far back" }, Object.keys(RANGES).map((name) =>
-      h("button", { type: "button", "aria-pressed": String(name === present), onclick: () => {
-        chosen = name;
-        redraw();
-      } }, name))),
-    h("svg", { class: "timeline", role: "img", "aria-label": "Health, leaders and operations; the events below say the same" },
-      Array.from({ length: TICKS }, (_, n) => tick(n, from, now)),
-      healths(status, events, now).map(bar("health")),
-      leaders(events, now).map(bar("leader")),
-      operations.map((event) => h("circle",
-        { class: event.warning ? "warning" : "good", cx: at(Date.parse(event.time)), cy: LANES.operations + 8, r: 5 },
-        h("title", {}, `${moment(event.time, now)} ${event.kind}: ${event.text}`)))),
-    graphs(from, now, redraw),
+    h("div", { class: "heading" }, h("h2", {}, "Timeline ", h("small", {}, "UTC")), ranges(view, redraw)),
+    h("div", { class: "timeline", onpointerover: hover },
+      Object.entries(lanes).map(([name, shapes]) => shapes && [
+        h("span", {}, capital(name)),
+        h("svg", { class: `lane ${name}`, height: HEIGHT, role: "group", "aria-label": capital(name) }, shapes)]),
+      h("span", {}), axis(scale)),
+    h("div", { class: "legend" },
+      h("ul", {}, legend.map(([, { kind, label }]) => h("li", { class: kind }, label)),
+        status.backups && [h("li", { class: "planned diamond" }, "backup"), h("li", { class: "warning diamond" }, "undo backup")]),
+      h("p", { class: "hovered" }, hovered)),
+    picker(view, redraw),
   ];
 }
 
-const width = (from, until) => `${Math.max(0.2, parseFloat(until) - parseFloat(from))}%`;
-
-function tick(number, from, now) {
-  const time = from + ((now - from) * number) / TICKS;
-  const x = `${(100 * number) / TICKS}%`;
-  const clock = moment(time, now);
-  return h("g", { class: "tick" },
-    h("line", { x1: x, x2: x, y1: 0, y2: LANES.operations + HEIGHT }),
-    h("text", { x, dx: 3, y: 11 }, now - from < 600000 ? clock : clock.slice(0, -3)));
+/** Converts between times and pixels. */
+function scaleOf(view, redraw) {
+  const { from, until } = period(view);
+  const lane = document.querySelector(".lane");
+  if (!lane) requestAnimationFrame(redraw); // its width is known once it has been drawn
+  const width = lane?.clientWidth ?? 0;
+  return {
+    from, until, width, now: view.now,
+    x: (time) => (width * (Math.min(Math.max(time, from), until) - from)) / (until - from),
+    timeAt: (click) => from + ((until - from) * (click.clientX - lane.getBoundingClientRect().left)) / width,
+    contains: (time) => from <= new Date(time) && new Date(time) <= until,
+    overlaps: (span) => span.until >= from && span.from <= until,
+  };
 }
 
-/** The phases, each with how urgent it was. */
-function healths(status, events, now) {
-  const found = [];
-  const begin = (from, phase, serving) => {
-    if (found.length) found.at(-1).until = from;
-    found.push({ from, until: now, kind: kindOf(phase, serving), phase, label: kindOf(phase, serving) === "bad" && phase === "degraded" ? "no quorum" : phase, text: capital(phase) + (serving === false ? ", not serving" : "") });
-  };
-  for (const { time, about } of events) {
-    if (about?.phase) begin(Date.parse(time), about.phase, about.serving);
-    else if (about?.quorum !== undefined && found.length) begin(Date.parse(time), found.at(-1).phase, about.quorum);
-  }
-  // What happened before the oldest event that is kept.
-  if (!found.length) begin(Date.parse(status.phase_since), status.phase, status.serving);
-  return found;
+/** The label is left out unless all of it fits. */
+function bar(scale, { from, until }, kind, label, attributes = {}) {
+  const x = Math.min(scale.x(from), scale.width - NARROWEST);
+  const width = Math.max(NARROWEST, scale.x(until) - x);
+  const text = `${capital(label)} from ${moment(from, scale.now)} to ${moment(until, scale.now)} (${duration((until - from) / 1000)})`;
+  return h("g", { class: kind, "aria-label": text, ...attributes },
+    h("rect", { x, width, height: HEIGHT }),
+    kind !== "window" && widthOf(label) + 2 * PADDING <= width && h("text", { x: x + PADDING, y: 15 }, label));
 }
 
-/** Who led while there was a quorum. */
-function leaders(events, now) {
-  const found = [];
-  let last = null;
-  let open = false;
-  const end = (time) => {
-    if (open) found.at(-1).until = time;
-    open = false;
-  };
-  const begin = (time, event) => {
-    end(time);
-    const other = event.about.member !== last?.about.member;
-    const number = (found.at(-1)?.number ?? -1) + other;
-    found.push({ from: time, until: now, number, kind: `leader${number % 2 ? " other" : ""}`, label: event.about.member, text: event.text });
-    [last, open] = [event, true];
-  };
-  for (const event of events) {
-    const [time, serves] = [Date.parse(event.time), event.about?.quorum ?? event.about?.serving];
-    if (event.kind === "leader") begin(time, event);
-    else if (serves === false) end(time);
-    else if (serves && !open && last) begin(time, last);
-  }
-  return found;
+function axis(scale) {
+  return h("svg", { class: "axis", height: HEIGHT, "aria-hidden": "true" }, ticks(scale, scale.width).map(({ time, label }) => {
+    const x = scale.x(time);
+    const fits = Math.min(x, scale.width - x) >= widthOf(label) / 2;
+    return fits && h("g", {}, h("line", { x1: x, x2: x, y1: 0, y2: 4 }), h("text", { x, y: 17 }, label));
+  }));
+}
+
+function restorable(scale, { status, now }, redraw) {
+  // Undo backups are drawn last, because the next backup follows within seconds and would cover them.
+  const backups = (polled.backups ?? []).filter((one) => scale.contains(one.taken_at)).sort((a, b) => Boolean(a.undo) - Boolean(b.undo));
+  return [
+    windows(status).filter(scale.overlaps).map((one) =>
+      bar(scale, one, "window", "restorable", { onclick: (click) => pickTime(scale.timeAt(click), one, redraw) })),
+    backups.map((one) => h("path", {
+      class: one.undo ? "warning" : "planned",
+      d: `M${scale.x(Date.parse(one.taken_at))} 3l8 8-8 8-8-8z`,
+      "aria-label": `${one.undo ? "Undo backup" : "Backup"} at ${moment(one.taken_at, now)}, revision ${one.revision}${one.reason ? ` (${one.reason})` : ""}`,
+      onclick: () => pickBackup(one, redraw),
+    })),
+    scale.contains(picked.time) && h("line", { class: "picked", x1: scale.x(picked.time), x2: scale.x(picked.time), y1: -4, y2: HEIGHT + 4 }),
+  ];
 }

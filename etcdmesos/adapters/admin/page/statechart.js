@@ -1,5 +1,5 @@
-// The cluster's statechart: the present state, and where it may go from there.  States stand in a
-// ring, so that no line passes behind a third one, however many there will be.
+// The cluster's statechart: the current phase and its transitions.  The phases are drawn in a ring, so
+// that no line passes behind another phase.
 import { h } from "./dom.js";
 import { fixed } from "./source.js";
 
@@ -8,7 +8,7 @@ const BOX = { width: 104, height: 26 };
 
 const definition = fixed("dashboard/chart.json");
 
-/** Where each state stands, by its name. */
+/** The position of each phase, by name. */
 function ring(names) {
   return new Map(names.map((name, index) => {
     const angle = (2 * Math.PI * index) / names.length - Math.PI / 2;
@@ -21,11 +21,11 @@ function ring(names) {
 
 let unfolded = false;
 
-export function chart(view, redraw) {
+export function statechart(view, redraw) {
   return h("details", { ontoggle: (event) => {
     unfolded = event.target.open;
     redraw();
-  } }, h("summary", {}, "The states of a cluster, for developers"), unfolded && picture(view));
+  } }, h("summary", {}, "Scheduler state (for developers)"), unfolded && picture(view));
 }
 
 function picture({ status }) {
@@ -38,7 +38,7 @@ function picture({ status }) {
   const others = transitions.filter((one) => one.source !== phase);
   return [
     h("div", { class: "chart" },
-      h("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "img", "aria-label": `The state is ${phase}` },
+      h("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "img", "aria-label": `The phase is ${phase}` },
         h("defs", {}, h("marker", { id: "head", orient: "auto", viewBox: "0 0 8 8", refX: 8, refY: 4, markerWidth: 8, markerHeight: 8 },
           h("path", { d: "M0 0 8 4 0 8z" }))),
         others.map((one) => line(places, one, false)),
@@ -46,7 +46,7 @@ function picture({ status }) {
         names.map((name) => box(places.get(name), name, states[name], name === phase))),
       h("div", {},
         h("p", {}, h("strong", {}, phase), `: ${states[phase]}`),
-        h("p", { class: "quiet" }, "From here, as soon as it is so:"),
+        h("p", { class: "quiet" }, "Possible next phases:"),
         h("ul", {}, next.map((one) => h("li", {}, "→ ", h("strong", {}, one.dest), `: ${one.why}`))))),
   ];
 }
@@ -60,7 +60,7 @@ function box({ x, y }, name, meaning, lit) {
 function line(places, { source, dest }, lit) {
   const [from, to] = [places.get(source), places.get(dest)];
   const [dx, dy] = [from.x - to.x, from.y - to.y];
-  // Where the line meets the border of its end.
+  // Where the line meets the border of the target box.
   const part = Math.min(BOX.width / 2 / Math.abs(dx || 1), BOX.height / 2 / Math.abs(dy || 1));
   return h("line", {
     class: lit ? "lit" : null,
