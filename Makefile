@@ -1,4 +1,4 @@
-# `make help` says what there is.  Repeated runs are quick: what is up to date stays as it is.
+# `make help` lists the targets.  Repeated runs are quick, because they skip what is up to date.
 
 PYTHON ?= python3
 UV_VERSION := 0.13.9
@@ -16,7 +16,7 @@ RUN_FLAGS ?=
 SEEDS ?= 1000
 SIM_FLAGS ?=
 
-# For `make chaos`; each seed has other faults.
+# For `make chaos`; each seed injects different faults.
 MINUTES ?= 10
 SEED ?=
 # `no`: no byte is flipped, so every report of corruption is a violation.
@@ -32,7 +32,7 @@ QUICK := tests/charts tests/runtime tests/cluster/test_scripts.py tests/executor
 	tests/simulation/test_schedules.py \
 	tests/end_to_end/test_healing.py::test_an_executor_killed
 
-# Whatever the environment says: without byte code on disk, each of the thousand processes that
+# Always write byte code.  Without byte code on disk, each of the thousand processes that
 # tests start would compile all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -48,9 +48,9 @@ SOURCES := $(shell find -L etcdmesos compat -name '*.egg-info' -prune -o -type f
 VENV_PIP := .venv/.pip-installed
 VENV_RUNTIME := .venv/.runtime-installed
 VENV := .venv/.installed
-# The tests' byte code, in which pytest has written their asserts anew.
+# The tests' byte code, with the asserts rewritten by pytest.
 COMPILED := .cache/tests-compiled
-# What decides over the content of .venv; a change in any of it installs again.
+# .venv is installed again when one of these files changes.
 VENV_SOURCES := pyproject.toml requirements.lock packaging/build.lock packaging/install_venv.py \
 	packaging/steps.py compat/http-parser/pyproject.toml
 
@@ -58,7 +58,7 @@ VENV_SOURCES := pyproject.toml requirements.lock packaging/build.lock packaging/
 BUILD := .venv/bin/python packaging/build_bin.py --if-changed
 
 .PHONY: all
-all: $(VENV) ## bin/: the executables (the default)
+all: $(VENV) ## build the executables in bin/ (default)
 	@$(BUILD)
 
 .PHONY: FORCE
@@ -66,15 +66,15 @@ bin/etcd-mesos-%: $(VENV) FORCE
 	@$(BUILD) $(@F)
 
 .PHONY: deb
-deb: all ## dist/: a package for Debian and Ubuntu, with units for systemd
+deb: all ## build a Debian and Ubuntu package with systemd units in dist/
 	@$(PYTHON) packaging/build_deb.py
 
 .PHONY: dist
-dist: $(VENV) ## dist/: the wheel and the sdist, for `pip install`
+dist: $(VENV) ## build the wheel and the sdist in dist/
 	@.venv/bin/python packaging/build_dist.py
 
 .PHONY: run
-run: ## Mesos and an etcd cluster here and now; CLUSTER_SIZE= AGENTS= ETCD_VERSION= RUN_FLAGS=
+run: ## run Mesos and an etcd cluster on this machine (CLUSTER_SIZE= AGENTS= ETCD_VERSION= RUN_FLAGS=)
 	@$(MAKE) --no-print-directory -j3 run-executables run-etcd run-mesos
 	@etcd=$$(cat $(RUN_ETCD)) && exec bin/etcd-mesos-local \
 		-agents=$(AGENTS) -cluster-size=$(CLUSTER_SIZE) -cluster-name=$(CLUSTER_NAME) \
@@ -98,42 +98,42 @@ run-mesos: $(VENV_PIP)
 
 .PHONY: test
 # `all` comes after the steps that may upgrade a system library.
-test: programs etcd mesos released roots swift zookeeper all $(COMPILED) ## all tests; PYTEST_FLAGS= for some of them
+test: programs etcd mesos released roots swift zookeeper all $(COMPILED) ## run the tests (PYTEST_FLAGS= selects some)
 	@.venv/bin/pytest -n $(TEST_JOBS) $(PYTEST_FLAGS)
 
-# Once, and not by every worker at the same time.
+# Compile once, instead of in every worker at the same time.
 $(COMPILED): $(shell find tests -name '*.py') $(SOURCES) $(VENV)
 	@.venv/bin/pytest --collect-only -qq >/dev/null
 	@touch $@
 
 .PHONY: quick
-quick: all etcd mesos ## what to run before a commit: style, types, and a test of each kind
+quick: all etcd mesos ## run `make check` and one test of each kind; use it before a commit
 	@$(MAKE) --silent check
 	@.venv/bin/pytest -n $(TEST_JOBS) $(QUICK) $(PYTEST_FLAGS)
 
 .PHONY: sim
-sim: bin/etcd-mesos-sim ## years of failures against every promise; SEEDS= SIM_FLAGS="-jobs=2"
+sim: bin/etcd-mesos-sim ## simulate years of failures and check every guarantee (SEEDS= SIM_FLAGS="-jobs=2")
 	@bin/etcd-mesos-sim -seeds=$(SEEDS) $(SIM_FLAGS)
 
 .PHONY: sweep
-sweep: bin/etcd-mesos-sim ## each fault at each save of each operation; SIM_FLAGS="-jobs=2 -operation=reseed"
+sweep: bin/etcd-mesos-sim ## simulate each fault at each save of each operation (SIM_FLAGS="-jobs=2 -operation=reseed")
 	@bin/etcd-mesos-sim -sweep $(SIM_FLAGS)
 
 .PHONY: sim-planted
-sim-planted: $(VENV) ## every planted bug is found by the simulation
+sim-planted: $(VENV) ## check that the simulation finds every planted bug
 	@.venv/bin/pytest -n $(TEST_JOBS) -m '' tests/simulation/test_planted_bugs.py $(PYTEST_FLAGS)
 
 .PHONY: test-long
-test-long: all etcd mesos zookeeper ## the tests that `make test` leaves out, as they take long
+test-long: all etcd mesos zookeeper ## run the slow tests that `make test` skips
 	@.venv/bin/pytest -n $(TEST_JOBS) -m long $(PYTEST_FLAGS)
 
 .PHONY: chaos
-chaos: all etcd mesos zookeeper ## breaks a real cluster under clients, and checks their answers; MINUTES= SEED= FLIP=no
+chaos: all etcd mesos zookeeper ## inject faults into a real cluster and check what its clients see (MINUTES= SEED= FLIP=no)
 	@$(PYTHON) packaging/debian.py ip nft
 	@.venv/bin/python -m tests.chaos.driver $(MINUTES) $(SEED) $(if $(filter no,$(FLIP)),--no-flip)
 
 .PHONY: check
-check: $(VENV) ## style, types, layers, and pages made from the source that are up to date
+check: $(VENV) ## check style, types and imports, and that generated files are up to date
 	@.venv/bin/ruff check .
 	@.venv/bin/ruff format --check .
 	@.venv/bin/mypy
@@ -143,19 +143,23 @@ check: $(VENV) ## style, types, layers, and pages made from the source that are 
 	@.venv/bin/python packaging/build_etcd_messages.py --check
 
 .PHONY: statecharts
-statecharts: $(VENV) ## write the pages again that are made from the source: charts, invariants, commands
+statecharts: $(VENV) ## regenerate the pages for the charts, invariants and commands
 	@.venv/bin/python -m etcdmesos.cli.statecharts
 
+.PHONY: screenshots
+screenshots: programs etcd mesos run-executables ## regenerate docs/dashboard.png and the `status` example in README.md
+	@.venv/bin/python -m tests.screenshots "$$($(PYTHON) packaging/fetch_etcd.py $(ETCD_VERSION))/etcd"
+
 .PHONY: released-names
-released-names: $(VENV) ## after modules were moved or merged: let their released names lead to them
+released-names: $(VENV) ## update the aliases for released module names after you move or merge modules
 	@.venv/bin/python packaging/build_released_names.py
 
 .PHONY: etcd-messages
-etcd-messages: $(VENV) ## write the messages of etcd's API again, after a change of their .proto files
+etcd-messages: $(VENV) ## regenerate etcd's API messages after you change the .proto files
 	@.venv/bin/python packaging/build_etcd_messages.py
 
 .PHONY: venv
-venv: $(VENV) ## .venv: everything locked, and the project itself, editable
+venv: $(VENV) ## install the locked dependencies and the project (editable) into .venv
 
 $(VENV_PIP): $(VENV_SOURCES)
 	@$(PYTHON) packaging/install_venv.py --stage=pip
@@ -170,31 +174,31 @@ $(VENV): $(VENV_RUNTIME)
 	@touch $@
 
 .PHONY: etcd
-etcd: $(VENV) ## .cache/etcd: etcd 3.4.23 and 3.5.30, for tests and `make run`
+etcd: $(VENV) ## download etcd 3.4.23 and 3.5.30 into .cache/etcd, for tests and `make run`
 	@$(PYTHON) packaging/fetch_etcd.py 3.4.23 3.5.30 >/dev/null
 
 .PHONY: mesos
-mesos: $(VENV) ## .cache/mesos: a real Apache Mesos, for tests and `make run`, where it can run
+mesos: $(VENV) ## download Apache Mesos into .cache/mesos, if it can run on this machine
 	@.venv/bin/python packaging/fetch_mesos.py >/dev/null
 
 .PHONY: programs
-programs: ## programs that tests start, installed where a bare Debian lacks them
+programs: ## install the Debian packages that the tests need
 	@$(PYTHON) packaging/debian.py
 
 .PHONY: released
-released: programs ## .cache/released: the released version's executables, for tests, where its commit is at hand
+released: programs ## build the released version in .cache/released for tests, if git has its commit
 	@$(PYTHON) packaging/fetch_for_tests.py released >/dev/null || true
 
 .PHONY: roots
-roots: $(VENV) ## .cache/roots: what is / on machines without Python, for tests
+roots: $(VENV) ## download root file systems without Python into .cache/roots, for tests
 	@$(PYTHON) packaging/fetch_for_tests.py roots >/dev/null || true
 
 .PHONY: swift
-swift: $(VENV) ## .cache/swift: an S3 server, for tests
+swift: $(VENV) ## install an S3 server into .cache/swift, for tests
 	@.venv/bin/python packaging/fetch_for_tests.py swift >/dev/null
 
 .PHONY: zookeeper
-zookeeper: $(VENV) ## .cache/zookeeper: a ZooKeeper server, for tests
+zookeeper: $(VENV) ## download ZooKeeper into .cache/zookeeper, for tests
 	@$(PYTHON) packaging/fetch_for_tests.py zookeeper >/dev/null
 
 # uv, because it works out one lock for all supported Pythons at once.
@@ -208,20 +212,20 @@ COMPILE = $(UV) pip compile --quiet --universal --python-version 3.11 --generate
 	--no-emit-index-url --no-emit-package http-parser --no-header $(LOCK_FLAGS)
 
 .PHONY: lock
-lock: $(UV) ## work out requirements.lock again; LOCK_FLAGS=--upgrade takes newer releases
+lock: $(UV) ## regenerate requirements.lock (LOCK_FLAGS=--upgrade selects newer releases)
 	@$(COMPILE) pyproject.toml --group dev --extra simulation --output-file requirements.lock
 	@printf 'setuptools>=77\n' | $(COMPILE) - --output-file packaging/build.lock
 
 .PHONY: clean
-clean: ## remove what was built; .venv and the downloads in .cache stay
+clean: ## delete the build output, but keep .venv and the downloads in .cache
 	rm -rf bin build dist *.egg-info compat/http-parser/*.egg-info compat/http-parser/build
 	rm -rf .mypy_cache .pytest_cache .ruff_cache .import_linter_cache .hypothesis .cache/run
 	find . -name __pycache__ -not -path './.venv/*' -not -path './.cache/*' -prune -exec rm -rf {} +
 
 .PHONY: distclean
-distclean: clean ## remove .venv and the downloads too
+distclean: clean ## delete the build output, .venv and the downloads
 	rm -rf .venv .cache
 
 .PHONY: help
-help: ## this
+help: ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 22
