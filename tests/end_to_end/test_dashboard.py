@@ -92,6 +92,8 @@ def test_a_time_picked_on_the_timeline_is_restored(tmp_path):
         window.press("Restore to a point in time")
         until(lambda: status()["restores"], "it is restored")
         assert until(lambda: keys(url, "/key"), "it serves") == {"/key": "good"}
+        window.wait(SHOWN.format("backups"), "undo backup")
+        window.wait("document.querySelector('.restore path.warning')")
 
 
 @pytest.mark.parametrize("way", ["renamed", "written over"])
