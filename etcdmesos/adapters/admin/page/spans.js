@@ -36,7 +36,7 @@ export function leaders({ events, now }) {
   let [leader, open] = ["", null];
   const change = (time, member) => {
     if (open?.member === member) return;
-    if (open) open.until = Math.max(open.from, time);
+    if (open) open.until = time;
     open = member ? { from: time, until: now, member } : null;
     if (open) spans.push(open);
   };
@@ -45,7 +45,7 @@ export function leaders({ events, now }) {
     // Older versions do not record that the leader is gone.
     else if (about.serving === false && ["reseeding", "lost"].includes(about.phase)) leader = "";
     const leads = kind === "leader" || (about.quorum ?? about.serving);
-    if (leads !== undefined) change(Date.parse((!leads && about.since) || time), leads ? leader : "");
+    if (leads !== undefined) change(Date.parse(time), leads ? leader : "");
   }
   return spans;
 }
