@@ -148,7 +148,7 @@ def _lines(entries: list[Entry]) -> Iterator[Line]:
 
 def _about(word: str, known: tuple[Entry, ...]) -> list[Entry]:
     wanted = word.strip().lower().replace("-", "_").replace(" ", "_")
-    if found := [entry for entry in known if entry.name == wanted]:
+    if found := [entry for entry in known if entry.name.replace(" ", "_") == wanted]:
         return found
     near = difflib.get_close_matches(wanted, {entry.name for entry in known}, n=3)
     meant = f": did you mean {' or '.join(near)}?" if near else ""

@@ -30,7 +30,7 @@ _WITHOUT_LOGIN = re.compile(r"user name is empty|invalid auth token|revision of 
 NO_USER = "etcdserver: user name is empty"
 """etcd's answer to a client that has not logged in."""
 
-HAS_A_COMMON_NAME = "etcd has users, so its JSON gateway takes no certificate with a common name"
+HAS_A_COMMON_NAME = "with authentication, etcd's JSON gateway rejects a certificate's common name"
 
 # As our HTTP client and gRPC say it.
 _DISTRUSTS = re.compile(

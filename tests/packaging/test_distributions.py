@@ -49,6 +49,8 @@ def test_commands_and_charts_are_inside_the_package(wheel: zipfile.ZipFile) -> N
         f"etcdmesos/statecharts/{path.name}" for path in (ROOT / "statecharts").glob("*.yaml")
     }
     assert charts <= names
+    uplot = "etcdmesos/adapters/admin/page/uplot"
+    assert {f"{uplot}.min.js", f"{uplot}.min.css", f"{uplot}.LICENSE.md"} <= names
 
 
 def test_nothing_else_lands_in_site_packages(wheel: zipfile.ZipFile) -> None:

@@ -168,6 +168,15 @@ def test_licences_and_data_travel_along(name: str) -> None:
         assert any(member.startswith("etcdmesos/statecharts/") for member in names)
 
 
+def test_the_scheduler_has_uplot_and_no_executable_has_the_screenshot() -> None:
+    for name in NAMES:
+        with zipfile.ZipFile(executable(name)) as archive:
+            files = {Path(member).name for member in archive.namelist()}
+        assert "dashboard.png" not in files
+        if name == "etcd-mesos-scheduler":
+            assert {"uplot.min.js", "uplot.min.css", "uplot.LICENSE.md"} <= files
+
+
 def test_the_same_content_gives_the_same_bytes(tmp_path: Path) -> None:
     """Agents and the scheduler know an executor by the hash of its archive."""
     subprocess.run(

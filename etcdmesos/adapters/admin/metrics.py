@@ -231,7 +231,7 @@ def _of_space(model: Model, now: float) -> Iterator[Metric]:
         ("db_free_bytes", "What defragmenting would free", {s.member: s.free for s in found}),
         (
             "db_full_in_seconds",
-            "Time until the quota is reached at the present growth; +Inf without growth",
+            "Time until the quota is reached at the current rate; +Inf without growth",
             {s.member: s.seconds_left for s in found},
         ),
     ):

@@ -20,11 +20,13 @@ from etcdmesos.cluster.health.assessment import (
     refuses,
     silent_for,
     statuses,
+    undecided,
     voters,
     writes_stopped_at,
 )
 from etcdmesos.cluster.membership.departure import departing
 from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.reseed.members import seed_of
 from etcdmesos.cluster.safety.operations import Operation, in_progress, restarting
 from etcdmesos.cluster.state.availability import Availability, State
 from etcdmesos.cluster.state.commands import MoveLeader
@@ -55,10 +57,21 @@ def availability(model: Model, now: float) -> Availability:
 
 
 def _commits(model: Model, now: float) -> bool:
-    """A seed member does not count until clients are sent to it."""
-    if not model.record.served or model.record.uninstalling or _replacing_cluster(model, now):
+    if not model.record.served or model.record.uninstalling:
         return False
+    if _replacing_cluster(model, now):
+        return seed_serves(model, now)
     return progressing(model, now) or _retrying(model, now)
+
+
+def seed_serves(model: Model, now: float) -> bool:
+    """Whether a seed member leads its new cluster.  It accepts writes from then on, even if the
+    scheduler cannot finish the reseed or restore yet."""
+    seed = seed_of(model.record)
+    if seed is None or not _has_leader(model, seed, now):
+        return False
+    answer = model.view(seed.name).latest
+    return answer is not None and answer.cluster_id != model.record.cluster_id
 
 
 def _retrying(model: Model, now: float) -> bool:
@@ -101,7 +114,7 @@ def _record_outdated(model: Model) -> bool:
 
 
 def _with_writes(model: Model, now: float) -> State:
-    if disagree(model):
+    if disagree(model) or seed_serves(model, now):
         return State.AT_RISK
     if assess(model, now).healthy:
         return State.HEALTHY
@@ -125,6 +138,9 @@ def _without_writes(model: Model, now: float) -> State:
     following = {m.name for m in config if _has_leader(model, m, now)}
     shut_out = bool(hidden) or errors.refuses(progress.failure)
     if shut_out and has_quorum(len(following | hidden), len(config)):
+        return State.UNKNOWN
+    starting = model.availability.state in (State.STARTING, State.UNKNOWN)
+    if starting and progress.made_at is None and undecided(model, assess(model, now), now):
         return State.UNKNOWN
     unprobed = {m.name for m in config if _unprobed(model, m, now)}
     failing_for = 0.0 if progress.failing_since is None else now - progress.failing_since

@@ -139,11 +139,11 @@ def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
 
 def _of_those_that_do_not_serve(model: Model, state: Assessment, now: float) -> Iterator[Finding]:
     """Planned work is not a finding, as long as the cluster commits writes."""
+    handover = moving_leader(model, now) and progressing(model, now)
     for member in voters(model.record):
-        if member.name in state.agreeing:
+        if member.name in state.agreeing or (handover and is_up(model, member, now)):
             continue
-        catching_up = moving_leader(model, now) and is_up(model, member, now)
-        if not (progressing(model, now) and (catching_up or planned_absence(model, member, now))):
+        if not (state.serving and planned_absence(model, member, now)):
             yield trouble_of(model, member, now)
 
 

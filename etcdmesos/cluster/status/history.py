@@ -16,6 +16,7 @@ from etcdmesos.cluster.health.availability import returning
 from etcdmesos.cluster.membership.departure import departing
 from etcdmesos.cluster.membership.newcomers import barred
 from etcdmesos.cluster.reason import Code, sentence
+from etcdmesos.cluster.reseed.members import seed_of
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.commands import Kill, Launch, ProbeMember, ProbeProgress, Shutdown
 from etcdmesos.cluster.state.events import (
@@ -163,7 +164,8 @@ def _leader(model: Model) -> tuple[int, str]:
     answers = [view.latest for view in model.views.values() if view.latest is not None]
     ours = [one for one in answers if one.cluster_id == model.record.cluster_id and one.leader]
     term, leader = max(((one.term, one.leader) for one in ours), default=(0, ""))
-    if model.availability.state is State.DOWN and not model.availability.commits:
+    stopped = model.availability.state is State.DOWN and not model.availability.commits
+    if stopped or seed_of(model.record) is not None:
         return term, ""
     names = {m.id: m.name for m in model.record.members if m.id and not model.ended(m)}
     return term, names.get(leader, "")

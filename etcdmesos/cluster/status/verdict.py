@@ -7,7 +7,7 @@ from typing import Any
 
 from etcdmesos.cluster.corruption.comparing import disagree
 from etcdmesos.cluster.health.assessment import assess, fresh_view, refuses, silent_for, voters
-from etcdmesos.cluster.health.availability import availability, failed, is_up, unseen
+from etcdmesos.cluster.health.availability import availability, failed, is_up, seed_serves, unseen
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
@@ -50,6 +50,8 @@ def _explanation(model: Model, now: float) -> str:
         return _why_down(model, now)
     if not found.commits:
         return _why_unknown(model, now)
+    if seed_serves(model, now):
+        return "only the seed member is up"
     if disagree(model):
         return "the members' data differs"
     config = voters(model.record)
@@ -64,10 +66,10 @@ def _why_down(model: Model, now: float) -> str:
     config = voters(model.record)
     if in_progress(model, Operation.RESTORE, now):
         return "a restore is in progress"
-    if in_progress(model, Operation.RESEED, now):
-        return "a reseed is in progress"
     if all(model.ended(member) for member in config):
         return "all members are dead"
+    if in_progress(model, Operation.RESEED, now):
+        return "a reseed is in progress"
     if all(silent_for(model, m, now) or fresh_view(model, m, now) is None for m in config):
         return "no member answers"
     return "no quorum"

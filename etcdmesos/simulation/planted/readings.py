@@ -59,7 +59,7 @@ def unknown_is_dead() -> Cores:
     return scheduler_with(around=_reading(TaskState.UNKNOWN))
 
 
-@planted("reseeds_only_when_quorum_is_gone", "serving_is_seen")
+@planted("reseeds_only_when_quorum_is_gone", "serving_is_seen", "the_headline_is_true")
 def a_refusal_is_silence() -> Cores:
     """The scheduler and the executors treat a rejected status request as no response.  They
     repeatedly take down a cluster that has authentication enabled."""
@@ -186,7 +186,7 @@ def one_answers_for_all() -> Cores:
     return scheduler_with(actions={"take_health": take})
 
 
-@planted("healthy_is_seen", "serving_is_seen", "it_ends_well")
+@planted("healthy_is_seen", "serving_is_seen", "it_ends_well", "the_headline_is_true")
 def health_never_ages() -> Cores:
     """A member's last successful probe never expires, so failed probes have no effect."""
 
@@ -204,7 +204,7 @@ def health_never_ages() -> Cores:
     return scheduler_with(actions={"take_outcome": take})
 
 
-@planted("it_ends_well")
+@planted("it_ends_well", "the_headline_is_true")
 def a_failed_probe_is_the_last() -> Cores:
     """A member is never probed again after one failed probe."""
 

@@ -104,7 +104,7 @@ def test_a_supervisor_learns_that_a_scheduler_is_stuck() -> None:
         busy[0] = 75.0
         assert here.asked("GET", "/livez") == (
             503,
-            "the scheduler has been stuck for 75 s: restart it; members serve on\n",
+            "the scheduler has been stuck for 75 s: restart it; the members keep serving\n",
         )
 
 

@@ -95,7 +95,7 @@ def test_the_dashboard_links_to_both_logs_as_text():
         ("member=etcd-1&of=/etc/passwd", 400, "must be executor or etcd"),
         ("member=etcd-1&offset=-1", 400, "must be a number of bytes"),
         ("member=etcd-1&before=true", 404, "knows of no earlier task of 'etcd-1'"),
-        ("member=../etcd-1", 404, "there is no member ../etcd-1; there are: etcd-1"),
+        ("member=../etcd-1", 404, "there is no member ../etcd-1; the members are: etcd-1"),
         ("member=a", 404, "a is an external member: read its logs on its machine"),
         ("member=b", 404, "b is an external member: read its logs on its machine"),
     ],

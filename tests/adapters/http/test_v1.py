@@ -165,7 +165,7 @@ def test_a_dry_run_takes_what_the_operation_takes(leader):
     """In the query, as nothing is posted."""
     path = "/v1/operations/declare-dead/dry-run"
     told = json.loads(leader.asked("GET", f"{path}?members=etcd-1&members=etcd-2")[1])
-    assert told["refused"] == "there is no member etcd-1; there are: none"
+    assert told["refused"] == "there is no member etcd-1; the members are: none"
     status, body = leader.asked("GET", path)
     assert (status, "'members' is missing" in json.loads(body)["detail"]) == (400, True)
 

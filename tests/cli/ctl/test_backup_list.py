@@ -51,7 +51,7 @@ def test_lists_age_and_reason_with_and_without_a_scheduler(reason, tmp_path, cap
             ctl.run(["backup", "list", *flags], running.environment)
             lines = (re.split(" {2,}", line) for line in capsys.readouterr().out.splitlines())
             row = dict(zip(*lines, strict=True))
-            assert (row["AGE"], row["REASON"]) == ("5h", reason)
+            assert (row["AGE"], row["REASON"]) == ("5h30m", reason)
 
 
 def test_the_record_identifies_undo_backups_of_earlier_versions():

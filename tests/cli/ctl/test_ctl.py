@@ -37,12 +37,11 @@ def standby() -> Iterator[Scheduler]:
         yield running
 
 
-def test_status_says_phase_and_why(leader: Scheduler, capsys: pytest.CaptureFixture[str]) -> None:
-    """And what else people ask about, in lines that can be read aloud."""
+def test_status_says_what_it_awaits(leader: Scheduler, capsys: pytest.CaptureFixture[str]) -> None:
     ctl.run([f"-admin={leader.address}", "status"], {})
     said = capsys.readouterr().out.splitlines()
-    assert said[0].startswith("c: recovering, waiting for the Mesos master")
-    assert said[1].startswith("3 members wanted, generation 0, epoch 1")
+    assert said[0].startswith("c: unknown.  Cannot test writes: ")
+    assert said[1].startswith("Now: waiting for the Mesos master")
 
 
 def test_clusters_of_a_mesos_that_nobody_knows_yet(leader: Scheduler) -> None:
@@ -57,7 +56,7 @@ def test_the_holder_is_found_among_several(
     """Whichever of them is down, or stands by."""
     admin = ",".join([NOBODY, standby.address, leader.address])
     ctl.run(["status"], {"ETCD_MESOS_ADMIN": admin})
-    assert "as known to" not in capsys.readouterr().out
+    assert "only shows the stored state" not in capsys.readouterr().out
 
 
 def test_a_standby_alone_is_named_as_one(
@@ -67,7 +66,7 @@ def test_a_standby_alone_is_named_as_one(
     ctl.run(["status", "-admin", standby.address], {})
     said = capsys.readouterr().out
     assert HOLDER in said
-    assert "as known to a standby" in said
+    assert "only shows the stored state" in said
     with pytest.raises(Refused, match=re.escape(HOLDER)):
         ctl.run(["-admin", standby.address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
 
@@ -78,7 +77,7 @@ def test_a_standby_leads_to_the_leader(
     """For changes, too: who knows one scheduler's port need not find out which one acts."""
     with scheduler(standby=True, holder=f"n, process 7, admin {leader.address}") as other:
         ctl.run(["status", "-admin", other.address], {})
-        assert "as known to" not in capsys.readouterr().out
+        assert "only shows the stored state" not in capsys.readouterr().out
         with pytest.raises(Refused, match="Mesos has not removed framework"):
             ctl.run(["-admin", other.address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
 
@@ -128,7 +127,9 @@ def test_events_are_lines_in_their_order(
         return capsys.readouterr().out.splitlines()
 
     until(
-        lambda: any("! master     disconnected: the master went silent" in line for line in told()),
+        lambda: any(
+            "! master       disconnected: the master went silent" in line for line in told()
+        ),
         "the event is told",
     )
     times = [line.split()[0] for line in told()]
@@ -232,7 +233,7 @@ def test_who_may_not_read_the_token_may_still_look(
     """The environment names its file for all commands, and only some need it."""
     environment = {"ETCD_MESOS_TOKEN_FILE": str(tmp_path), "ETCD_MESOS_ADMIN": leader.address}
     ctl.run(["status"], environment)
-    assert "3 members wanted" in capsys.readouterr().out
+    assert "c: unknown" in capsys.readouterr().out
     with pytest.raises(BadUsage, match=rf"-token-file={tmp_path}: Is a directory"):
         ctl.run(["forget", "c"], environment)
 
@@ -265,7 +266,7 @@ def test_members_are_declared_dead_by_name(
     """A dry run needs no token; whom the scheduler does not know it does not take for dead."""
     environment = {"ETCD_MESOS_ADMIN": leader.address}
     ctl.run(["declare-dead", *arguments], environment)
-    refused = "there is no member etcd-1; there are: none"
+    refused = "there is no member etcd-1; the members are: none"
     assert capsys.readouterr().out == f"nothing would be done: {refused}\n"
     with pytest.raises(BadUsage, match="needs the token"):
         ctl.run(["declare-dead", "etcd-1"], environment)

@@ -62,7 +62,7 @@ def test_schedulers_are_found_beside_the_record(capsys):
                 status(url)
             capsys.readouterr()
             status(f"{url}/etcd-c")
-    assert capsys.readouterr().out.startswith("c: recovering")
+    assert capsys.readouterr().out.startswith("c: unknown")
 
 
 def test_all_clusters_of_a_path_are_listed(capsys):
@@ -79,7 +79,7 @@ def test_all_clusters_of_a_path_are_listed(capsys):
         registered(url, "etcd-d", "127.0.0.1:1"),
     ):
         until(lambda: len(listed()) == 2, "both are registered")
-        until(lambda: listed()[0][:2] == ["c", "recovering"], "the first one answers")
+        until(lambda: listed()[0][:2] == ["c", "unknown"], "the first one answers")
         first, second = listed()
     assert f"http://{running.address}/" in first[2]
     assert second[0] == "-"
@@ -103,7 +103,7 @@ def test_a_zookeeper_with_tls(tmp_path, capsys):
         until(lambda: answers(*secure, trusted, *files), "its scheduler is found")
         with pytest.raises(BadUsage, match="-zk-cert-file needs -zk-ca-file"):
             ctl.run([*secure, *files], {})
-    assert capsys.readouterr().out.startswith("c: recovering")
+    assert capsys.readouterr().out.startswith("c: unknown")
 
 
 def test_mesos_masters_are_no_schedulers():

@@ -50,7 +50,7 @@ function changeLog({ windows, unstored_seconds }, behind, now) {
   return [
     mark(behind ? "warning" : "good", "restorable"),
     ` from ${moment(newest.since, now)} to ${moment(newest.until, now)} UTC${earlier}.  `,
-    unstored_seconds ? `The last ${Math.ceil(unstored_seconds)} s of writes are not stored yet.` : "All writes are stored.",
+    unstored_seconds ? `The last ${Math.ceil(unstored_seconds)} s of writes are not stored yet.` : "All writes that the scheduler has seen are stored.",
   ];
 }
 
