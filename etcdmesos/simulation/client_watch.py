@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from etcdmesos.cluster.health.assessment import has_quorum
+from etcdmesos.cluster.health.assessment import has_quorum, statuses, voters
 from etcdmesos.cluster.health.availability import availability
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Step
 from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.facts import HeadlineRead
 
@@ -40,8 +42,7 @@ class ClientWatch:
         committing = [one for one in world.etcd.processes if self._commits(one)]
         writable = self._writable(committing)
         users = any(one.serving_peers and one.raft.state.users for one in world.etcd.processes)
-        knows_members = model.in_charge and model.record.served
-        can_probe = knows_members and (world.options.etcd_user or not users)
+        can_probe = _knows_members(model) and (world.options.etcd_user or not users)
         # A new term or process shows an outage that was over between two looks.
         quorums = [(leader.raft.term, self._voters(leader)) for leader in committing]
         seen = (scheduler.process, writable, can_probe, writable and quorums)
@@ -78,10 +79,16 @@ class ClientWatch:
         ]
 
     def _undisturbed(self, leader: EtcdProcess) -> bool:
-        world, voters = self._world, self._voters(leader)
-        hosts = {world.scheduler.host.name, *(one.host.name for one in voters)}
+        world, quorum = self._world, self._voters(leader)
+        hosts = {world.scheduler.host.name, *(one.host.name for one in quorum)}
         if world.network.fate is not None or any(map(hosts.issuperset, world.network.impaired())):
             return False
-        disks = (one.host.disk for one in voters)
+        disks = (one.host.disk for one in quorum)
         slow = any(disk.slowness > 1.0 or disk.stalled_until > world.clock.now for disk in disks)
-        return not slow and all(one.ready for one in voters)
+        return not slow and all(one.ready for one in quorum)
+
+
+def _knows_members(model: Model) -> bool:
+    """A member of a new cluster is probed only once it has served, or Mesos has reported on it."""
+    known = (m.step is Step.VOTER or statuses(model, m) for m in voters(model.record))
+    return model.in_charge and model.record.served and all(known)

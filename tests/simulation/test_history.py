@@ -117,10 +117,12 @@ def test_the_timeline_shows_that_day_whole(day: ToldWorld, tmp_path: Path) -> No
         window.open(f"http://127.0.0.1:{server.port}/")
         window.press("24 h")
         window.wait("document.querySelector('[aria-pressed=true]').innerText === '24 h'")
+        window.wait("document.querySelector('.lane.availability text')")
         bars = window.run(
-            """return [...document.querySelectorAll(".timeline > svg[y='18']")].map(
-                (one) => [one.getAttribute("class"), ...["x", "width"].map(
-                    (name) => parseFloat(one.getAttribute(name)))])"""
+            """const lane = document.querySelector(".lane.availability");
+            return [...lane.children].map((one) => [one.classList[0], ...["x", "width"].map(
+                (name) => 100 * one.firstChild.getAttribute(name) / lane.clientWidth)]
+            ).sort((a, b) => a[1] - b[1])"""
         )
         window.open("about:blank")
     assert bars[0][1] == 0

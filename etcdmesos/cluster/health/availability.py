@@ -20,7 +20,6 @@ from etcdmesos.cluster.health.assessment import (
     refuses,
     silent_for,
     statuses,
-    undecided,
     voters,
     writes_stopped_at,
 )
@@ -139,9 +138,6 @@ def _without_writes(model: Model, now: float) -> State:
     shut_out = bool(hidden) or errors.refuses(progress.failure)
     if shut_out and has_quorum(len(following | hidden), len(config)):
         return State.UNKNOWN
-    starting = model.availability.state in (State.STARTING, State.UNKNOWN)
-    if starting and progress.made_at is None and undecided(model, assess(model, now), now):
-        return State.UNKNOWN
     unprobed = {m.name for m in config if _unprobed(model, m, now)}
     failing_for = 0.0 if progress.failing_since is None else now - progress.failing_since
     stopped = (
@@ -246,6 +242,6 @@ def _unprobed(model: Model, member: Member, now: float) -> bool:
     if model.ended(member) or view.refusal or fresh_view(model, member, now) is not None:
         return False
     if view.failing_since is None:
-        return view.latest is not None or member.step is Step.VOTER
+        return True
     gap = view.latest is None or view.failing_since - view.latest_at > noticed_within(model)
     return gap and now - view.failing_since <= model.settings.probe_patience

@@ -75,7 +75,8 @@ def phase_and_why(status: Mapping[str, Any]) -> tuple[str, str]:
         return label_of(state), status["why"]
     if state == "healthy" and status["under_way"] is not None:
         return "planned work", step_in_words(status["under_way"])
-    return status["phase"], status["why"]
+    settling = state == "healthy" and status["phase"] == "degraded"
+    return "settling" if settling else status["phase"], status["why"]
 
 
 def step_in_words(operation: Mapping[str, Any]) -> str:

@@ -101,7 +101,10 @@ def forecast(model: Model, now: float) -> Forecast | None:
 def _waits(model: Model, now: float) -> list[Reason]:
     """The reasons that neither the verdict nor a finding states."""
     found = [finding.reason for finding in findings(model, assess(model, now), now)]
-    return [r for r in reasons(model, now) if r.code not in _IN_THE_VERDICT and r not in found]
+    stated = (
+        _IN_THE_VERDICT if model.availability.commits else (*_IN_THE_VERDICT, Code.ETCD_REFUSED)
+    )
+    return [one for one in reasons(model, now) if one.code not in stated and one not in found]
 
 
 def _of_alarms(model: Model, now: float) -> Forecast | None:

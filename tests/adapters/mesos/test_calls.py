@@ -285,7 +285,7 @@ def test_calls_behind_a_slow_one_expire_unsent(
         scheduler.submit(Revive())
     posted.next(CommandUnknown)
     outcomes = [posted.next(CommandFailed | CommandUnknown) for _ in range(19)]  # type: ignore[arg-type]
-    assert any(isinstance(o, CommandFailed) and "waited 0.3 s" in o.reason for o in outcomes)
+    assert any(isinstance(o, CommandFailed) and "after 0.3 s" in o.reason for o in outcomes)
     assert len(master.types()) < 5
 
 
