@@ -1,7 +1,7 @@
 """Watches whether a client could write, and what the first line of `status` says about that.
 
-The truth comes from the etcd processes and the network, never from a scheduler.  Nothing is judged
-here: see `oracles/headline.py`.
+The truth comes from the etcd processes and the network, not from the scheduler's probes.  Nothing
+is judged here: see `oracles/headline.py`.
 """
 
 from __future__ import annotations
@@ -10,9 +10,11 @@ from typing import TYPE_CHECKING
 
 from etcdmesos.cluster.health.assessment import has_quorum, statuses, voters
 from etcdmesos.cluster.health.availability import availability
+from etcdmesos.cluster.reseed.members import seed_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.simulation.etcd import EtcdProcess
+from etcdmesos.simulation.etcd.members import hexadecimal
 from etcdmesos.simulation.facts import HeadlineRead
 
 if TYPE_CHECKING:
@@ -59,7 +61,16 @@ class ClientWatch:
         of two clusters it knows."""
         if all(leader.raft.state.alarms for leader in leaders):
             return False
-        return True if len(leaders) == 1 and self._undisturbed(leaders[0]) else None
+        leader, *others = leaders
+        return None if others or self._abandoned(leader) or not self._undisturbed(leader) else True
+
+    def _abandoned(self, leader: EtcdProcess) -> bool:
+        """Whether it leads a former cluster or a failed seed, to which no client is sent."""
+        record = self._world.books.durable
+        if record is None or record.cluster_id in ("", hexadecimal(leader.cluster_id)):
+            return False
+        seed = seed_of(record)
+        return seed is None or seed.name != leader.options.name
 
     def _commits(self, process: EtcdProcess) -> bool:
         if not process.serving_peers or process.paused or process.raft.leadership is None:

@@ -84,12 +84,12 @@ def _retrying(model: Model, now: float) -> bool:
 
 
 def _replacing_cluster(model: Model, now: float) -> bool:
+    """Whether a reseed or restore has stopped the old cluster, which serves until then."""
     reseed = model.record.reseed
-    if reseed is not None and reseed.sets_back and not reseed.seed:
-        state = assess(model, now)  # clients can write until a majority has been stopped
-        return not has_quorum(len(state.agreeing), state.voters)
-    seeding = reseed is not None and bool(reseed.seed)
-    return seeding or in_progress(model, Operation.RESTORE, now)
+    if not ((reseed and reseed.seed) or in_progress(model, Operation.RESTORE, now)):
+        return False
+    state = assess(model, now)
+    return not has_quorum(len(state.agreeing), state.voters)
 
 
 def _state(model: Model, now: float, *, commits: bool) -> State:
