@@ -14,8 +14,6 @@ from attrs import evolve
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.health.assessment import last_report
 from etcdmesos.cluster.placement.selection import Attempts
-from etcdmesos.cluster.reseed.record import Reseeded
-from etcdmesos.cluster.restore.record import Restored
 from etcdmesos.cluster.state.model import Context, MembershipView, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.views import ComparisonView, Terms
@@ -102,8 +100,7 @@ def published(model: Model) -> int:
     newer ones are known from its members' answers to this scheduler.
     """
     record = model.record
-    made: tuple[Reseeded | Restored, ...] = (*record.reseeds, *record.restores)
-    begun = next((one for one in made if one.generation == record.generation), None)
+    begun = next((one for one in record.recoveries if one.generation == record.generation), None)
     if begun is None or begun.bump:
         return record.highest_revision
     return max([begun.revision, *(revision_of(model, member) for member in record.members)])

@@ -8,7 +8,6 @@ from attrs import evolve
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.record import Reseeded
-from etcdmesos.cluster.restore.record import Restored
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.units import iso
@@ -16,7 +15,6 @@ from etcdmesos.units import iso
 
 def unacknowledged(record: Record) -> list[Reason]:
     """The possible losses that no operator has acknowledged, oldest first."""
-    recoveries: tuple[Reseeded | Restored, ...] = (*record.reseeds, *record.restores)
     return [
         Reason(
             Code.DATA_LOSS,
@@ -24,7 +22,7 @@ def unacknowledged(record: Record) -> list[Reason]:
             at=iso(one.at),
             revision=one.revision,
         )
-        for one in sorted(recoveries, key=lambda one: one.generation)
+        for one in record.recoveries
         if one.unacknowledged
     ]
 

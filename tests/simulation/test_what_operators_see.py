@@ -60,7 +60,7 @@ class Watched(ToldWorld):
         return [entry.shown() for entry in self.events.since(None)[0]]
 
     def incidents(self):
-        return incidents(self.history(), "c", self.unix)
+        return incidents(self.history(), self.books.durable, self.unix)
 
     def switch_off(self, *names):
         for name in names:
@@ -151,6 +151,16 @@ def test_an_outage_is_one_incident_across_a_scheduler_failover(world):
     began, ended = world.longest_outage()
     (incident,) = world.incidents()
     assert incident["seconds_without_writes"] == pytest.approx(ended - began, abs=PROBE)
+
+
+def test_an_incident_admits_a_loss_whose_event_was_never_stored(world):
+    """A scheduler that is killed loses the events of its last second."""
+    world.switch_off("etcd-1", "etcd-2")
+    world.run(400.0)
+    stored = [event for event in world.history() if "data" not in event["about"]]
+    (incident,) = incidents(stored, world.books.durable, world.unix)
+    assert incident["data_lost"]
+    assert [incident["data"]] == [one["data"] for one in world.incidents()]
 
 
 def test_no_time_is_promised_if_an_operator_must_act(tmp_path):

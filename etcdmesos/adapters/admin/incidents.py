@@ -10,10 +10,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
+from attrs import asdict
+
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.availability import State
+from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.entry import HistoryKind, label_of
-from etcdmesos.units import duration, iso
+from etcdmesos.cluster.status.recovery import result_of
+from etcdmesos.units import duration, iso, iso_ms
 
 Event = Mapping[str, Any]
 """As /v1/events shows it."""
@@ -21,12 +25,22 @@ Event = Mapping[str, Any]
 _DOWN, _AT_RISK, _UNKNOWN = State.DOWN.value, State.AT_RISK.value, State.UNKNOWN.value
 
 
-def incidents(events: Sequence[Event], cluster: str, now: float) -> list[dict[str, Any]]:
+def incidents(events: Sequence[Event], record: Record, now: float) -> list[dict[str, Any]]:
     """The incidents in `events`, oldest first.  `now` is a Unix time."""
-    events = sorted(events, key=_time)
+    events = sorted([*events, *_unlogged(events, record)], key=_time)
     found = [_incident(verdicts, events, now) for verdicts in _periods(events)]
     _add_lost_writes(found, events)
-    return [{**one, "report": _report(one, cluster)} for one in found]
+    return [{**one, "report": _report(one, record.cluster_name)} for one in found]
+
+
+def _unlogged(events: Sequence[Event], record: Record) -> Iterator[Event]:
+    """Reseeds and restores that only the record has, because their scheduler was killed before it
+    could store its last events."""
+    logged = {event["text"] for event in events}
+    for one in record.recoveries:
+        if (entry := result_of(one)).text not in logged:
+            earliest = iso_ms(one.at - 0.5)  # the record rounds to whole seconds
+            yield {**asdict(entry), "id": "", "kind": entry.kind.value, "time": earliest}
 
 
 def _periods(events: Sequence[Event]) -> Iterator[list[Event]]:
@@ -68,7 +82,7 @@ def _incident(verdicts: list[Event], events: Sequence[Event], now: float) -> dic
         ],
         "data": "  ".join(losses) or intact,
         "data_lost": any(one["warning"] for one in during if "data" in one["about"]),
-        "events": [one["id"] for one in during],
+        "events": [one["id"] for one in during if one["id"]],
     }
 
 

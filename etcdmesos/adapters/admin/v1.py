@@ -166,7 +166,7 @@ def v1_app(
     def summarised(_: Request) -> Response:
         model, now = snapshot()
         shown = [entry.shown() for entry in events.since(None)[0]]
-        found = incidents(shown, model.record.cluster_name, model.settings.wall_clock + now)
+        found = incidents(shown, model.record, model.settings.wall_clock + now)
         return Json({"incidents": found})
 
     def written(request: Request) -> Response:

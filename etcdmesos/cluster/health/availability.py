@@ -241,6 +241,8 @@ def _unprobed(model: Model, member: Member, now: float) -> bool:
     view = model.view(member.name)
     if model.ended(member) or view.refusal or fresh_view(model, member, now) is not None:
         return False
+    if view.latest is None and member.name in model.restarts:
+        return False  # it was dead, and has not answered since
     if view.failing_since is None:
         return True
     gap = view.latest is None or view.failing_since - view.latest_at > noticed_within(model)

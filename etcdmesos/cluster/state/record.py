@@ -514,6 +514,12 @@ class Record:
         return self.starts_from if self.restore is None else Origin.BACKUP
 
     @property
+    def recoveries(self) -> list[Reseeded | Restored]:
+        """The last successful reseeds and restores, oldest first."""
+        both: list[Reseeded | Restored] = [*self.reseeds, *self.restores]
+        return sorted(both, key=lambda one: one.generation)
+
+    @property
     def moves_out(self) -> bool:
         return self.move is not None and self.move.stage is MoveStage.OUT
 

@@ -20,6 +20,7 @@ from etcdmesos.cluster.health.availability import (
 from etcdmesos.cluster.membership.failures import replaced_at
 from etcdmesos.cluster.membership.replacement import blocked
 from etcdmesos.cluster.reason import Code, Reason, sentence
+from etcdmesos.cluster.reseed.members import nobody_left
 from etcdmesos.cluster.reseed.safety import watch
 from etcdmesos.cluster.rollout.running import missing_backup, next_step_at
 from etcdmesos.cluster.safety import gate
@@ -95,7 +96,11 @@ def forecast(model: Model, now: float) -> Forecast | None:
     if (progress := progress_of(model, now)) is not None and progress.at < len(progress.steps):
         return _of_the_operation(model, progress, now)
     first = reasons(model, now)[:1] if model.phase == "closed" else _waits(model, now)[:1]
-    return Forecast(sentence(first)) if first else None
+    if first:
+        return Forecast(sentence(first))
+    if missing := ", ".join(member.name for member in failed(model, now)):
+        return Forecast(f"waiting for {missing} to serve")
+    return None
 
 
 def _waits(model: Model, now: float) -> list[Reason]:
@@ -147,6 +152,8 @@ def _restarts(model: Model, now: float) -> bool:
 def _of_the_reseed(model: Model, now: float) -> Forecast:
     """Ask the gate again at the end of each wait, until it permits the reseed or needs more than
     time."""
+    if nobody_left(model) and (wait := gate.objection(model, BeginReseed(), now)):
+        return Forecast(sentence([wait]))  # for members to restart with their data
     model, at = _once_mesos_reports(model, now)
     for _ in range(_MOST_WAITS):
         verdict = gate.permit(model, BeginReseed(), at)

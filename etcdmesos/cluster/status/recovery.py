@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-from attrs import asdict
+from attrs import asdict, evolve
 
 from etcdmesos.cluster.backups.undo import repeat_note
 from etcdmesos.cluster.cutover import left_behind
@@ -209,8 +209,19 @@ def reseed_news(before: Record, after: Record) -> Iterator[HistoryEntry]:
         yield HistoryEntry(kind=kind, text=text, warning=True, about=about)
     for one in after.reseeds[-1:]:
         if all(known.generation != one.generation for known in before.reseeds):
-            about = {**about, "repair": _reseed_action(one), "data": _reseed_data(one)}
-            yield HistoryEntry(kind=kind, text=of_a_reseeding(one), warning=True, about=about)
+            result = result_of(one)
+            yield evolve(result, about={**about, **result.about})
+
+
+def result_of(one: Reseeded | Restored) -> HistoryEntry:
+    """The event for a successful reseed or restore."""
+    if isinstance(one, Reseeded):
+        about = {"repair": _reseed_action(one), "data": _reseed_data(one)}
+        text = of_a_reseeding(one)
+        return HistoryEntry(kind=HistoryKind.RESEED, text=text, warning=True, about=about)
+    about = {"repair": _restore_action(one), "data": _restore_data(one)}
+    text, warning = of_a_restore(one), one.former != CLOSED
+    return HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=warning, about=about)
 
 
 def _reseed_steps(before: Record, after: Record) -> Iterator[str]:
@@ -469,9 +480,7 @@ def restore_news(before: Model, after: Model) -> Iterator[HistoryEntry]:
         yield HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=True)
     for one in after.record.restores[-1:]:
         if all(known.generation != one.generation for known in before.record.restores):
-            about = {"repair": _restore_action(one), "data": _restore_data(one)}
-            text, warning = of_a_restore(one), one.former != CLOSED
-            yield HistoryEntry(kind=HistoryKind.RESTORE, text=text, warning=warning, about=about)
+            yield result_of(one)
 
 
 def _restore_steps(before: Model, after: Model) -> Iterator[str]:
