@@ -199,7 +199,7 @@ def plan_rebuild(context: Context) -> Context:
     record = rebuilt(context.model, found, view.listing)
     if isinstance(record, Reason):
         return context.wake_by(view.look_at)
-    mesos = context.model.mesos
+    mesos = evolve(context.model.mesos, unaccounted=frozenset())  # those of an outdated record
     running = {i: status for i, status in context.model.tasks.items() if status.state in ALIVE}
     if mesos.subscribed:
         mesos = mesos.asking_for([task.id for m in record.members for task in m.tasks], context.now)
