@@ -51,9 +51,7 @@ def restorer(values: Mapping[str, Any], etcd: Path, version: tuple[int, ...]) ->
     try:
         found = binary(flag, given, name, etcd.parent)
         if "--data-dir" not in _help_of_restoring(found):
-            raise BadUsage(
-                f"-{flag}={found}: cannot restore: its `snapshot restore` has no --data-dir"
-            )
+            raise BadUsage(f"-{flag}={found}: its `snapshot restore` does not support --data-dir")
     except BadUsage:
         if given:
             raise

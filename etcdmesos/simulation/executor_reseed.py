@@ -265,7 +265,7 @@ class ReseedPort:
 
     def _fetch(self, command: FetchSnapshot) -> Iterator[float]:
         yield self._takes(_READING)
-        assert self._storage is not None, "a backup is ordered where there are none"
+        assert self._storage is not None, "this world has no backup target"
         party, go_on = self._host.name, self._still_wanted
         snapshot = yield from download(command, self._storage, party, go_on)
         kept = self.keep(command.path, snapshot, 0)
@@ -274,7 +274,7 @@ class ReseedPort:
 
     def _extend(self, command: WriteExtended) -> Iterator[float]:
         yield self._takes(_READING)
-        assert self._storage is not None, "a change log is offered where there is none"
+        assert self._storage is not None, "this world has no change log to fetch"
         order, party, go_on = command.order, self._host.name, self._still_wanted
         written = yield from download_changes(order, self._storage, party, go_on)
         own = self._host.disk.read(self._path(command.snapshot.path))

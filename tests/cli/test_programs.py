@@ -63,7 +63,7 @@ def test_what_cannot_restore_is_no_restorer(version: str, tmp_path: Path) -> Non
     flag, release = f"{name}_bin", tuple(int(part) for part in version.split("."))
     etcd, tool = tmp_path / "etcd", executable(tmp_path / name)
     assert programs.restorer({flag: ""}, etcd, release) is None
-    with pytest.raises(BadUsage, match=f"-{name}-bin={tool}: cannot restore"):
+    with pytest.raises(BadUsage, match=f"-{name}-bin={tool}: .* does not support"):
         programs.restorer({flag: str(tool)}, etcd, release)
     good = binary(version, name)
     assert programs.restorer({flag: str(good)}, etcd, release) == good

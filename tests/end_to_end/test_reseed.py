@@ -197,7 +197,7 @@ def test_two_of_three_hosts_go_out_of_reach_and_come_back(tmp_path: Path) -> Non
                 told = here.reseeded()
                 assert time.monotonic() - began >= TIMEOUT
                 assert not told["proven"]
-                assert "a second cluster may have served" in told["text"]
+                assert "A second cluster may have served" in told["text"]
             with here.writing(*hosts, name="old") as at_the_old_one:
                 for agent in hosts.values():
                     here.tell("agent/return", agent=agent)

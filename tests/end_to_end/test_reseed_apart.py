@@ -61,7 +61,7 @@ def test_a_majority_that_is_parted_and_serves(tmp_path: Path) -> None:
         told = here.reseeded()
         assert time.monotonic() - began >= TIMEOUT
         assert not told["proven"]
-        assert "a second cluster may have served" in told["text"]
+        assert "A second cluster may have served" in told["text"]
         assert put_elsewhere(here, elsewhere, old)
         processes = [etcd_of(here, name) for name in PARTED]
         for agent in hosts.values():

@@ -303,3 +303,8 @@ def test_what_makes_no_sense_is_refused(arguments: list[str], says: str) -> None
     with pytest.raises(BadUsage) as caught:
         ctl.run(arguments, {})
     assert says in str(caught.value)
+
+
+def test_acknowledge_is_harmless_without_a_loss(leader, capsys):
+    ctl.run([f"-admin={leader.address}", "acknowledge"], {ctl.TOKEN_VARIABLE: TOKEN})
+    assert capsys.readouterr().out == "there is no data loss to acknowledge\n"
