@@ -111,7 +111,7 @@ def test_what_is_not_known_yet_is_no_outage() -> None:
     )
     stats = report.stats(*staged(story))
     assert stats["why"].startswith("checking whether the members are serving")
-    assert "does not serve" not in stats["why"]
+    assert "writes have stopped" not in stats["why"]
 
 
 def test_members_to_come_are_not_missing() -> None:
