@@ -49,6 +49,12 @@ class Posted:
         assert isinstance(event, kind), event
         return event
 
+    def exit_after_signal(self) -> ev.EtcdExited:
+        """Two threads post the signal's result and the exit, so either may come first."""
+        events = {type(event): event for event in (self.next(Event), self.next(Event))}
+        assert events.keys() == {ev.CommandDone, ev.EtcdExited}
+        return events[ev.EtcdExited]
+
 
 @pytest.fixture
 def agent(monkeypatch: pytest.MonkeyPatch) -> Iterator[ScriptedAgent]:

@@ -187,8 +187,7 @@ def test_a_process_from_start_to_reaping(process: EtcdProcess, posted: Posted) -
     )
     pid = posted.next(ev.EtcdStarted).pid
     process.submit(SignalEtcd(run=1, signal=signal.SIGKILL))
-    posted.next(ev.CommandDone)
-    exited = posted.next(ev.EtcdExited)
+    exited = posted.exit_after_signal()
     assert exited.wait_status == -signal.SIGKILL
     assert gone(pid)
     process.submit(SignalEtcd(run=1, signal=signal.SIGTERM))

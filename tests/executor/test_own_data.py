@@ -66,8 +66,7 @@ class Task:
 
     def kill(self) -> None:
         self.process.submit(SignalEtcd(run=1, signal=signal.SIGKILL))
-        self.posted.next(ev.CommandDone)
-        self.posted.next(ev.EtcdExited)
+        self.posted.exit_after_signal()
 
 
 def serves(gateway: Gateway) -> bool:
