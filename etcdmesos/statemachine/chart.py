@@ -6,15 +6,15 @@ resolve to Python callables when the chart loads, and a chart with a mistake doe
 they mean is not known here: they take and return a *context*, whatever the controller using the
 chart makes of it.
 
-`transitions` is held to what is safe in it: actions run as `before` callbacks, so that an error
-leaves the state as it was; nothing is queued, nothing is created by itself, nothing is resolved
-from a string at run time.
+`transitions` evaluates the conditions, chooses the transition, and runs the actions.  They are
+`before` callbacks, so that an error leaves the state unchanged.
 """
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable, Mapping
+from inspect import iscoroutinefunction, unwrap
 from typing import Any, Generic, TypeVar
 
 import transitions
@@ -60,31 +60,32 @@ class Chart(Generic[C]):
         self.actions = actions
         self._ignored = _cells(definition.ignored)
         self._impossible = _cells(definition.impossible)
-        self._choices = {
-            (state, event): tuple(
-                (tuple(conditions[name] for name in transition.conditions), transition)
-                for transition in definition.transitions_of(state, event)
-            )
-            for state in definition.states
-            for event in definition.events
-        }
-        self._machine = transitions.Machine(
-            model=None,
-            states=list(definition.states),
-            initial=definition.initial,
-            auto_transitions=False,
+        self._handled = {(s, t.trigger) for t in definition.transitions for s in t.source}
+        self._machine = self.machine(model=None)
+
+    def machine(self, kind: Callable[..., Any] = transitions.Machine, **options: Any) -> Any:
+        """Return the chart as a new `transitions.Machine`, or a subclass such as `GraphMachine`.
+
+        `options` are passed to `kind`.  Conditions read the attribute `context` of the machine's
+        model, and actions replace it.  An impossible event raises `MachineError`.
+        """
+        definition = self.definition
+        entries = [
+            {
+                "trigger": one.trigger,
+                "source": list(one.source),
+                "dest": one.dest,
+                "conditions": [_asks(name, self.conditions[name]) for name in one.conditions],
+                "before": _acts(one, [self.actions[name] for name in one.before]),
+            }
+            for one in definition.transitions
+        ]
+        return kind(
+            states=[{"name": one, "final": one in definition.final} for one in definition.states],
+            transitions=[*entries, *([event, state, None] for state, event in self._ignored)],
             send_event=True,
-            queued=False,
-            ignore_invalid_triggers=False,
+            **{"initial": definition.initial, "auto_transitions": False, **options},
         )
-        for transition in definition.transitions:
-            self._machine.add_transition(
-                trigger=transition.trigger,
-                source=list(transition.source),
-                dest=transition.dest,
-                conditions=_is_chosen(transition),
-                before=_acts([actions[name] for name in transition.before]),
-            )
 
     def fire(self, state: str, event: str, context: C) -> Fired[C]:
         """Let `event` happen in `state`.
@@ -99,68 +100,49 @@ class Chart(Generic[C]):
             raise IllegalEvent(f"{event} cannot happen while {state}: {why}")
         if state not in self.definition.states:
             raise IllegalEvent(f"the chart has no state {state}")
-        if (state, event) not in self._choices:
+        if event not in self.definition.events:
             raise IllegalEvent(f"the chart does not handle {event} in state {state}")
-        transition = _first_due(self._choices[state, event], context)
-        if transition is None:
-            return Fired(state=state, context=context, transition=None)
-        cursor = _Cursor(state, context, transition)
-        self._machine.events[event].trigger(cursor)
-        return Fired(state=cursor.state, context=cursor.context, transition=transition)
+        cursor = _Cursor(state, context)
+        if (state, event) in self._handled:
+            self._machine.events[event].trigger(cursor)
+        return Fired(state=cursor.state, context=cursor.context, transition=cursor.last_transition)
 
 
 class _Cursor(Generic[C]):
-    """The scratch object `transitions` moves: the state and the context of the event under way."""
+    """The model of the machine during one event."""
 
-    def __init__(self, state: str, context: C, transition: Transition) -> None:
+    def __init__(self, state: str, context: C) -> None:
         self.state = state
         self.context = context
-        self.transition = transition
-        """The one being made."""
+        self.last_transition: Transition | None = None
 
 
-def _first_due(
-    choices: Iterable[tuple[tuple[Condition[C], ...], Transition]], context: C
-) -> Transition | None:
-    """The first transition whose conditions hold.
+def _asks(name: str, condition: Condition[C]) -> Callable[[Any], bool]:
+    def ask(data: Any) -> bool:
+        return bool(condition(data.model.context))  # `transitions` compares the result with True
 
-    Chosen here and not by `transitions`, which takes longer to call back than most conditions take;
-    it would ask them a second time.
-    """
-    for conditions, transition in choices:
-        for condition in conditions:
-            if not condition(context):
-                break
-        else:
-            return transition
-    return None
+    ask.__name__ = name  # for diagrams
+    return ask
 
 
-def _is_chosen(transition: Transition) -> Callable[[transitions.EventData], bool]:
-    return lambda data: _cursor(data).transition is transition
-
-
-def _acts(actions: list[Action[C]]) -> Callable[[transitions.EventData], None]:
+def _acts(transition: Transition, actions: list[Action[C]]) -> Callable[[Any], None]:
     """One callback for all actions of a transition: each call costs more than most actions."""
 
-    def act(data: transitions.EventData) -> None:
-        cursor = _cursor(data)
+    def act(data: Any) -> None:
+        model = data.model
         for action in actions:
-            cursor.context = action(cursor.context)
-            if cursor.context is None:
+            model.context = action(model.context)
+            if model.context is None:
                 name = getattr(action, "__name__", action)
                 raise TypeError(f"{name} returned None: an action must return the context")
+        model.last_transition = transition
 
+    act.__name__ = ", ".join(transition.before)
     return act
 
 
-def _cursor(data: transitions.EventData) -> _Cursor[Any]:
-    assert isinstance(data.model, _Cursor)
-    return data.model
-
-
 def _check_names(
-    definition: Definition, conditions: Mapping[str, object], actions: Mapping[str, object]
+    definition: Definition, conditions: Mapping[str, Any], actions: Mapping[str, Any]
 ) -> None:
     for kind, known, used in (
         ("condition", conditions, [(c, t) for t in definition.transitions for c in t.conditions]),
@@ -169,6 +151,11 @@ def _check_names(
         for name, transition in used:
             if name not in known:
                 raise BadChart(f"{transition.place}: unknown {kind} {name}")
+            if iscoroutinefunction(known[name]) or iscoroutinefunction(unwrap(known[name])):
+                said = (
+                    f"{kind} {name} is never awaited: define it with `def`, and do I/O in commands"
+                )
+                raise BadChart(f"{transition.place}: {said}")
         if unused := sorted(set(known) - {name for name, _ in used}):
             raise BadChart(f"{definition.origin}: {kind} {', '.join(unused)} is never used")
 
