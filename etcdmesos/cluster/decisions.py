@@ -16,9 +16,9 @@ from etcdmesos.cluster.state.events import OperatorAsked
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.statemachine.chart import Chart, Fired
-from etcdmesos.statemachine.controller import event_name
 from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.step import Event
+from etcdmesos.statemachine.triggers import event_name
 
 D = TypeVar("D")
 

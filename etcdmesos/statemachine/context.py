@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import cache
+from inspect import ismemberdescriptor
 from typing import Any, ClassVar, Generic, Self, TypeVar
 
 from attrs import fields, frozen
 
 from etcdmesos.statemachine.asking import Asked, begun, find, interrupted, under_way
+from etcdmesos.statemachine.ordering import Queue, blocks, holders, in_doubt
 from etcdmesos.statemachine.step import Command, Event
 
 Cmd = TypeVar("Cmd", bound=Command)
@@ -18,11 +21,13 @@ SOON = 0.001
 
 @frozen(kw_only=True, slots=False)
 class Stateful:
-    """Base class of all models, with the state in the chart.  `changed` requires slots=False."""
+    """Base class of all models, with the state in the chart."""
 
     phase: str
     commands_asked: tuple[Asked, ...] = ()
     """The commands that `StepContext.ask` has requested and that have not succeeded yet."""
+    command_queue: Queue = ()
+    """The commands that hold an `order_key`, or wait for one."""
     save_at: float | None = None
     """When to save the record again at the latest; None unless the last save failed."""
 
@@ -58,18 +63,25 @@ class Durable(Stateful):
                 raise TypeError(
                     f"on_record of {kind} names {name!r}, which is not one of its fields"
                 )
+        commands = under_way(self.commands_asked)
+        for command in holders(self.command_queue):
+            if command not in commands:
+                commands = (*commands, command)
         return Saved(
             state=self.phase,
             fields={name: getattr(self, name) for name in self.on_record},
-            under_way=under_way(self.commands_asked),
+            under_way=commands,
         )
 
     def resumed(self, record: Saved | None) -> Self:
         """Return this model updated from `record`, or unchanged if there is no record."""
         if record is None:
             return self
-        asked = interrupted(record.under_way)
-        return changed(self, {**record.fields, "phase": record.state, "commands_asked": asked})
+        commands = {
+            "commands_asked": interrupted(record.under_way),
+            "command_queue": in_doubt(record.under_way),
+        }
+        return changed(self, {**record.fields, "phase": record.state, **commands})
 
 
 M = TypeVar("M", bound=Stateful)
@@ -77,21 +89,34 @@ V = TypeVar("V")
 
 
 def changed(value: V, changes: Mapping[str, object]) -> V:
-    """A copy of `value`, a frozen attrs value without slots, with these fields replaced.
+    """A copy of `value`, a frozen attrs value, with these fields replaced.
 
     `attrs.evolve` does the same at ten times the cost for a model of thirty fields, which was a
     sixth of every step.  Raises TypeError when there is no such field.
     """
-    fields = {**vars(value), **changes}
-    if len(fields) != len(vars(value)):
-        kind, unknown = type(value), sorted(set(changes) - set(vars(value)))
+    kind: Any = type(value)
+    slots, old = _slots(kind), vars(value)
+    if slots:
+        old = {**old, **{name: getattr(value, name) for name in slots}}
+    new = {**old, **changes}
+    if len(new) != len(old):
+        unknown = sorted(set(changes) - set(old))
         said = f"{kind.__name__} has no field {', '.join(unknown)}"
         if all(hasattr(kind, name) for name in unknown):
-            said += " that can be updated: decorate it with `@frozen(kw_only=True, slots=False)`"
+            said += " that can be updated: decorate it with `@frozen(kw_only=True)`"
         raise TypeError(said)
-    copy = object.__new__(type(value))
-    object.__setattr__(copy, "__dict__", fields)
+    copy: V = object.__new__(kind)
+    for name in slots:
+        object.__setattr__(copy, name, new.pop(name))
+    object.__setattr__(copy, "__dict__", new)
     return copy
+
+
+@cache
+def _slots(kind: Any) -> tuple[str, ...]:
+    """The fields of an attrs class that are not in the `__dict__` of its instances."""
+    names = (one.name for one in getattr(kind, "__attrs_attrs__", ()))
+    return tuple(name for name in names if ismemberdescriptor(getattr(kind, name, None)))
 
 
 def _check_command(given: object) -> None:
@@ -114,6 +139,9 @@ class StepContext(Generic[M]):
     wake_at: float | None = None
     recheck: bool = False
     """A plan has recorded something that the state depends on."""
+    deferred: tuple[Command, ...] | None = None
+    """The commands that `ask` has not sent yet and that keep their place in the order of their key.
+    None outside `reconcile` actions."""
 
     def update(self, **changes: Any) -> Self:
         """Return a copy with these fields of the model replaced."""
@@ -143,8 +171,24 @@ class StepContext(Generic[M]):
         if known is not None and known.under_way:
             return self
         if known is not None and self.now < known.due_at(every):
-            return self.wake_by(known.due_at(every))
+            # A repeated command gives up its place, or it would block its key forever.
+            return (self._defer(command) if every is None else self).wake_by(known.due_at(every))
+        if self._must_wait(command):
+            return self._defer(command)
         return self.emit(command).update(commands_asked=begun(asked, command, every))
+
+    def _must_wait(self, command: Command) -> bool:
+        """`reconcile` does not queue commands: when the key is free, it may want another one."""
+        key = getattr(command, "order_key", None)
+        if key is None or self.deferred is None:
+            return False
+        earlier = any(one.order_key == key for one in (*self.commands, *self.deferred))
+        return earlier or blocks(self.model.command_queue, command)
+
+    def _defer(self, command: Command) -> Self:
+        if command.order_key is None or self.deferred is None:
+            return self
+        return changed(self, {"deferred": (*self.deferred, command)})
 
     def wake_by(self, at: float) -> Self:
         """Return a copy whose timer fires no later than `at`."""

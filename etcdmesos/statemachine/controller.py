@@ -6,31 +6,34 @@ matches the model.  Finally, that state's `reconcile` actions decide which comma
 
 from __future__ import annotations
 
-import re
+import math
 from collections.abc import Callable, Iterable, Mapping
 from copy import copy
-from functools import cache
+from inspect import iscoroutinefunction
 from types import FunctionType, ModuleType
 from typing import Any, Generic, Self, TypeVar
 
-from etcdmesos.errors import BadChart, IllegalEvent, InvariantBroken
+from etcdmesos.errors import IllegalEvent, InvariantBroken
 from etcdmesos.statemachine.asking import ended, ended_by, find
-from etcdmesos.statemachine.chart import Action, Chart, Condition
-from etcdmesos.statemachine.context import StepContext, changed
+from etcdmesos.statemachine.chart import Chart
+from etcdmesos.statemachine.context import Durable, Stateful, StepContext, changed
 from etcdmesos.statemachine.definition import AUTOMATIC, RECONCILE, Definition
+from etcdmesos.statemachine.ordering import advanced, dispatched
+from etcdmesos.statemachine.record_types import saved_types
 from etcdmesos.statemachine.step import (
     Command,
-    CommandDone,
-    CommandFailed,
-    CommandUnknown,
     Event,
     Exit,
-    RecordLoaded,
-    RecordPutAside,
-    RecordUnavailable,
     SaveFailed,
     Step,
     TimerFired,
+)
+from etcdmesos.statemachine.triggers import (
+    OUTCOMES,
+    bound,
+    check_events,
+    event_name,
+    outcome_trigger,
 )
 
 MOST_AUTOMATIC = 4
@@ -39,14 +42,8 @@ MOST_AUTOMATIC = 4
 SAVE_AGAIN = 1.0
 """Seconds before a failed save is retried."""
 
-OUTCOMES = (CommandDone, CommandFailed, CommandUnknown)
-OF_THE_LIBRARY = (
-    *OUTCOMES,
-    *(TimerFired, SaveFailed, RecordLoaded, RecordUnavailable, RecordPutAside),
-)
-"""Events that every chart may name."""
 UNSPOKEN = (*OUTCOMES, TimerFired, SaveFailed)
-"""Those of them that a chart need not name."""
+"""Events that a chart need not name."""
 
 M = TypeVar("M")
 R = TypeVar("R")
@@ -66,14 +63,15 @@ class Controller(Generic[C, M, R]):
     def __init__(
         self,
         definition: Definition,
-        conditions: Mapping[str, Condition[C]] | None = None,
-        actions: Mapping[str, Action[C]] | None = None,
+        conditions: Mapping[str, Callable[..., bool]] | None = None,
+        actions: Mapping[str, Callable[..., C]] | None = None,
         invariants: Iterable[Invariant[M, R]] = (),
         events: Iterable[type[Event]] | None = None,
         commands: Iterable[type[Command]] = (),
         functions: Mapping[str, Any] | None = None,
+        model: type[M] | None = None,
     ) -> None:
-        """Raises BadChart if the chart is invalid.
+        """Raises BadChart if the chart is invalid, and TypeError if the model cannot be saved.
 
         Conditions and actions are looked up in `functions`, such as `globals()`.  You can instead
         pass two separate tables, and the chart must then use every entry.
@@ -81,6 +79,8 @@ class Controller(Generic[C, M, R]):
         `events` are the classes that adapters post, and `commands` are the classes that actions
         request.  Both default to the classes in `functions`.  If event classes are known, the chart
         must name each of them.  It may also name only the events in `step.py` and command outcomes.
+
+        `model` is the model's class, if `functions` does not have it.
         """
         if functions is not None:
             if events is None:
@@ -93,10 +93,25 @@ class Controller(Generic[C, M, R]):
             )
             actions = _named((a for t in definition.transitions for a in t.before), functions)
         self.commands = tuple(commands)
+        self.events = tuple(events or ())
         if events is not None:
-            _check_events(definition, events, self.commands)
-        self.chart: Chart[C] = Chart(definition, conditions or {}, actions or {})
+            check_events(definition, self.events, self.commands)
+        for kind in (model,) if model else _of_kind(Durable, functions or {}):
+            if issubclass(kind, Durable):
+                saved_types(kind, self.commands)
         self._invariants = tuple(invariants)
+        if any(map(iscoroutinefunction, self._invariants)):
+            raise TypeError("an invariant is never awaited: define it with `def`, not `async def`")
+        self._bind(definition, conditions or {}, actions or {})
+
+    def _bind(
+        self, definition: Definition, conditions: Mapping[str, Any], actions: Mapping[str, Any]
+    ) -> None:
+        self._tables = (conditions, actions)
+        kinds = (*self.events, *self.commands)
+        self.chart: Chart[C] = Chart(
+            definition, bound(definition, conditions, kinds), bound(definition, actions, kinds)
+        )
 
     def step(self, model: M, event: Event, now: float) -> Step[M, R]:
         """Process `event` at time `now`, in seconds on a clock that never goes backwards.
@@ -110,16 +125,26 @@ class Controller(Generic[C, M, R]):
         return step
 
     def variant(self, definition: Definition | None = None, /, **functions: Any) -> Self:
-        """Return a copy with these functions replaced and with no invariants.  Use it to inject a
-        bug and check that the tests detect it."""
+        """Return a copy with this chart or these functions.  Use it to inject a bug and check that
+        the tests detect it."""
         made, chart = copy(self), self.chart
         if unknown := functions.keys() - chart.conditions.keys() - chart.actions.keys():
             raise TypeError(f"the chart has no {', '.join(sorted(unknown))}")
-        conditions = {name: functions.get(name, one) for name, one in chart.conditions.items()}
-        actions = {name: functions.get(name, one) for name, one in chart.actions.items()}
-        made.chart = Chart(definition or chart.definition, conditions, actions)
+        tables = ({k: functions.get(k, one) for k, one in table.items()} for table in self._tables)
+        made._bind(definition or chart.definition, *tables)
+        return made
+
+    def without_invariants(self) -> Self:
+        """Return a copy that rejects no step, to check that other tests detect a bug, too."""
+        made = copy(self)
         made._invariants = ()
         return made
+
+    def wanted(self, model: M, now: float) -> tuple[Command, ...]:
+        """The commands that the model's state requests, whether or not they are in progress."""
+        if isinstance(model, Stateful):
+            model = changed(model, {"commands_asked": (), "command_queue": ()})
+        return _fire(self.chart, RECONCILE, self._begin(model, TimerFired(), now)).commands
 
     def _begin(self, model: M, event: Event, now: float) -> C:
         return self.context(model=model, event=event, now=now)
@@ -171,54 +196,35 @@ def _of_kind(base: type[K], names: Mapping[str, Any]) -> tuple[type[K], ...]:
     return tuple(kind for kind in kinds if kind.__module__ != base.__module__)
 
 
-def _check_events(
-    definition: Definition, events: Iterable[type[Event]], commands: Iterable[type[Command]]
-) -> None:
-    posted = {event_name(kind): kind for kind in events}
-    outcomes = {outcome_name(kind, how) for kind in commands for how in OUTCOMES}
-    known = {*posted, *outcomes, *map(event_name, OF_THE_LIBRARY), *definition.automatic}
-    for name in definition.events:
-        if name not in known:
-            said = f"unknown event {name}: the controller has no class for it"
-            for other in known:
-                if other.replace("_", "") == name.replace("_", ""):
-                    said = f"unknown event {name}: did you mean {other}?"
-            raise BadChart(f"{definition.place('events', name)}: {said}")
-    for name, kind in posted.items():
-        if name not in definition.events:
-            said = f"events is missing {name}, which is posted as {kind.__name__}"
-            raise BadChart(f"{definition.place('events')}: {said}")
-
-
-def event_name(kind: type[Event | Command]) -> str:
-    """The trigger for an event class, such as `task_updated` for TaskUpdated."""
-    return _in_snake_case(kind.__name__)
-
-
-def outcome_name(command: type[Command], how: type[Event]) -> str:
-    """The trigger for a command's outcome, such as `fence_done` for Fence."""
-    return event_name(command) + event_name(how).removeprefix("command")
-
-
-@cache
-def _in_snake_case(name: str) -> str:
-    return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name).lower()
-
-
 def react(chart: Chart[C], context: C) -> C:
     """Apply the context's event, settle the state, and run the `reconcile` actions.
 
     Raises IllegalEvent if the chart declares the event impossible in the model's state, and
     InvariantBroken if the state does not settle.
     """
+    if queue := getattr(context.model, "command_queue", ()):
+        context = context.update(command_queue=advanced(queue, context.event, context.now))
     context = _take(chart, context)
     for _ in range(MOST_AUTOMATIC + 1):
         state = context.model.phase
         context = _fire(chart, AUTOMATIC, context)
         if context.model.phase == state:
-            reconciled = _fire(chart, RECONCILE, context)
-            return _fire(chart, AUTOMATIC, reconciled) if reconciled.recheck else reconciled
+            context = _fire(chart, RECONCILE, changed(context, {"deferred": ()}))
+            if context.recheck:
+                context = _fire(chart, AUTOMATIC, changed(context, {"deferred": None}))
+            return _in_order(context)
     raise InvariantBroken(f"the state does not settle: {context.model.phase} keeps changing")
+
+
+def _in_order(context: C) -> C:
+    """Hold back the commands whose key is in use, and send those whose key has become free."""
+    queue = getattr(context.model, "command_queue", ())
+    if not queue and all(one.order_key is None for one in context.commands):
+        return context
+    queue, commands = dispatched(queue, context.commands)
+    context = changed(context.update(command_queue=queue), {"commands": commands})
+    released_at = min(one.until for one in queue)
+    return context if released_at == math.inf else context.wake_by(released_at)
 
 
 def _take(chart: Chart[C], context: C) -> C:
@@ -240,9 +246,8 @@ def _take(chart: Chart[C], context: C) -> C:
         # Its step could not be saved.  To end all the same is no worse than a crash.
         return context.emit(event.command)
     if isinstance(event, OUTCOMES):
-        own = outcome_name(type(event.command), type(event))
-        if known is not None and own in charted:
-            trigger = own
+        if known is not None:
+            trigger = outcome_trigger(chart.definition, event.command, type(event))
         elif find(asked, event.command) is None and trigger not in charted:
             said = f"{event.command} is not in progress: use `ask`, or add its outcome to the chart"
             raise IllegalEvent(f"{trigger}: {said}")

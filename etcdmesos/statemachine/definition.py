@@ -57,6 +57,8 @@ class Transition:
     before: tuple[str, ...]
     """The actions, which come before the change of state."""
     why: str
+    late: bool = False
+    """The outcome of an earlier state's command is meant to end this state.  Only tests use it."""
     place: str = field(default="", eq=False, repr=False)
     """File and line, for complaints; so below."""
 
@@ -222,7 +224,11 @@ class _Reader:
         """What is listed, once for each trigger of an entry, or for the one given for all."""
         required = {"source", "why"} if trigger else {"trigger", "source", "why"}
         for at, where, entry in self.entries(data, place):
-            keys = at.keys(entry, where, required, optional={"dest", "conditions", "before"})
+            keys = at.keys(
+                entry, where, required, optional={"dest", "conditions", "before", "late"}
+            )
+            if keys.get("late", False) not in (True, False):
+                raise BadChart(f"{at.origin}: {where}: late must be true or false")
             for one in (trigger,) if trigger else at._triggers(keys["trigger"], where):
                 yield Transition(
                     trigger=one,
@@ -230,6 +236,7 @@ class _Reader:
                     dest=None if keys.get("dest") is None else str(keys["dest"]),
                     conditions=at.names(keys.get("conditions"), where),
                     before=at.names(keys.get("before"), where),
+                    late=keys.get("late", False),
                     why=at._why(keys["why"], where),
                     place=at.origin,
                 )

@@ -23,6 +23,7 @@ from etcdmesos.errors import (
 )
 from etcdmesos.statemachine.asking import ended, ended_by
 from etcdmesos.statemachine.context import changed
+from etcdmesos.statemachine.ordering import advanced
 from etcdmesos.statemachine.ports import CommandPort
 from etcdmesos.statemachine.step import (
     Command,
@@ -130,6 +131,8 @@ class Loop(Generic[M, R]):
 
 def _without_outcome(model: M, event: Event, now: float) -> M:
     """Return `model` with an unknown outcome for the command that `event` completed."""
+    if queue := getattr(model, "command_queue", ()):
+        model = changed(model, {"command_queue": advanced(queue, event, now)})
     asked = getattr(model, "commands_asked", ())
     if (known := ended_by(asked, event)) is None:
         return model

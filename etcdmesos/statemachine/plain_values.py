@@ -33,48 +33,40 @@ def plain(value: Any) -> Any:
     return value
 
 
-def structured(kind: Any, data: Any, where: str = "", *, own: bool = False) -> Any:
+def structured(kind: Any, data: Any, where: str = "") -> Any:
     """The value of type `kind` that `data` describes.  Raises ValueError with what is wrong.
 
-    A field that is missing must have a default, and one that is not known is an error.  Of what a
-    program wrote as its `own`, fields that another version had are left out, and a number may be
-    infinite.
+    A field that is missing must have a default, and one that is not known is an error.
     """
     origin, arguments = _parts(kind)
     if origin in (typing.Union, types.UnionType):
         [other] = [one for one in arguments if one is not type(None)]
-        return None if data is None else structured(other, data, where, own=own)
+        return None if data is None else structured(other, data, where)
     if origin is tuple:
         items = _of(list, data, where)
         kinds = arguments[:1] * len(items) if arguments[1:] == (...,) else arguments
         if len(kinds) != len(items):
             raise ValueError(f"{where or 'it'} must have {len(kinds)} values, not {len(items)}")
-        return tuple(
-            structured(kind, one, where, own=own) for kind, one in zip(kinds, items, strict=True)
-        )
+        return tuple(structured(kind, one, where) for kind, one in zip(kinds, items, strict=True))
     if origin is not None:
         pairs = _of(dict, data, where).items()
-        return {key: structured(arguments[1], one, where, own=own) for key, one in pairs}
+        return {key: structured(arguments[1], one, where) for key, one in pairs}
     if attrs.has(kind):
-        return _structured_fields(kind, _of(dict, data, where), where, own)
+        return _structured_fields(kind, _of(dict, data, where), where)
     if issubclass(kind, enum.Enum):
         return kind(data)
     if kind is float:
         number = data if type(data) is int else _of(float, data, where)
-        return float(number) if own else _finite(number, where)
+        return _finite(number, where)
     return _of(kind, data, where)
 
 
-def _structured_fields(kind: Any, data: dict[str, Any], where: str, own: bool) -> Any:
+def _structured_fields(kind: Any, data: dict[str, Any], where: str) -> Any:
     known = _types(kind)
     unknown = sorted(set(data) - set(known))
-    if unknown and not own:
+    if unknown:
         raise ValueError(f"{where or kind.__name__} has no field {', '.join(map(repr, unknown))}")
-    given = {
-        name: structured(known[name], value, name, own=own)
-        for name, value in data.items()
-        if name in known
-    }
+    given = {name: structured(known[name], value, name) for name, value in data.items()}
     try:
         return kind(**given)
     except TypeError as error:

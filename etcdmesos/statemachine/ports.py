@@ -43,6 +43,15 @@ class CommandPort(Protocol[C_contra]):
         ...
 
 
+@runtime_checkable
+class AsyncPort(CommandPort[C_contra], Protocol[C_contra]):
+    """A CommandPort that runs on the event loop of an AsyncRuntime."""
+
+    async def cancel_commands(self) -> None:
+        """Cancel all commands in progress, and wait for them.  `close` is called afterwards."""
+        ...
+
+
 class RecordStore(Protocol[R]):
     """Keeps one record, with compare-and-set against the version this object last saw.
 

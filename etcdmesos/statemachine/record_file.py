@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 from collections.abc import Iterable
+from contextlib import ExitStack
 from pathlib import Path
 
 from etcdmesos.errors import BadUsage, StoreUnavailable
@@ -25,11 +26,13 @@ class RecordFile:
         self._path = Path(path)
         self._text = RecordText(model, commands, place=path)
         lock = self._path.with_name(f"{self._path.name}.lock")
+        self._held = ExitStack()
         try:
-            self._lock = os.open(lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            descriptor = os.open(lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            self._held.callback(os.close, descriptor)
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            os.close(self._lock)
+            self.close()
             raise BadUsage(f"{path} is in use: another process holds {lock}") from None
         except OSError as error:
             raise BadUsage(f"{lock} cannot be created: {error.strerror}") from None
@@ -63,5 +66,5 @@ class RecordFile:
             raise StoreUnavailable(f"{self._path} cannot be written: {error.strerror}") from error
 
     def close(self) -> None:
-        """Release the lock on the file."""
-        os.close(self._lock)
+        """Release the lock on the file.  Further calls do nothing."""
+        self._held.close()

@@ -10,6 +10,7 @@ import logging
 import queue
 import time
 from collections.abc import Callable
+from inspect import iscoroutinefunction
 from typing import Generic, TypeVar
 
 from etcdmesos.errors import StoreError
@@ -19,10 +20,11 @@ from etcdmesos.statemachine.loop import (
     Save,
     StepFunction,
     StepWatcher,
+    Turn,
     after_loading,
     endless,
 )
-from etcdmesos.statemachine.ports import Clock, CommandPort, ErasableStore, RecordStore
+from etcdmesos.statemachine.ports import AsyncPort, Clock, CommandPort, ErasableStore, RecordStore
 from etcdmesos.statemachine.step import (
     Command,
     CommandFailed,
@@ -52,8 +54,8 @@ def unix_time() -> float:
     return _BEGINNING + time.monotonic()
 
 
-class Runtime(Generic[M, R]):
-    """Drives one core until it asks for Exit."""
+class BaseRuntime(Generic[M, R]):
+    """All of a runtime except the waiting, which differs between threads and asyncio."""
 
     def __init__(
         self,
@@ -65,6 +67,12 @@ class Runtime(Generic[M, R]):
     ) -> None:
         """`on_step` is called after each step's commands are sent, with the event, the previous
         model and the step.  It must not block."""
+        for name, function in (
+            ("on_step", on_step),
+            ("the store's save", getattr(store, "save", None)),
+        ):
+            if iscoroutinefunction(function):
+                raise TypeError(f"{name} is never awaited: define it with `def`, not `async def`")
         self.exit_reason = ""
         self._loop: Loop[M, R] = Loop(step, model, self._show, _log_error)
         self._store = store
@@ -89,59 +97,27 @@ class Runtime(Generic[M, R]):
         taken_at = self._taken_at
         return 0.0 if taken_at is None else self._clock() - taken_at
 
-    def attach(self, port: CommandPort[Command]) -> None:
-        """Route commands to `port`.  Raises ValueError if another port handles one of them."""
-        self._ports.attach(port)
-
     def post(self, event: Event) -> None:
         """Queue `event`.  Callable from any thread; never blocks."""
-        self._events.put(event)
+        self._put(event)
 
     def stop(self) -> None:
         """Make `run` return 0 after the events already queued.  Callable from any thread.
 
         The core is not notified.  The next process resumes from the record, as after a crash.
         """
-        self._events.put(None)
+        self._put(None)
 
-    def run(self, first: Event | None = None) -> int:
-        """Run until the core asks for Exit, or `stop` is called; returns the status.  Ports are
-        closed on the way out."""
-        self.post(first or TimerFired())
-        try:
-            while self._status is None:
-                if (event := self._next()) is None:
-                    return 0
-                self._take(event)
-            return self._status
-        finally:
-            self._ports.close()
-            self._store.close()
+    def _put(self, event: Event | None) -> None:
+        self._events.put(event)
 
-    def _next(self) -> Event | None:
-        """The next event, TimerFired if the timer expires first, or None to stop."""
-        if self._loop.urgent:
-            return self._loop.urgent.popleft()
-        wake_at = self._loop.wake_at
-        if wake_at is None:
-            return self._events.get()
-        while True:
-            left = max(0.0, wake_at - self._clock())
-            try:
-                return self._events.get(timeout=min(left, LONGEST_WAIT))
-            except queue.Empty:
-                if left <= LONGEST_WAIT:
-                    return TimerFired()
-
-    def _take(self, event: Event) -> None:
+    def _begin(self, event: Event) -> Turn[R]:
         self._taken_at = now = self._clock()
-        turn = self._loop.take(event, now)
-        try:
-            asked = next(turn)
-            while True:
-                asked = turn.send(self._do(asked))
-        except StopIteration:
-            self._taken_at = None
+        return self._loop.take(event, now)
+
+    def _close(self) -> None:
+        self._ports.close()
+        self._store.close()
 
     def _do(self, asked: Save[R] | Command) -> StoreError | None:
         if isinstance(asked, Save):
@@ -193,6 +169,53 @@ class Runtime(Generic[M, R]):
             self._on_step(event, before, step)
         except Exception:
             log.exception("the on_step callback failed", extra={"event": type(event).__name__})
+
+
+class Runtime(BaseRuntime[M, R]):
+    """Drives one core on the calling thread, until it asks for Exit."""
+
+    def attach(self, port: CommandPort[Command]) -> None:
+        """Route commands to `port`.  Raises ValueError if another port handles one of them."""
+        if isinstance(port, AsyncPort):
+            raise TypeError(f"{type(port).__name__} needs asyncio: attach it to an AsyncRuntime")
+        self._ports.attach(port)
+
+    def run(self, first: Event | None = None) -> int:
+        """Run until the core asks for Exit, or `stop` is called; returns the status.  Ports are
+        closed on the way out."""
+        self.post(first or TimerFired())
+        try:
+            while self._status is None:
+                if (event := self._next()) is None:
+                    return 0
+                self._take(event)
+            return self._status
+        finally:
+            self._close()
+
+    def _next(self) -> Event | None:
+        """The next event, TimerFired if the timer expires first, or None to stop."""
+        if self._loop.urgent:
+            return self._loop.urgent.popleft()
+        wake_at = self._loop.wake_at
+        if wake_at is None:
+            return self._events.get()
+        while True:
+            left = max(0.0, wake_at - self._clock())
+            try:
+                return self._events.get(timeout=min(left, LONGEST_WAIT))
+            except queue.Empty:
+                if left <= LONGEST_WAIT:
+                    return TimerFired()
+
+    def _take(self, event: Event) -> None:
+        turn = self._begin(event)
+        try:
+            asked = next(turn)
+            while True:
+                asked = turn.send(self._do(asked))
+        except StopIteration:
+            self._taken_at = None
 
 
 def _answer(ask: Callable[[], A]) -> A | StoreError:

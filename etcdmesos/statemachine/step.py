@@ -6,7 +6,8 @@ one, and share the types below.  This module makes no decisions.
 
 from __future__ import annotations
 
-from typing import ClassVar, Generic, TypeVar
+from collections.abc import Hashable
+from typing import TYPE_CHECKING, ClassVar, Generic, TypeVar
 
 from attrs import frozen
 
@@ -28,13 +29,27 @@ class Command:
     """Base class of everything that a core can request.
 
     The commands of one step are sent together after the step is saved, and do not wait for each
-    other.  Every command completes with an event: an observation, or one of the outcomes below.
+    other unless they have the same `order_key`.  Every command completes with an event: an
+    observation, or one of the outcomes below.
     """
 
     first_pause: ClassVar[float] = 1.0
     longest_pause: ClassVar[float] = 60.0
     """Seconds before a failed command is retried.  The delay starts at `first_pause` and doubles up
     to `longest_pause`.  Subclasses may override both."""
+
+    if TYPE_CHECKING:  # lets a subclass use a constant, a field or a property
+
+        @property
+        def order_key(self) -> Hashable: ...
+
+    else:
+        order_key = None
+        """Commands with equal keys, other than None, are sent one at a time, in order."""
+
+    longest_delay: ClassVar[float] = 10.0
+    """Seconds for which the command may still take effect after its outcome was lost, or after a
+    crash.  Other commands with its `order_key` wait that long."""
 
     def __init_subclass__(cls, **options: object) -> None:
         """Raises TypeError for a declaration that would leave a command in progress forever."""
@@ -146,25 +161,32 @@ class SaveFailed(Event):
 
 # Outcomes of commands
 
+if TYPE_CHECKING:  # `typing` has defaults only since Python 3.13
+    import typing_extensions
+
+    C = typing_extensions.TypeVar("C", bound=Command, covariant=True, default=Command)
+else:
+    C = TypeVar("C", bound=Command, covariant=True)
+
 
 @frozen(kw_only=True)
-class CommandDone(Event):
+class CommandDone(Event, Generic[C]):
     """The command succeeded."""
 
-    command: Command
+    command: C
 
 
 @frozen(kw_only=True)
-class CommandFailed(Event):
+class CommandFailed(Event, Generic[C]):
     """The command failed and did not take effect."""
 
-    command: Command
+    command: C
     reason: str
 
 
 @frozen(kw_only=True)
-class CommandUnknown(Event):
+class CommandUnknown(Event, Generic[C]):
     """The response was lost, so the command may or may not have taken effect.  Check again."""
 
-    command: Command
+    command: C
     reason: str

@@ -12,7 +12,7 @@ import queue
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
 from etcdmesos.errors import EtcdMesosError
@@ -22,6 +22,7 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Com
 logger = logging.getLogger(__name__)
 
 Job = Callable[[], None]
+Function = Callable[[Any], Event | Coroutine[Any, Any, Event | None] | None]
 
 
 class Worker(Protocol):
@@ -142,7 +143,7 @@ def outcome(
             raise TypeError(f"{type(command).__name__} returned {said!r}, which is not an event")
         return said
     except expected as error:
-        reason = " ".join(str(error).split())
+        reason = " ".join(str(error).split()) or type(error).__name__
         certain = harmless or getattr(error, "certain", False)
     except (Exception, SystemExit) as error:  # a program's main() may end in sys.exit()
         kind = type(error).__name__
@@ -209,22 +210,25 @@ class Functions(Port):
 
     It returns the observation that the command ends in, or None if it was carried out.  If it
     raises, nobody knows whether that was before or after it did its work; if it does know, it
-    returns a CommandFailed.
+    returns a CommandFailed.  A coroutine runs on a new event loop in the command's thread.
     """
 
     expected = (OSError, subprocess.SubprocessError, EtcdMesosError)
     process = "program"
 
-    def __init__(
-        self, post: Post[Event], functions: Mapping[type[Any], Callable[[Any], Event | None]]
-    ) -> None:
+    def __init__(self, post: Post[Event], functions: Mapping[type[Any], Function]) -> None:
         """`functions` has one for each class of commands."""
         super().__init__(post, _ThreadForEach())
         self.carries_out = tuple(functions)
         self._functions = functions
 
     def _carry_out(self, command: Command, /) -> Event:
-        return self._functions[type(command)](command) or CommandDone(command=command)
+        result = self._functions[type(command)](command)
+        if isinstance(result, Coroutine):
+            import asyncio  # slow to import, and most programs do not need it
+
+            result = asyncio.run(result)
+        return result or CommandDone(command=command)
 
 
 class _ThreadForEach:

@@ -19,8 +19,8 @@ from etcdmesos.cluster.restore.record import RestoreStage
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.errors import IllegalEvent
-from etcdmesos.statemachine.controller import event_name
 from etcdmesos.statemachine.definition import read
+from etcdmesos.statemachine.triggers import event_name
 
 STAGED = [(RESEED, ReseedStage, of_a_reseed), (RESTORE, RestoreStage, of_a_restore)]
 """A machine, its stages as the record has them, and what can be decided."""

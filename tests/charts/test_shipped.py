@@ -10,11 +10,11 @@ import pytest
 from etcdmesos.cluster.controller import CHART, Controller
 from etcdmesos.cluster.state import events
 from etcdmesos.errors import BadChart
-from etcdmesos.statemachine.controller import event_name
 from etcdmesos.statemachine.definition import Definition, parse, read
 from etcdmesos.statemachine.picture import markdown
 from etcdmesos.statemachine.step import Event
 from etcdmesos.statemachine.strict_yaml import load
+from etcdmesos.statemachine.triggers import event_name
 
 FOLDER = Path(__file__).resolve().parents[2] / "statecharts"
 CHARTS = sorted(path.stem for path in FOLDER.glob("*.yaml"))

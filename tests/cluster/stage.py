@@ -45,8 +45,8 @@ from etcdmesos.protocol.orders import (
     SavedSnapshot,
     encode,
 )
-from etcdmesos.statemachine.controller import event_name
 from etcdmesos.statemachine.step import Command, Event
+from etcdmesos.statemachine.triggers import event_name
 from tests.cluster import make, short
 from tests.cluster.stage_backups import BackupDirectives, backup_settings
 from tests.cluster.stage_closing import ClosingDirectives

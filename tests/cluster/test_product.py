@@ -29,10 +29,10 @@ from etcdmesos.follower.model import FollowerCommand, TailState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Unavailability
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol.orders import ExecutorState, Report, SavedSnapshot, Sending, encode
-from etcdmesos.statemachine.controller import event_name
 from etcdmesos.statemachine.loop import Loop
 from etcdmesos.statemachine.step import Command, Event, Exit, LoadRecord, Step
 from etcdmesos.statemachine.testing import faulty_world
+from etcdmesos.statemachine.triggers import event_name
 from tests.cluster import backed_up, make
 from tests.cluster.stage import Stage
 from tests.cluster.stage_moving import found, listed

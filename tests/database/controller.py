@@ -45,7 +45,7 @@ class PositionRead(Event):
     position: int
 
 
-@frozen(kw_only=True, slots=False)
+@frozen(kw_only=True)
 class Database(Durable):
     on_record = ("primary", "term", "chosen")
     primary: str = SERVERS[0]

@@ -33,8 +33,8 @@ from etcdmesos.executor.commands import (
 from etcdmesos.executor.crashes import REMOVED
 from etcdmesos.executor.model import LogEnd, Model
 from etcdmesos.protocol.orders import CancelBackup, CheckLog, DescribeCopy, SavedSnapshot, encode
-from etcdmesos.statemachine.controller import event_name
 from etcdmesos.statemachine.step import Command, Event
+from etcdmesos.statemachine.triggers import event_name
 from tests.executor.backups import NAME, WAY, backup
 from tests.executor.reseeds import (
     TOOL,

@@ -1,18 +1,28 @@
 """What a model has on record, and that nothing is done by a record that was not saved."""
 
+import dataclasses
+import enum
 import json
 import math
-from datetime import datetime
-from typing import Literal
+import os
+from collections.abc import Callable, Mapping
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from pathlib import Path
+from typing import Any, Literal, NamedTuple, NewType
+from uuid import UUID
 
 import pytest
 from attrs import frozen
+from hypothesis import given
+from hypothesis import strategies as st
 
 from etcdmesos.errors import BadUsage, RecordUnreadable, StoreUnavailable
 from etcdmesos.statemachine.context import Durable, Saved
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.definition import parse
 from etcdmesos.statemachine.record_file import RecordFile
+from etcdmesos.statemachine.record_text import RecordText
 from etcdmesos.statemachine.step import Command, CommandFailed, Event, Exit, SaveFailed, TimerFired
 
 CHART = """
@@ -160,18 +170,122 @@ class Guest:
 
 @frozen(kw_only=True)
 class Greet(Command):
-    guests: frozenset[str]
+    guests: object
 
 
-def book_of(kind, path, commands=()):
-    """The file of a model that has a value of this kind on record."""
+def model_with(kind):
+    """A model class that saves a value of this type."""
 
     @frozen(kw_only=True, slots=False)
     class Book(Durable):
         on_record = ("value",)
         value: kind
 
-    return RecordFile(path, Book, commands)
+    return Book
+
+
+def book_of(kind, path, commands=()):
+    return RecordFile(path, model_with(kind), commands)
+
+
+class Floor(enum.IntEnum):
+    FIRST = 1
+
+
+class Side(enum.StrEnum):
+    NORTH = "north"
+
+
+class Mood(enum.Enum):
+    GLAD = 1
+    SAD = "sad"
+
+
+class Seat(NamedTuple):
+    row: int
+    sides: frozenset[Side]
+
+
+@dataclasses.dataclass(frozen=True)
+class Table:
+    seats: tuple[Seat, ...]
+
+
+@frozen
+class Party:
+    within: "tuple[Party, ...]" = ()
+    _code: int = 0
+
+
+ORDINARY = [
+    *(frozenset[str], set[int], list[str], tuple[str, int], tuple[bool, ...], bytes, UUID, date),
+    *(dict[int, int], dict[tuple[str, int], set[bool]], dict[Mood, Floor], dict[Side, str | None]),
+    *(int | str, int | str | None, Literal["a", 1], Seat, Table | None, NewType("Name", str)),
+]
+
+
+def reloaded(kind, value):
+    text = RecordText(model_with(kind))
+    return text.read(text.write(Saved(state="quiet", fields={"value": value}))).fields["value"]
+
+
+@pytest.mark.parametrize("kind", ORDINARY, ids=str)
+@given(data=st.data())
+def test_ordinary_types_are_loaded_unchanged(kind, data):
+    value = data.draw(st.from_type(kind))
+    found = reloaded(kind, value)
+    assert (found, type(found)) == (value, type(value))
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (datetime, datetime(2026, 1, 2, 3, 4, 5, 6, tzinfo=UTC)),
+        (timedelta, timedelta(days=2, microseconds=1)),
+        (Decimal, Decimal("0.10")),
+        (Path, Path("/a/b")),
+        (Mapping[str, Guest], {"a": Guest("Ann")}),
+        (Party, Party((Party(code=3),))),
+        (dict, {"a": [1, None]}),
+        (list, ["a", {"b": 1.5}]),
+        (float | None, 1),
+        (float | None, -math.inf),
+    ],
+)
+def test_other_supported_types_are_loaded_unchanged(kind, value):
+    assert reloaded(kind, value) == value
+
+
+@pytest.mark.parametrize(
+    ("kind", "data"),
+    [(int, "1"), (int, 1.5), (str, None), (bool, "no"), (set[str], "abc"), (Party, []), (Seat, 1)],
+)
+def test_a_stored_value_of_another_type_is_not_converted(kind, data):
+    text = json.dumps({"state": "quiet", "fields": {"value": data}, "under_way": []})
+    with pytest.raises(RecordUnreadable, match="value: "):
+        RecordText(model_with(kind)).read(text)
+
+
+def test_closing_twice_leaves_other_files_open(tmp_path):
+    opened = store(tmp_path / "bell")
+    opened.close()
+    other = os.open(tmp_path, os.O_RDONLY)  # it gets the number that the lock had
+    opened.close()
+    assert os.path.samestat(os.fstat(other), tmp_path.stat())
+    os.close(other)
+
+
+def test_a_model_with_slots_is_updated_and_resumed():
+    @frozen(kw_only=True)
+    class Slotted(Durable):
+        on_record = ("people",)
+        phase: str = "quiet"
+        people: int = 0
+        seen: int = 0
+
+    step = CONTROLLER.step(Slotted(), Counted(), 0.0)
+    assert step.model == Slotted(people=1, seen=1)
+    assert Slotted().resumed(step.save) == Slotted(people=1)
 
 
 def test_pairs_and_moments_that_never_come_are_read_again(tmp_path):
@@ -205,7 +319,7 @@ def test_a_command_that_no_file_can_hold_is_carried_out_all_the_same(tmp_path):
 
 @pytest.mark.parametrize(
     "kind",
-    [set[str], list[str], dict[int, str], int | str, datetime, Literal["a"], dict[str, set[Guest]]],
+    [object, Any, complex, set, Guest | Seat, Callable[[], int], dict[str, set[object]], Greet],
 )
 def test_what_no_file_can_hold_is_told_at_the_start(kind, tmp_path):
     """Not when the first value comes, after which nothing could be saved any more."""
@@ -213,6 +327,11 @@ def test_what_no_file_can_hold_is_told_at_the_start(kind, tmp_path):
         TypeError, match=r"Book.value cannot be saved: unsupported type .*; use strings"
     ):
         book_of(kind, tmp_path / "book")
+    chart, model = CONTROLLER.chart.definition, model_with(kind)
+    with pytest.raises(TypeError, match=r"Book\.value cannot be saved"):
+        Controller(chart, functions=globals() | {"Book": model})
+    with pytest.raises(TypeError, match=r"Book\.value cannot be saved"):
+        Controller(chart, functions=globals(), model=model)
 
 
 @pytest.mark.parametrize(

@@ -87,7 +87,8 @@ def scheduler_with(
     definition = read(cluster.CHART)
     if chart is not None:
         definition = chart(definition)
-    core = cluster.Controller().variant(definition, **(actions or {}), **(conditions or {}))
+    core = cluster.Controller().without_invariants()
+    core = core.variant(definition, **(actions or {}), **(conditions or {}))
     step = core.step if around is None else around(core.step)
     return evolve(real_cores(), start=core.start, step=step)
 
@@ -135,5 +136,6 @@ def executor_with(
     conditions: Mapping[str, ExecutorCondition] | None = None,
 ) -> Cores:
     """The real cores, but the executor's actions or conditions replaced where given."""
-    core = executor.Controller().variant(**(actions or {}), **(conditions or {}))
+    core = executor.Controller().without_invariants()
+    core = core.variant(**(actions or {}), **(conditions or {}))
     return evolve(real_cores(), executor_start=core.start, executor_step=core.step)

@@ -1,0 +1,79 @@
+"""The checks that `explore`, `faulty_world` and `simulate` all apply to a controller."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from functools import lru_cache
+from typing import Any
+
+from etcdmesos.errors import StoreError
+from etcdmesos.statemachine.context import Durable, Saved
+from etcdmesos.statemachine.controller import Controller
+from etcdmesos.statemachine.definition import Transition
+from etcdmesos.statemachine.record_text import RecordText
+from etcdmesos.statemachine.step import Command, CommandDone, Event, Step, TimerFired
+from etcdmesos.statemachine.triggers import OUTCOMES, event_name, outcome_name, outcome_trigger
+
+AnyController = Controller[Any, Any, Any]
+
+_record_text = lru_cache(RecordText)
+
+
+class Broken(AssertionError):
+    """The controller did something that must not happen."""
+
+
+def stored(controller: AnyController, model: Any, record: Any) -> Any:
+    """The record as the next process would load it from a RecordFile.  Raises Broken."""
+    if not (isinstance(model, Durable) and isinstance(record, Saved)):
+        return record
+    try:
+        text = _record_text(type(model), controller.commands)  # type: ignore[arg-type]
+        return text.read(text.write(record))
+    except (StoreError, TypeError) as error:
+        raise Broken(str(error)) from None
+
+
+def pure_step(controller: AnyController, model: Any, event: Event, now: float) -> Step[Any, Any]:
+    """Take a step.  Raises Broken if it changes a saved field in place, which is never saved."""
+    names = model.on_record if isinstance(model, Durable) else ()
+    before = {name: deepcopy(getattr(model, name, None)) for name in names}
+    step = controller.step(model, event, now)
+    for name, value in before.items():
+        if getattr(model, name) != value:
+            raise Broken(f"{name} was changed in place: pass a new value to `context.update`")
+    return step
+
+
+def check_outcome(
+    controller: AnyController, model: Any, event: Event, now: float, command: Command, sent_in: str
+) -> None:
+    """Raises Broken if `event`, the outcome of a command from the state `sent_in`, would end a
+    later state that is waiting for another command."""
+    chart, state = controller.chart.definition, model.phase
+    if state == sent_in or not (isinstance(event, OUTCOMES) or isinstance(command, event.ends)):
+        return
+    trigger, advice = event_name(type(event)), "ignore it there, or mark the entry `late: true`"
+    if isinstance(event, OUTCOMES):
+        own = outcome_name(type(command), type(event))
+        trigger = outcome_trigger(chart, command, type(event))
+        advice = advice if trigger == own else f"use its own event, {own}"
+    entries = chart.transitions_of(state, trigger)
+    if not entries or any(one.late for one in entries):
+        return
+    any_success = trigger == event_name(CommandDone) and any(one.dest for one in entries)
+    if not any_success:
+        if _meaning(entries) == _meaning(chart.transitions_of(sent_in, trigger)):
+            return
+        wanted = controller.wanted(model, now)
+        pending = (one.command for one in getattr(model, "commands_asked", ()) if one.under_way)
+        if command in wanted or all(one == command for one in (*wanted, *pending)):
+            return
+    after, without = (controller.step(model, one, now).model.phase for one in (event, TimerFired()))
+    if after not in (state, without):
+        said = f"the outcome of {command}, requested while {sent_in}, ends {state}"
+        raise Broken(f"{said}: {advice} ({trigger}, {entries[0].place})")
+
+
+def _meaning(entries: tuple[Transition, ...]) -> list[object]:
+    return [one.dest or one.before for one in entries]

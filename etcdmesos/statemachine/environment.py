@@ -1,0 +1,96 @@
+"""A model of the system that a controller manages.  All three testers accept the same one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from inspect import getmembers, iscoroutinefunction, isgeneratorfunction
+from typing import Any, ClassVar, TypeVar
+
+from attrs import frozen
+
+from etcdmesos.statemachine.step import Command, Event
+
+Events = Event | Iterable[Event] | None
+F = TypeVar("F", bound=Callable[[Any], Events])
+
+
+class Environment:
+    """Subclass this, and keep the system's state in instance attributes of plain types.
+
+    The methods must be deterministic.  `explore` copies and compares the attributes.
+    """
+
+    local: ClassVar[tuple[type[Command], ...]] = ()
+    """Commands that run inside the process.  They can fail, but their outcome is never late or
+    lost, and they do not outlive a crash."""
+    instant: ClassVar[tuple[type[Command], ...]] = ()
+    """Commands that complete at once, without a fault.  This makes a search smaller."""
+
+    def __init_subclass__(cls) -> None:
+        """Raises TypeError for mistakes that would let a wrong controller pass."""
+        for name, value in vars(cls).items():
+            if isinstance(value, list | dict | set) and not name.startswith("__"):
+                raise TypeError(f"all runs would share {cls.__name__}.{name}: set it in __init__")
+        for method in (cls.check, cls.settled):
+            if isgeneratorfunction(method) or iscoroutinefunction(method):
+                raise TypeError(f"{method.__qualname__} must not use `yield` or `async`")
+
+    def carry_out(self, command: Command, /) -> Events:
+        """Apply `command`.  Return None for CommandDone, or else the outcome and any events that
+        follow it."""
+
+    def check(self, model: Any, /) -> None:
+        """Assert what must always hold.  Called after each step, with the controller's model."""
+
+    def settled(self, _model: Any, /) -> bool:
+        """Whether the controller has done its job.  This must become true once faults stop."""
+        return True
+
+    def process_started(self) -> None:
+        """Called whenever the controller's process starts.  Reset what does not survive it."""
+
+
+@frozen
+class Happening:
+    """How often and when a method of an Environment may be called."""
+
+    times: int
+    when: Callable[[Any], object]
+
+
+def happens(*, times: int = 1, when: Callable[[Any], object] = lambda _: True) -> Callable[[F], F]:
+    """Mark a method of an Environment as something that can happen at any moment.
+
+    It happens at most `times` times, and only while `when(environment)` is true.  The method may
+    change the environment, and may return events for the controller.
+    """
+
+    def mark(method: F) -> F:
+        method.happening = Happening(times, when)  # type: ignore[attr-defined]
+        return method
+
+    return mark
+
+
+def happenings(environment: Environment) -> dict[str, int]:
+    """The methods that are marked with `happens`, and how often each may be called."""
+    marked = getmembers(type(environment), lambda member: hasattr(member, "happening"))
+    return {name: method.happening.times for name, method in marked}
+
+
+def possible(environment: Environment, left: Mapping[str, int]) -> list[str]:
+    """The marked methods that may be called now, given how many calls of each are `left`."""
+    names = (name for name, times in left.items() if times > 0)
+    return [name for name in names if getattr(environment, name).happening.when(environment)]
+
+
+def listed(events: Events) -> tuple[Event, ...]:
+    """The result of an Environment's method, as a tuple."""
+    return (events,) if isinstance(events, Event) else tuple(events or ())
+
+
+def check(environment: Environment, model: Any) -> None:
+    """Call `environment.check`, and do not ignore a result that was meant as a verdict."""
+    method: Callable[[Any], object] = environment.check
+    if method(model) is not None:
+        raise TypeError(f"{type(environment).__name__}.check must use `assert`, not return a value")

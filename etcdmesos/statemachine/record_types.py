@@ -1,0 +1,104 @@
+"""Checks that the types of a model's saved fields can be stored.
+
+Without this check, the error would appear only with the first such value, perhaps after months.
+Every save would then fail, and the controller would stop working.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import types
+import typing
+from collections.abc import Iterable, Iterator, Mapping
+from inspect import formatannotation
+from typing import Any
+
+import attrs
+
+from etcdmesos.statemachine.context import Durable
+from etcdmesos.statemachine.step import Command
+
+SCALARS = (str, int, float, bool, types.NoneType)
+CONTAINERS = (tuple, list, set, frozenset)
+OTHERS = {
+    "builtins": ("bytes", "dict", "list"),
+    "datetime": ("date", "datetime", "timedelta"),
+    "decimal": ("Decimal",),
+    "pathlib": ("Path",),
+    "uuid": ("UUID",),
+}
+"""Classes by package.  They are not imported, because a pure core must not depend on them."""
+ADVICE = "use strings, numbers, enums, tuple[…], list[…], set[…], dict[…], or attrs classes"
+
+
+def saved_types(model: type[Durable], commands: Iterable[type[Command]] = ()) -> dict[str, Any]:
+    """The types of the fields in `on_record`.  Raises TypeError for an unsupported type.
+
+    Commands with an `order_key` are checked too, because the next process must know of them.
+    """
+    hints = _field_types(model)
+    saved = {name: hints[name] for name in model.on_record if name in hints}
+    ordered = [kind for kind in commands if getattr(kind, "order_key", None) is not None]
+    for owner, fields in ((model, saved), *((kind, _field_types(kind)) for kind in ordered)):
+        for name, kind in fields.items():
+            for unsupported in _unsupported(kind):
+                said = f"{owner.__name__}.{name} cannot be saved: unsupported type"
+                raise TypeError(f"{said} {formatannotation(unsupported)}; {ADVICE}")
+    return saved
+
+
+def _field_types(kind: Any) -> dict[str, Any]:
+    try:
+        hints = typing.get_type_hints(kind)
+    except NameError as error:
+        said = f"the types of {kind.__name__} cannot be resolved: {error}"
+        raise TypeError(f"{said}; import it outside of `if TYPE_CHECKING`") from error
+    return {name: hints.get(name, Any) for name in _field_names(kind) or ()}
+
+
+def _field_names(kind: Any) -> Iterable[str] | None:
+    """The fields of an attrs class, a dataclass or a named tuple.  None for other types."""
+    if attrs.has(kind):
+        return attrs.fields_dict(kind)
+    if dataclasses.is_dataclass(kind):
+        return [one.name for one in dataclasses.fields(kind)]
+    return getattr(kind, "_fields", None)
+
+
+def _unsupported(kind: Any, within: tuple[Any, ...] = ()) -> Iterator[Any]:
+    """The types in `kind` that cannot be stored.  `within` are the enclosing types."""
+    parts = () if kind in within else _parts(kind)
+    if parts is None:
+        yield kind
+    for part in parts or ():
+        yield from _unsupported(part, (*within, kind))
+
+
+def _parts(kind: Any) -> Iterable[Any] | None:
+    """The types that `kind` consists of, or None if it is not supported."""
+    origin, arguments = typing.get_origin(kind), typing.get_args(kind)
+    if origin in (typing.Union, types.UnionType):
+        # JSON does not say which alternative a value has, unless all of them are scalars.
+        optional = len(arguments) == 2 and types.NoneType in arguments
+        return arguments if optional or all(one in SCALARS for one in arguments) else None
+    if origin is typing.Literal:
+        return () if all(type(one) in SCALARS for one in arguments) else None
+    if origin is not None:
+        supported = origin in CONTAINERS or is_mapping(kind)
+        return [one for one in arguments if one is not ...] if supported and arguments else None
+    if isinstance(kind, typing.NewType):
+        return (kind.__supertype__,)
+    if not isinstance(kind, type):
+        return None
+    if _field_names(kind) is not None:
+        return _field_types(kind).values()
+    known = kind.__name__ in OTHERS.get(kind.__module__.partition(".")[0], ())
+    return () if known or kind in SCALARS or issubclass(kind, enum.Enum) else None
+
+
+def is_mapping(kind: Any) -> bool:
+    """Whether `kind` is a mapping with a key type and a value type.  It is loaded as a dict."""
+    origin = typing.get_origin(kind)
+    two = len(typing.get_args(kind)) == 2
+    return two and isinstance(origin, type) and issubclass(origin, Mapping)

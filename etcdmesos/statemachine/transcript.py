@@ -1,0 +1,33 @@
+"""The steps of a test run, in words."""
+
+from __future__ import annotations
+
+
+class Transcript:
+    """Numbered steps, each with its consequences.  Values are formatted only when it is printed."""
+
+    def __init__(self) -> None:
+        self._steps: list[tuple[float, list[tuple[object, ...]]]] = []
+
+    def step(self, now: float, *words: object) -> None:
+        """Add a step."""
+        self._steps.append((now, [words]))
+
+    def then(self, *words: object) -> None:
+        """Add a consequence to the last step."""
+        self._steps[-1][1].append(words)
+
+    @property
+    def steps(self) -> tuple[str, ...]:
+        """The text of each step."""
+        return tuple(
+            f"{number:3}. {now:4g} s  "
+            + f"\n{'':15}".join(" ".join(map(str, words)) for words in lines)
+            for number, (now, lines) in enumerate(self._steps, 1)
+        )
+
+    def __len__(self) -> int:
+        return len(self._steps)
+
+    def __repr__(self) -> str:
+        return "\n".join(self.steps)

@@ -1,0 +1,362 @@
+"""A controller's process under test, in virtual time.
+
+Its methods are the things that can happen to it.  `faulty_world` calls them in random order,
+and `explore` in every order.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, ClassVar
+
+from etcdmesos.errors import StoreError, StoreUnavailable
+from etcdmesos.statemachine import environment
+from etcdmesos.statemachine.asking import ended_by, find
+from etcdmesos.statemachine.checks import AnyController, Broken, check_outcome, pure_step, stored
+from etcdmesos.statemachine.context import SOON
+from etcdmesos.statemachine.environment import Environment, happenings, listed, possible
+from etcdmesos.statemachine.loop import Loop, Save, after_loading, endless
+from etcdmesos.statemachine.step import (
+    Command,
+    CommandDone,
+    CommandFailed,
+    CommandUnknown,
+    DeleteRecord,
+    Event,
+    Exit,
+    LoadRecord,
+    Paced,
+    PutRecordAside,
+    Step,
+    TimerFired,
+)
+from etcdmesos.statemachine.transcript import Transcript
+from etcdmesos.statemachine.triggers import event_name
+
+MOST_STEPS = 1000
+"""Steps without a fault within which a controller must settle."""
+MOST_AT_ONCE = 20
+"""Times that the timer may fire at the same moment."""
+
+Answers = Mapping[type[Command], Callable[[Any], Event]]
+
+
+class VirtualProcess:
+    """The real loop around a controller, with its record, its commands and its environment.
+
+    Users subclass this through `faulty_world`, so new attributes are private.
+    """
+
+    controller: ClassVar[AnyController]
+    start: ClassVar[Callable[[Any, float], Any]]
+    settled: ClassVar[Callable[[Any], bool]]
+    answers: ClassVar[Answers]
+    make_environment: ClassVar[Callable[[], Environment] | None] = None
+    never_lost: ClassVar[tuple[type[Command], ...]] = ()
+    """Commands whose outcome is always known."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.record: Any = None
+        self.dies_after_save = self.save_fails = False
+        self.now = 0.0
+        # Lists, because a command may have fields that cannot be hashed.
+        self.under_way: list[Command] = []
+        self._responses: list[tuple[Command, tuple[Event, ...]]] = []
+        """Commands in progress that have taken effect, with the events that will report it."""
+        self._delayed: list[tuple[Command, float]] = []
+        """Commands that the controller has lost track of, and until when they can take effect."""
+        self._environment = (type(self).make_environment or Environment)()
+        self._happenings = happenings(self._environment)
+        self._transcript = Transcript()
+
+    @classmethod
+    def configure(
+        cls,
+        controller: AnyController,
+        start: Callable[[Any, float], Any],
+        settled: Callable[[Any], bool],
+        answers: Answers | None,
+        make_environment: Callable[[], Environment] | None,
+    ) -> None:
+        """Set up a new subclass.  The arguments are those of `faulty_world`."""
+        if make_environment is not None and not callable(make_environment):
+            raise TypeError("each run needs a new environment: pass its class, not an instance")
+        cls.controller, cls.start, cls.settled = controller, start, settled
+        cls.answers, cls.make_environment = answers or {}, make_environment
+
+    @property
+    def state(self) -> str:
+        return str(self.loop.model.phase)
+
+    # What can happen
+
+    def begin(self) -> None:
+        """Start a new process from the record."""
+        for command in self.under_way:
+            self._lose_track(command)
+        self.unsaved = False
+        """Whether the last save failed."""
+        self.wakes_at_once = 0
+        self.under_way, self._responses = [], []
+        self.asked_while: list[str] = []
+        """The state that sent each command in `under_way`."""
+        self.failed: list[tuple[Command, float]] = []
+        """Failed commands, with the time."""
+        self._environment.process_started()
+        self.loop = self._new_loop(type(self).start(self.record, self.now))
+        self.take(TimerFired())
+
+    def _start(self) -> None:
+        self._transcript.step(self.now, "the process starts")
+        self.begin()
+
+    def _crash(self) -> None:
+        self._transcript.step(self.now, "the process crashes and restarts")
+        self.begin()
+
+    def wake(self, at: float) -> None:
+        """Fire the timer at the requested time, or now if that has passed."""
+        self.wakes_at_once = self.wakes_at_once + 1 if at <= self.now else 0
+        if self.wakes_at_once > MOST_AT_ONCE:
+            raise Broken(f"while {self.state}, the timer keeps firing with no delay")
+        self._advance(max(self.now, at))
+        self._transcript.step(self.now, "the timer fires")
+        self.take(TimerFired())
+
+    def hear(self, event: Event) -> None:
+        """Deliver an event, unless the chart says that it is impossible in this state."""
+        name = event_name(type(event))
+        impossible = self.controller.chart.definition.impossible
+        if not any(one.trigger == name and self.state in one.source for one in impossible):
+            self._transcript.step(self.now, "an event arrives")
+            self._observe(event)
+
+    def _possible_happenings(self) -> list[str]:
+        return possible(self._environment, self._happenings)
+
+    def _happen(self, name: str) -> None:
+        """Call a method of the environment that is marked with `happens`."""
+        self._happenings[name] -= 1
+        self._transcript.step(self.now, name.replace("_", " "))
+        loop = self.loop
+        for event in listed(getattr(self._environment, name)()):
+            if self.loop is loop:
+                self._observe(event)
+        self._check_environment()
+
+    def _can_respond_late(self, command: Command) -> bool:
+        """Whether `command` can take effect at one moment, and be reported at another or never."""
+        modelled = type(self).make_environment is not None
+        return modelled and not self._is_local(command) and self._response(command) is None
+
+    def _take_effect(self, command: Command) -> None:
+        self._transcript.step(self.now, command, "takes effect, and its response is delayed")
+        self._responses.append((command, tuple(self.answer(command))))
+        self._check_environment()
+
+    def _take_effect_late(self, which: int) -> None:
+        command, _ = self._delayed.pop(which)
+        self._transcript.step(self.now, "the earlier", command, "takes effect after all")
+        listed(self._environment.carry_out(command))
+        self._check_environment()
+
+    def end(self, command: Command, how: str) -> None:
+        """Complete a command.  `how` is "done", "failed" or "lost"."""
+        response = self._response(command)
+        if how == "done":
+            said = (command, "completes") if response is None else (command, "responds")
+            self._transcript.step(self.now, *said)
+            self._complete(command, response)
+            return
+        failed = response is None and (how == "failed" or self._is_local(command))
+        self._transcript.step(self.now, command, "fails" if failed else "times out")
+        if not failed:
+            self._lose_track(command)
+        self.failed.append((command, self.now))
+        outcome = (CommandFailed if failed else CommandUnknown)(command=command, reason=how)
+        self._deliver(outcome, command, self.forget(command))
+
+    def _settle(self, known_to_settle: Callable[[], bool] = lambda: False) -> None:
+        """Complete all commands, oldest first, and fire timers until the controller has settled."""
+        self._transcript.step(self.now, "faults stop")
+        for _ in range(MOST_STEPS):
+            if known_to_settle():
+                return
+            if self.under_way:
+                self.end(self.under_way[0], "done")
+            elif self._is_settled():
+                return
+            elif self.loop.wake_at is not None and self.loop.wake_at < math.inf:
+                self.wake(self.loop.wake_at)
+            else:
+                raise Broken(f"waits forever while {self.state}")
+        raise Broken(
+            f"does not settle: still {self.state} after {MOST_STEPS} steps without a fault"
+        )
+
+    # Commands
+
+    def answer(self, command: Command) -> Iterable[Event]:
+        """Carry out a command.  Returns its outcome, and any events that follow."""
+        events = listed(self._environment.carry_out(command))
+        return events or (self.answers.get(type(command), _done)(command),)
+
+    def _complete(self, command: Command, response: Iterable[Event] | None = None) -> None:
+        sent_in, loop, event = self.forget(command), self.loop, None
+        for event in self.answer(command) if response is None else response:
+            if self.loop is loop:
+                self._deliver(event, command, sent_in)
+        known = find(getattr(self.loop.model, "commands_asked", ()), command)
+        if event and known and known.under_way and command not in self.under_way:
+            kind, said = type(command).__name__, type(event).__name__
+            raise Broken(f"{said} does not complete {command}: set `ends = {kind}` in its class")
+
+    def _observe(self, event: Event) -> None:
+        known = ended_by(getattr(self.loop.model, "commands_asked", ()), event)
+        if known is not None and known.command in self.under_way:
+            self._deliver(event, known.command, self.forget(known.command))
+        else:
+            self.take(event)
+
+    def _deliver(self, event: Event, command: Command, sent_in: str) -> None:
+        check_outcome(self.controller, self.loop.model, event, self.now, command, sent_in)
+        self.take(event)
+
+    def forget(self, command: Command) -> str:
+        """Remove a command from those in progress.  Returns the state that sent it."""
+        which = self.under_way.index(command)
+        del self.under_way[which]
+        self._responses = [one for one in self._responses if one[0] != command]
+        return self.asked_while.pop(which)
+
+    def _response(self, command: Command) -> tuple[Event, ...] | None:
+        return next((events for one, events in self._responses if one == command), None)
+
+    def _is_local(self, command: Command) -> bool:
+        return isinstance(command, (*self.never_lost, *self._environment.local))
+
+    def _lose_track(self, command: Command) -> None:
+        if self._can_respond_late(command) and command.longest_delay > 0:
+            self._delayed.append((command, self.now + command.longest_delay))
+
+    def _advance(self, now: float) -> None:
+        self.now = now
+        self.failed = [one for one in self.failed if one[1] == now]
+        self._delayed = [one for one in self._delayed if one[1] > now]
+
+    # The loop
+
+    def _new_loop(self, model: Any) -> Loop[Any, Any]:
+        return Loop(self._checked_step, model, self.check, self.fail)
+
+    def _checked_step(self, model: Any, event: Event, now: float) -> Step[Any, Any]:
+        if not isinstance(event, TimerFired | CommandDone | CommandUnknown):
+            self._transcript.then("receives", event)
+        step = pure_step(self.controller, model, event, now)
+        if step.model.phase != model.phase:
+            self._transcript.then(model.phase, "->", step.model.phase)
+        return step
+
+    def take(self, event: Event) -> None:
+        """Process an event as the real runtime does."""
+        turn, answer = self.loop.take(event, self.now), None
+        try:
+            while True:
+                answer = self.do(turn.send(answer))
+        except StopIteration:
+            killed = False
+        except _Killed:
+            killed = True
+        instant = [one for one in self.under_way if isinstance(one, self._environment.instant)]
+        if killed:
+            self.begin()
+        elif self.loop.urgent:
+            self.take(self.loop.urgent.popleft())
+        elif instant:
+            self._complete(instant[0])
+        else:
+            self._check_environment()
+
+    def do(self, asked: Save[Any] | Command) -> StoreError | None:
+        """Save a record or send a command."""
+        if isinstance(asked, Save):
+            return self._save_record(asked.record)
+        self._transcript.then("sends", asked)
+        if isinstance(asked, LoadRecord):
+            self.loop.urgent.append(after_loading(self.record))
+        elif isinstance(asked, DeleteRecord | PutRecordAside):
+            self.record = None
+            self.loop.erased(asked, None if isinstance(asked, DeleteRecord) else "aside")
+        elif not isinstance(asked, Exit):
+            self.submit(asked)
+        elif not self._is_settled():
+            self._transcript.then("its supervisor restarts the process")
+            raise _Killed
+        return None
+
+    def _save_record(self, record: Any) -> StoreError | None:
+        if self.save_fails:
+            self.save_fails, self.unsaved = False, True
+            return StoreUnavailable("the store does not answer")
+        self.record, self.unsaved = stored(self.controller, self.loop.model, record), False
+        if self.dies_after_save:
+            self.dies_after_save = False
+            self._transcript.then("the process crashes after the save, and restarts")
+            raise _Killed
+        return None
+
+    # Checks
+
+    def submit(self, command: Command) -> None:
+        """Add a command to those in progress."""
+        if self.unsaved:
+            raise Broken(f"{command} was sent although the record was not saved")
+        if command in self.under_way:
+            raise Broken(f"{command} is requested again while it is in progress")
+        if not isinstance(command, Paced) and (command, self.now) in self.failed:
+            raise Broken(f"{command} failed and is requested again with no delay")
+        for other in self.under_way:
+            if command.order_key is not None and command.order_key == other.order_key:
+                said = f"{command} was sent while {other} holds its key"
+                raise Broken(f"{said}: give observations the fields that identify their command")
+        self.under_way.append(command)
+        self.asked_while.append(self.state)
+
+    def check(self, event: Event, before: Any, step: Step[Any, Any]) -> None:
+        """Check a step for endless loops."""
+        if said := endless(event, before, step, self.now):
+            raise Broken(said)
+        if asked := _asked(step):
+            later = (self.controller.step(before, event, self.now + n * SOON) for n in (1, 2))
+            # One that changes once has a reason: a time-out is over.
+            for one, other, last in zip(asked, *map(_asked, later), strict=False):
+                if type(one) is type(other) is type(last) and one != other != last != one:
+                    said = f"{one} becomes {other} a moment later, so both would be sent"
+                    raise Broken(f"{said}: a command must not contain the current time")
+
+    def fail(self, _event: Event, error: Exception) -> None:
+        """The controller raised: an invariant is violated, or the event is impossible."""
+        raise error
+
+    def _check_environment(self) -> None:
+        environment.check(self._environment, self.loop.model)
+
+    def _is_settled(self) -> bool:
+        model = self.loop.model
+        return type(self).settled(model) and self._environment.settled(model)
+
+
+class _Killed(Exception):
+    """The process ends at this very point."""
+
+
+def _asked(step: Step[Any, Any]) -> list[Command]:
+    """What the step asks for, without what it emits."""
+    asked = getattr(step.model, "commands_asked", ())
+    return [command for command in step.commands if find(asked, command) is not None]
+
+
+def _done(command: Command) -> Event:
+    return CommandDone(command=command)
