@@ -12,54 +12,43 @@ docs/simulation.md has a whole one.
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Callable, Collection, Iterable, Iterator
+from random import Random
 from typing import Any, ClassVar, TypeVar
 
 from attrs import frozen
 
-from etcdmesos.errors import StoreError, StoreUnavailable
 from etcdmesos.simulation.accidents import ACCIDENTS, Fault
-from etcdmesos.simulation.clock import ProcessClock
-from etcdmesos.simulation.core_host import CoreHost
 from etcdmesos.simulation.hosts import Supervised
-from etcdmesos.simulation.judging import Fact, ImpossibleWorld, Judge, Oracle, Violation
-from etcdmesos.simulation.network import CallFailure, Exchange
+from etcdmesos.simulation.judging import Fact, Judge, Oracle, Violation
+from etcdmesos.simulation.trial_program import CarriedOut, Program, Stepped
 from etcdmesos.simulation.virtual_world import VirtualWorld, break_down, draw
 from etcdmesos.statemachine.controller import Controller
-from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.environment import (
+    Environment,
+    Events,
+    happenings,
+    listed,
+    possible,
+)
 from etcdmesos.statemachine.step import (
     Command,
-    CommandDone,
-    CommandFailed,
-    CommandUnknown,
     Event,
-    Step,
 )
 
-__all__ = ["CarriedOut", "Settled", "Stepped", "Trial", "oracle", "simulate"]
+__all__ = ["CarriedOut", "IdleRuns", "Settled", "Stepped", "Trial", "oracle", "simulate"]
 
-PORT = 1
-CALL_SECONDS = 5.0
-"""Until a machine that does not answer is given up."""
 LOOKS_EVERY = 1.0
+SLOWEST_COMMANDS = (0.0, 0.2, 2.0, 2.0)
+"""Each run draws one.  Until faults stop, commands start up to that many seconds late, so they can
+overtake each other."""
+BETWEEN_HAPPENINGS = (0.1, 1.0, 10.0, 100.0)
+"""Mean seconds, drawn for each pause."""
+HAPPENINGS_WITHIN = 600.0
+"""Seconds after the last fault for which a run waits for the environment's remaining events."""
 
 F = TypeVar("F", bound=Callable[..., Iterator[str]])
-
-
-@frozen(kw_only=True)
-class Stepped(Fact):
-    """The controller has taken an event in; nothing of the step is saved or released yet."""
-
-    event: Event
-    before: Any
-    step: Step[Any, Any]
-
-
-@frozen(kw_only=True)
-class CarriedOut(Fact):
-    """A machine has done what a command wants, whether anybody learns of it or not."""
-
-    command: Command
 
 
 @frozen(kw_only=True)
@@ -87,6 +76,8 @@ class Trial(VirtualWorld):
 
     controller: ClassVar[Controller[Any, Any, Any]]
     machines: ClassVar[tuple[str, ...]] = ()
+    make_environment: ClassVar[Callable[[], Environment] | None] = None
+    """A model of the managed system.  It provides `carry_out`, `settled`, a check and events."""
     faults: ClassVar[Collection[type[Fault]]] = ACCIDENTS
     settles_within: ClassVar[float] = 600.0
     """Seconds after the last fault."""
@@ -100,10 +91,11 @@ class Trial(VirtualWorld):
         """How often each oracle judged."""
         methods = (getattr(type(self), name) for name in dir(type(self)))
         self._judge = Judge(self, [m.of_oracle for m in methods if hasattr(m, "of_oracle")])
-        self.program = _Program(self, self.hosts.add("controller"))
+        self._environment = (type(self).make_environment or Environment)()
+        self.program = Program(self, self.hosts.add("controller"), self._environment)
         for name in self.machines:
             self.hosts.add(name)
-            self.network.listen(name, PORT, _Machine(self))
+            self.program.serve_commands(name)
         self.begin()
 
     # Yours
@@ -120,14 +112,14 @@ class Trial(VirtualWorld):
         """The machine that is asked to carry a command out."""
         return str(getattr(command, "server", next(iter(self.machines), "")))
 
-    def carry_out(self, command: Command) -> Event | None:
+    def carry_out(self, command: Command) -> Events:
         """Do it; the observation that it ends in, or None.  What can't be done ends in a
         CommandFailed."""
-        raise NotImplementedError
+        return self._required_environment().carry_out(command)
 
     def settled(self) -> bool:
         """Whether all is as it should be at the end."""
-        raise NotImplementedError
+        return self._required_environment().settled(self.model)
 
     # The rest
 
@@ -140,8 +132,16 @@ class Trial(VirtualWorld):
         """The controller's; None while it does not run."""
         return self.program.model
 
+    def send(self, event: Event, after: float = 0.0) -> None:
+        """Deliver a request in `after` seconds, like a client that retries.
+
+        Each new process gets the event, until one has processed it and saved the result.  The run
+        does not end before that.
+        """
+        self.program.send(event, after)
+
     def hear(self, what: Event | Fact, /) -> None:
-        """Have the controller hear an event, such as an offer; nobody does while it does not run.
+        """Deliver an event, such as an offer.  It is lost if the process is down: see `send`.
 
         Facts come here, too, before oracles judge them.  Nothing is remembered of them but what
         subclasses do.
@@ -159,25 +159,66 @@ class Trial(VirtualWorld):
     def go(self) -> None:
         """Put this world through its faults, then let it settle.  Raises Violation."""
         kinds = {kind.name: kind for kind in self.faults}
+        self.program.slowest = self.apart("slowest").choice(SLOWEST_COMMANDS)
         self.program.start()
+        left = happenings(self._environment)
+        self._plan_happening(self.apart("happenings"), left)
         break_down(self, draw(self.apart("swarm"), list(kinds)), kinds)
+        self.run(max(0.0, self.program.last_request_at - self.clock.now))
+        self._wait(lambda: not possible(self._environment, left), HAPPENINGS_WITHIN)
         self.heal()
-        until = self.clock.now + self.settles_within
-        while not (self.model is not None and self.settled()):
-            if self.clock.now > until:
-                state = getattr(self.model, "phase", "not running")
-                said = f"{state} {self.settles_within:g} s after the last fault"
-                raise Violation("Once faults stop, it settles.", "it_settles", said)
-            self.run(LOOKS_EVERY)
+        self._wait(lambda: not self.program.busy and self._has_settled(), self.settles_within)
+        if not self._has_settled():
+            state = getattr(self.model, "phase", "not running")
+            said = f"{state} {self.settles_within:g} s after the last fault"
+            raise Violation("Once faults stop, it settles.", "it_settles", said)
         self.see(Settled())
 
+    def _has_settled(self) -> bool:
+        return self.model is not None and self.settled()
 
-def simulate(trial: type[Trial], seeds: Iterable[int]) -> None:
-    """Put the world of each seed through its faults.  Raises Violation at the first that breaks an
-    invariant, and says how to see what happened."""
+    def _wait(self, condition: Callable[[], bool], timeout: float) -> None:
+        until = self.clock.now + timeout
+        while not condition() and self.clock.now <= until:
+            self.run(LOOKS_EVERY)
+
+    def _required_environment(self) -> Environment:
+        if type(self).make_environment is None:
+            said = "needs either `make_environment`, or `carry_out` and `settled`"
+            raise NotImplementedError(f"{type(self).__name__} {said}")
+        return self._environment
+
+    def _plan_happening(self, random: Random, left: dict[str, int]) -> None:
+        """After a random pause, call one of the environment's marked methods, and repeat."""
+
+        def happen() -> None:
+            if self.healed:
+                return
+            names = possible(self._environment, left)
+            if names and self.program.running:
+                left[name := random.choice(names)] -= 1
+                self.say("environment", name.replace("_", " "))
+                for event in listed(getattr(self._environment, name)()):
+                    self.program.post(event)
+            self._plan_happening(random, left)
+
+        self.clock.call_after(random.expovariate(1 / random.choice(BETWEEN_HAPPENINGS)), happen)
+
+
+class IdleRuns(UserWarning):
+    """Some runs passed without testing anything."""
+
+
+def simulate(trial: type[Trial], seeds: Iterable[int]) -> tuple[int, ...]:
+    """Run the trial once for each seed.  Raises Violation, with the call that replays the run.
+
+    Returns the seeds of the runs that did nothing, and warns with IdleRuns if there are any.
+    """
+    idle, runs, dropped = [], 0, 0
     for seed in seeds:
         try:
-            trial(seed).go()
+            world = trial(seed)
+            world.go()
         except Violation as broken:
             replay = f"\n  replay: {trial.__name__}({seed}, print).go()"
             broken.args = (f"{broken}{replay}",)
@@ -185,108 +226,13 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> None:
         except Exception as error:
             error.add_note(f"replay: {trial.__name__}({seed}, print).go()")
             raise
-
-
-class _Program(Supervised[Any, Any]):
-    """The controller's processes."""
-
-    name = "controller"
-    _world: Trial
-
-    def _make(self, clock: ProcessClock) -> CoreHost[Any, Any]:
-        world = self._world
-        model = type(world).start(world.record, world.clock.now)
-        core = CoreHost(world.clock, self._step, model, _Disk(world, self))
-        core.attach(_Calls(world, clock, core.post))
-        return core
-
-    def _step(self, model: Any, event: Event, now: float) -> Step[Any, Any]:
-        world = self._world
-        self._count(now)
-        try:
-            step = world.controller.step(model, event, now)
-        except Exception as error:
-            said = f"while {model.phase}, {event}: {error!r}"
-            raise Violation("The controller takes everything in.", "it_raises", said) from error
-        if world.trace.on and step.model.phase != model.phase:
-            self._say(f"{model.phase} -> {step.model.phase}, after {event}")
-        world.see(Stepped(event=event, before=model, step=step))
-        return step
-
-    def _released(self, command: Command) -> None:
-        self._say(f"asks  {command}")
-
-
-class _Disk:
-    """A Store.  What a process that is killed was writing is there or not."""
-
-    def __init__(self, world: Trial, program: _Program) -> None:
-        self._world = world
-        self._disk = program.host.disk
-        self._writing: Any = None
-
-    def load(self, done: Callable[[Any], None], /) -> None:
-        done(self._world.record)
-
-    def save(self, record: Any, done: Callable[[StoreError | None], None], /) -> None:
-        self._writing = record
-        self._world.clock.call_after(self._disk.fsync_seconds(), self._written, record, done)
-
-    def _written(self, record: Any, done: Callable[[StoreError | None], None]) -> None:
-        if self._writing is not record:
-            return
-        self._writing = None
-        if self._disk.full:
-            done(StoreUnavailable("the disk is full"))
-        else:
-            self._world.record = record
-            done(None)
-
-    def close(self) -> None:
-        """Nothing is held open."""
-
-    def abandon(self) -> None:
-        if self._writing is not None and not self._disk.full and self._world.random.random() < 0.5:
-            self._world.record = self._writing
-        self._writing = None
-
-
-class _Calls:
-    """A CommandPort: each command is a call to the machine that is to carry it out."""
-
-    def __init__(self, world: Trial, clock: ProcessClock, post: Post[Event]) -> None:
-        self.carries_out = world.controller.commands
-        self._world = world
-        self._clock = clock
-        self._post = post
-
-    def submit(self, command: Command, /) -> None:
-        world = self._world
-
-        def done(answer: Event | CallFailure) -> None:
-            if isinstance(answer, CallFailure):
-                never_left = answer in (CallFailure.REFUSED, CallFailure.NO_CONNECTION)
-                outcome = CommandFailed if never_left else CommandUnknown
-                answer = outcome(command=command, reason=answer.value)
-            self._clock.run(self._post, answer)
-
-        if (where := world.where(command)) not in world.machines:
-            raise ImpossibleWorld(f"{where!r} is none of the machines, and is to do {command}")
-        address = (where, PORT)
-        world.network.call("controller", address, command, CALL_SECONDS, done)
-
-    def close(self) -> None:
-        """Whoever posts to an ended process posts to nobody."""
-
-
-class _Machine:
-    """A Listener that has the world carry commands out."""
-
-    def __init__(self, world: Trial) -> None:
-        self._world = world
-
-    def receive(self, request: Command, exchange: Exchange) -> None:
-        answer = self._world.carry_out(request) or CommandDone(command=request)
-        self._world.say(exchange.target, f"has done {request}")
-        self._world.see(CarriedOut(command=request))
-        exchange.reply(answer)
+        runs += 1
+        if world.program.idle:
+            idle.append(seed)
+            dropped += world.program.lost_events
+    if idle:
+        first = f"{trial.__name__}({idle[0]}, print).go()"
+        said = f"{len(idle)} of {runs} runs did nothing, such as {first}"
+        why = "events were lost while the process was down" if dropped else "no command was sent"
+        warnings.warn(f"{said}: {why}; deliver events with `send`", IdleRuns, stacklevel=2)
+    return tuple(idle)
