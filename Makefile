@@ -70,7 +70,7 @@ deb: all ## build a Debian and Ubuntu package with systemd units in dist/
 	@$(PYTHON) packaging/build_deb.py
 
 .PHONY: dist
-dist: $(VENV) ## build the wheel and the sdist in dist/
+dist: $(VENV) ## build the wheels and the sdist in dist/
 	@.venv/bin/python packaging/build_dist.py
 
 .PHONY: run
@@ -219,6 +219,7 @@ lock: $(UV) ## regenerate requirements.lock (LOCK_FLAGS=--upgrade selects newer 
 .PHONY: clean
 clean: ## delete the build output, but keep .venv and the downloads in .cache
 	rm -rf bin build dist *.egg-info compat/http-parser/*.egg-info compat/http-parser/build
+	rm -rf packaging/statemachine/*.egg-info
 	rm -rf .mypy_cache .pytest_cache .ruff_cache .import_linter_cache .hypothesis .cache/run
 	find . -name __pycache__ -not -path './.venv/*' -not -path './.cache/*' -prune -exec rm -rf {} +
 

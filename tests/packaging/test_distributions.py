@@ -28,7 +28,7 @@ OLDEST_PROTOBUF = "protobuf==3.20.3"
 
 @pytest.fixture(scope="module")
 def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The folder with both."""
+    """The folder with the sdist and both wheels."""
     folder = tmp_path_factory.mktemp("dist")
     build = [sys.executable, ROOT / "packaging" / "build_dist.py", "--into", folder]
     subprocess.run(build, check=True)
@@ -83,7 +83,7 @@ def test_nothing_is_asked_for_that_does_not_compile(wheel: zipfile.ZipFile) -> N
     assert {"http-parser", "pymesos"}.isdisjoint(asked)
 
 
-def test_state_machines_need_three_packages(dist: Path, tmp_path: Path) -> None:
+def test_state_machines_need_four_packages(dist: Path, tmp_path: Path) -> None:
     """Installed by pip into an environment that has only those."""
     small = next(dist.glob("etcd_mesos_statemachine-*.whl"))
     pip = (sys.executable, "-m", "pip", "install", "-qq", "--no-deps", "--no-index")
@@ -91,9 +91,11 @@ def test_state_machines_need_three_packages(dist: Path, tmp_path: Path) -> None:
     with zipfile.ZipFile(small) as archive:
         (metadata,) = (name for name in archive.namelist() if name.endswith("/METADATA"))
         text = archive.read(metadata).decode()
+        licence = archive.read(metadata.replace("METADATA", "licenses/LICENSE"))
+    assert licence == (ROOT / "LICENSE").read_bytes()
     asked = re.findall(r"^Requires-Dist: ([\w-]+)[^;\n]*$", text, re.MULTILINE)
-    assert sorted(asked) == ["PyYAML", "attrs", "transitions"]
-    for module in ("attr", "attrs", "yaml", "transitions", "six"):
+    assert sorted(asked) == ["PyYAML", "attrs", "cattrs", "transitions"]
+    for module in ("attr", "attrs", "cattrs", "typing_extensions", "yaml", "transitions", "six"):
         found = importlib.import_module(module).__file__
         assert found is not None
         path = Path(found).parent if found.endswith("__init__.py") else Path(found)
