@@ -18,10 +18,9 @@ from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.step import CommandFailed, Event, Exit
 
 
-def take_cluster(context: Context) -> Context:
+def take_cluster(context: Context, event: w.ClusterFound) -> Context:
     """Store the cluster's location.  A front that tracks members already knows it."""
-    assert isinstance(context.event, w.ClusterFound)
-    cluster, running = context.event.cluster, context.model.running
+    cluster, running = event.cluster, context.model.running
     if running is not None and _follows(context.model.settings, running, cluster):
         running = evolve(running, cluster=cluster)
     secure = any(url.startswith("https:") for url in cluster.client_urls)
@@ -50,26 +49,28 @@ def _asks(settings: Settings, running: Running) -> bool:
     return follows and running.cluster.as_listed
 
 
-def note_not_found(context: Context) -> Context:
+def note_not_found(
+    context: Context, event: w.ClusterNotFound | CommandFailed[w.FindCluster]
+) -> Context:
     """Store why the lookup failed.  The last cluster found may still be current."""
-    event, model = context.event, context.model
+    model = context.model
     context = context.update(before=model.before | {model.why})
     if isinstance(event, CommandFailed):
         return context.update(why=event.reason)
-    assert isinstance(event, w.ClusterNotFound)
     return context.update(why=event.why, cluster=None if event.outdated else model.cluster)
 
 
-def note_failure(context: Context) -> Context:
+def note_failure(context: Context, event: w.FrontExited | CommandFailed[w.StartFront]) -> Context:
     """Delay the next start.  The delay grows with each early failure."""
-    model, event, settings = context.model, context.event, context.model.settings
+    model, settings = context.model, context.model.settings
     assert model.running is not None
     ran_well = context.now - model.running.since >= settings.settled
     failures = 0 if ran_well else model.failures + 1
     wait = doubling(settings.restart_first, settings.restart_most, failures)
-    how = f"cannot be started: {getattr(event, 'reason', '')}"
     if isinstance(event, w.FrontExited):
         how = f"exited with status {event.wait_status}: {event.said}"
+    else:
+        how = f"cannot be started: {event.reason}"
     context = context.update(failures=failures, start_at=context.now + wait)
     return note_end(context.update(remark=f"the front {how}"))
 
@@ -79,11 +80,10 @@ def note_end(context: Context) -> Context:
     return context.update(running=None)
 
 
-def note_check(context: Context) -> Context:
+def note_check(context: Context, event: w.FrontChecked | CommandFailed[w.CheckFront]) -> Context:
     """Count the checks that the front fails in a row while the cluster responds."""
-    event, model, running = context.event, context.model, context.model.running
+    model, running = context.model, context.model.running
     checked = event.command if isinstance(event, CommandFailed) else event
-    assert isinstance(checked, w.CheckFront | w.FrontChecked)
     if running is None or running.run != checked.run:
         return context
     unwell = running.unwell + (model.found_at > running.checked_at)
@@ -94,10 +94,9 @@ def note_check(context: Context) -> Context:
     return context.update(running=evolve(running, checked_at=context.now, unwell=unwell))
 
 
-def note_signal(context: Context) -> Context:
+def note_signal(context: Context, event: w.StopAsked) -> Context:
     """Store the first signal, which is forwarded to the front."""
-    assert isinstance(context.event, w.StopAsked)
-    return context.update(ending=context.model.ending or context.event.signal)
+    return context.update(ending=context.model.ending or event.signal)
 
 
 def ending(context: Context) -> bool:

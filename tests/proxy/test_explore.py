@@ -1,0 +1,106 @@
+"""The proxy in every order of events, checked against the front that really runs."""
+
+import signal
+
+import pytest
+
+from etcdmesos.proxy import controller as proxy
+from etcdmesos.proxy import model as w
+from etcdmesos.statemachine.environment import Environment, happens
+from etcdmesos.statemachine.exploration import explore
+from etcdmesos.statemachine.step import CommandDone, CommandFailed
+from tests.finding.make import OTHER_ID, cluster
+
+CONTROLLER = proxy.Controller()
+FRONT = w.Front(kind=w.FrontKind.GRPC_PROXY, follows=False, listen="here:1", advertise="here:1")
+# With equal intervals, timers coincide, and the search has fewer moments to tell apart.
+SETTINGS = w.Settings(
+    front=FRONT, look_every=1, look_again=1, check_every=1, grace=1, restart_first=1
+)
+CLUSTERS = (cluster(1), cluster(2, cluster_id=OTHER_ID))
+
+
+class Host(Environment):
+    """The front ignores SIGTERM, but may exit at any moment."""
+
+    local = CONTROLLER.commands
+    instant = (w.SignalFront,)
+
+    def __init__(self):
+        self.reseeds = 0
+
+    def process_started(self):
+        self.front = self.told = None  # the front is killed with its parent
+        self.signalled, self.stop_asked = frozenset(), False
+
+    def carry_out(self, command):
+        alive = self.front is not None and self.front.run == getattr(command, "run", None)
+        match command:
+            case w.FindCluster():
+                self.told = self.reseeds
+                return w.ClusterFound(cluster=CLUSTERS[self.told])
+            case w.StartFront():
+                assert self.front is None, "a second front starts"
+                self.front = command
+                return w.FrontStarted(run=command.run, pid=7)
+            case w.CheckFront():
+                return w.FrontChecked(run=command.run, well=alive)
+        self.signalled |= {command.run}
+        if not alive:
+            return CommandFailed(command=command, reason="no such process")
+        killed = command.signal == signal.SIGKILL
+        return [CommandDone(command=command), self.the_front_exits()] if killed else None
+
+    @happens(when=lambda self: self.front)
+    def the_front_exits(self):
+        front, self.front = self.front, None
+        return w.FrontExited(run=front.run, wait_status=1, said="")
+
+    @happens()
+    def the_cluster_is_reseeded(self):
+        self.reseeds += 1
+
+    @happens()
+    def the_proxy_gets_sigterm(self):
+        self.stop_asked = True
+        return w.StopAsked(signal=signal.SIGTERM)
+
+    def forwards_to(self, number):
+        return f"--endpoints={CLUSTERS[number].endpoints[0]}" in self.front.arguments
+
+    def check(self, model):
+        if self.front is not None:
+            assert model.phase != "ended", "the proxy exits before its front"
+            stopping = self.front.run in self.signalled
+            assert stopping or self.forwards_to(self.told), "clients still reach the old cluster"
+
+    def settled(self, model):
+        if self.stop_asked:
+            return model.phase == "ended"
+        return self.front is not None and self.forwards_to(self.reseeds)
+
+
+def explored(controller):
+    return explore(controller, lambda *_: w.Model(settings=SETTINGS), environment=Host, seconds=2)
+
+
+def test_one_front_runs_and_follows_the_cluster():
+    result = explored(CONTROLLER)
+    assert result, str(result)
+    assert result.unreached == ()
+
+
+def start_two(context):
+    return proxy.start_front(proxy.start_front(context))
+
+
+@pytest.mark.parametrize(
+    ("planted", "said"),
+    [
+        ({"start_front": start_two}, "a second front starts"),
+        ({"out_of_place": proxy.ending}, "clients still reach the old cluster"),
+        ({"kill_front": lambda context: context}, "does not settle: still stopping"),
+    ],
+)
+def test_a_planted_bug_is_found(planted, said):
+    assert said in str(explored(CONTROLLER.variant(**planted)).counterexample)
