@@ -225,10 +225,17 @@ class Functions(Port):
     def _carry_out(self, command: Command, /) -> Event:
         result = self._functions[type(command)](command)
         if isinstance(result, Coroutine):
-            import asyncio  # slow to import, and most programs do not need it
-
-            result = asyncio.run(result)
+            result = _awaited(command, result)
         return result or CommandDone(command=command)
+
+
+def _awaited(command: Command, coroutine: Coroutine[Any, Any, Event | None]) -> Event | None:
+    import asyncio  # slow to import, and most programs do not need it
+
+    try:
+        return asyncio.run(coroutine)
+    except asyncio.CancelledError:
+        return CommandUnknown(command=command, reason="the coroutine was cancelled")
 
 
 class _ThreadForEach:

@@ -1,7 +1,6 @@
 """The controller of docs/statemachine.md runs as it stands there, whatever happens to it."""
 
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -11,8 +10,10 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis.stateful import run_state_machine_as_test
 from hypothesis.strategies import just
 
+from etcdmesos.errors import BadChart
 from etcdmesos.statemachine.step import Step
 from etcdmesos.statemachine.testing import Broken, faulty_world
+from tests import pages
 from tests.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -30,13 +31,7 @@ SEEDED = settings(
 
 def blocks(*replaced):
     """What the page has people write: the chart, and the code in its order."""
-    page = PAGE.read_text()
-    for old, new in replaced:
-        assert old in page
-        page = page.replace(old, new)
-    found = re.findall(r"^```(\w+)\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
-    assert [language for language, _ in found] == ["yaml", *["python"] * (len(found) - 1)]
-    return [text for _, text in found]
+    return pages.blocks(PAGE, *replaced)
 
 
 @pytest.fixture
@@ -67,6 +62,25 @@ def test_the_example_runs(run):
         example["promoted_only_when_fenced"](before, step)
 
 
+def test_the_example_passes_its_exhaustive_test(run):
+    run()["test_every_order"]()
+
+
+def test_an_action_on_the_wrong_event_is_refused_as_shown(run):
+    with pytest.raises(BadChart) as refused:
+        run(("dest: promoting, why", "dest: promoting, before: take_over, why"))
+    assert f"    {refused.value}\n" in PAGE.read_text()
+
+
+def test_a_variant_keeps_the_invariants(run):
+    example = run(only=1)
+    careless = example["controller"].variant(fence=example["promote"])
+    arguments = (example["start"](None, 0.0), example["FailoverAsked"](), 0.0)
+    with pytest.raises(example["InvariantBroken"]):
+        careless.step(*arguments)
+    assert careless.without_invariants().step(*arguments).model.phase == "fencing"
+
+
 def test_the_example_bears_any_order(run):
     case = run()["TestFailover"]
     case.settings = settings(SEEDED, max_examples=100, stateful_step_count=40)
@@ -81,7 +95,7 @@ test "$(basename "$0")" != pg_isready && test ! -e "fails-$(basename "$0")"
 
 def test_the_example_goes_on_after_kill_9(tmp_path):
     """In production: the primary is silent, and the process dies between fencing and promoting."""
-    chart, code, *_, production = blocks(("TIMEOUT, COOLDOWN = 10.0", "TIMEOUT, COOLDOWN = 0.5"))
+    chart, code, *_, production, _ = blocks(("TIMEOUT, COOLDOWN = 10.0", "TIMEOUT, COOLDOWN = 0.5"))
     (tmp_path / "failover.yaml").write_text(chart)
     (tmp_path / "failover.py").write_text(f"{code}\n{production}")
     for name in ("pg_isready", "ipmitool", "ssh"):
@@ -129,6 +143,7 @@ TRAPS = {
             ("context.ask(Fence(", "context.ask(CutPower(server=''), Fence("),
             ("class FailoverAsked", "class CutPower(Fence): ...\n\n\nclass FailoverAsked"),
             ("  promote_done: The standby is the primary now.\n", ""),
+            ("CommandDone[Promote]", "CommandDone"),
             ("{trigger: promote_done", "{trigger: command_done"),
             *TO_COMMAND_DONE,
             ("[fence_done, promote_done]", "command_done"),

@@ -8,6 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
+import transitions
+from transitions.extensions import GraphMachine
 
 from etcdmesos.errors import IllegalEvent
 from etcdmesos.statemachine.chart import Chart, Fired
@@ -190,3 +192,25 @@ def test_conditions_are_asked_once() -> None:
     chart = Chart(definition(), {"free": unlocked}, {"note": lambda d: d, "greet": lambda d: d})
     assert chart.fire("shut", "pushed", ()).state == "open"
     assert len(asked) == 1
+
+
+@pytest.mark.parametrize("context", [(), ("locked",)])
+@pytest.mark.parametrize("state", definition().states)
+@pytest.mark.parametrize("event", ["pushed", "rung", "painted"])
+def test_the_plain_machine_does_what_the_chart_does(state, event, context):
+    machine = chart().machine(initial=state)
+    machine.context = context
+    assert type(machine) is transitions.Machine
+    try:
+        fired = chart().fire(state, event, context)
+    except IllegalEvent:
+        with pytest.raises(transitions.MachineError):
+            machine.trigger(event)
+    else:
+        machine.trigger(event)
+        assert (machine.state, machine.context) == (fired.state, fired.context)
+
+
+def test_a_graph_machine_shows_the_conditions_by_name():
+    machine = chart().machine(GraphMachine, graph_engine="mermaid", show_conditions=True)
+    assert "shut --> open: pushed [free]" in machine.get_graph().draw(None)

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.pages import blocks, write_canary
+
 ROOT = Path(__file__).parents[2]
 
 PROGRAM = """
@@ -93,10 +95,15 @@ def greeting(cluster: discovery.Cluster) -> object:
 """
 
 
-def test_a_program_with_types_is_right(tmp_path: Path) -> None:
+def test_this_program_and_the_examples_pass_strict_mypy(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
+    write_canary(tmp_path)
+    _, *code = blocks("statemachine.md")
+    (tests,) = (block for block in code if "from failover" in block)
+    (tmp_path / "failover.py").write_text("\n".join(block for block in code if block != tests))
+    (tmp_path / "test_failover.py").write_text(tests)
     done = subprocess.run(
-        [sys.executable, "-m", "mypy", "--strict", "--follow-imports=silent", "program.py"],
+        [sys.executable, "-m", "mypy", "--strict", "--follow-imports=silent", "."],
         cwd=tmp_path,
         env={**os.environ, "MYPYPATH": str(ROOT)},
         capture_output=True,

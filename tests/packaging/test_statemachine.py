@@ -118,7 +118,6 @@ def test_one_line_installs_it_from_git(repository: Path, constraints: Path, tmp_
     assert (site / "etcdmesos" / "py.typed").is_file()
     modules = modules_in(site, "etcdmesos")
     listed = {"etcdmesos", "etcdmesos.simulation", *SMALL["tool"]["setuptools"]["py-modules"]}
-    listed &= modules_in(repository, "etcdmesos")
     assert modules == listed | modules_in(repository, "etcdmesos/statemachine")
     run(python, "-Ic", f"import {', '.join(sorted(modules - NEED_HYPOTHESIS))}", cwd=tmp_path)
     assert run(python, "-Ic", CONTROLLER, cwd=tmp_path) == "lit\n"

@@ -1,7 +1,15 @@
 """A controller made as the docs of a release show it."""
 
+import enum
 import re
 from pathlib import Path
+
+from attrs import frozen
+
+from etcdmesos.statemachine.context import Durable, Saved
+from etcdmesos.statemachine.record_file import RecordFile
+from etcdmesos.statemachine.step import Command
+from tests import pages
 
 PAGE = Path(__file__).parent / "statemachine-87afa97.md"
 
@@ -17,3 +25,55 @@ def test_a_controller_made_for_the_release_runs(tmp_path, monkeypatch):
         else:
             exec(text, scope)  # noqa: S102 - what the page told people to write
     assert "step" in scope
+
+
+def test_the_examples_of_31c2569_pass_their_own_tests(tmp_path, monkeypatch):
+    chart, code, *rest = pages.blocks(PAGE.with_name("statemachine-31c2569.md"))
+    monkeypatch.chdir(tmp_path)
+    Path("failover.yaml").write_text(chart)
+    Path("failover.py").write_text(code)
+    scope = dict(vars(pages.load(Path("failover.py"), monkeypatch)))
+    for text in (*rest, *pages.blocks(PAGE.with_name("simulation-31c2569.md"))):
+        exec(text, scope)  # noqa: S102 - what the pages told people to write
+    scope["TestFailover"]().runTest()
+    scope["test_no_failure_makes_two_primaries"]()
+    scope["test_the_wrong_one_is_noticed"]()
+
+
+class Role(enum.Enum):
+    PRIMARY = "primary"
+
+
+@frozen(kw_only=True)
+class Assign(Command):
+    role: Role
+    until: float | None
+
+
+@frozen(kw_only=True, slots=False)
+class Servers(Durable):
+    on_record = ("names", "last", "paused")
+    names: tuple[str, ...]
+    last: dict[str, Assign]
+    paused: bool
+
+
+RECORD = Saved(
+    state="serving",
+    fields={
+        "names": ("a", "ü"),
+        "last": {"a": Assign(role=Role.PRIMARY, until=1.5)},
+        "paused": False,
+    },
+    under_way=(Assign(role=Role.PRIMARY, until=None),),
+)
+
+
+def test_a_record_file_of_31c2569_is_read_and_written_unchanged(tmp_path):
+    written = PAGE.with_name("record-31c2569.json").read_text()
+    (path := tmp_path / "record.json").write_text(written)
+    store = RecordFile(path, Servers, [Assign])
+    assert store.load() == RECORD
+    store.save(RECORD)
+    store.close()
+    assert path.read_text() == written

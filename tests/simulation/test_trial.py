@@ -1,21 +1,13 @@
 """The simulation for any controller: the world on docs/simulation.md runs as it stands there."""
 
 import importlib
-import re
 import sys
-from pathlib import Path
 
 import pytest
 
 from etcdmesos.simulation.accidents import ACCIDENTS
 from etcdmesos.simulation.judging import ImpossibleWorld
-
-DOCS = Path(__file__).resolve().parents[2] / "docs"
-
-
-def blocks(page):
-    text = (DOCS / page).read_text()
-    return [code for _, code in re.findall(r"^```(\w+)\n(.*?)^```", text, re.MULTILINE | re.DOTALL)]
+from tests.pages import blocks
 
 
 @pytest.fixture
@@ -35,7 +27,7 @@ def example(tmp_path, monkeypatch):
 def test_the_example(example):
     """Its tests pass: nothing breaks it, and planted bugs are found."""
     tests = [test for name, test in example.items() if name.startswith("test_")]
-    assert len(tests) == 3
+    assert len(tests) == 5
     for test in tests:
         test()
 

@@ -1,0 +1,126 @@
+"""Mistakes that every tester must find, planted in the examples of the docs."""
+
+import pytest
+from hypothesis.stateful import run_state_machine_as_test
+
+from etcdmesos.statemachine.environment import Environment, happens
+from etcdmesos.statemachine.testing import Broken, faulty_world
+from tests import pages
+
+pytestmark = pytest.mark.filterwarnings("ignore::etcdmesos.simulation.trial.IdleRuns")
+
+IN_THE_CANARY = {
+    "a value that is not of its field's type": (
+        [("updated: frozenset[str]", "updated: frozenset[int]")],
+        "would not load correctly: updated",
+    ),
+    "a set that is changed in place": (
+        [
+            ("updated: frozenset[str]", "updated: set[str]"),
+            ('Rollout(phase="shifting")', 'Rollout(phase="shifting", updated=set())'),
+            ("updated=frozenset()", "updated=set()"),
+            (
+                "context.update(updated=context.model.updated | {event.command.host})",
+                "context.model.updated.add(event.command.host) or context",
+            ),
+        ],
+        "updated was changed in place",
+    ),
+    "an old weight that is counted as the new one": (
+        [("event.command.weight != context.model.weight", "False")],
+        "rolled_back with",
+    ),
+    "a timer that is never set": (
+        [
+            ("context.wake_by(context.model.watch_until)", "context"),
+            ("return AbortAsked()", "pass"),
+        ],
+        "watching",
+    ),
+}
+
+
+@pytest.mark.parametrize(("planted", "said"), IN_THE_CANARY.values(), ids=IN_THE_CANARY)
+def test_a_mistake_is_found(planted, said, canary, finding):
+    tests = canary(*planted)
+    assert said in finding(tests.controller, tests.start, tests.Balancers)
+
+
+@pytest.fixture
+def failover(tmp_path, monkeypatch):
+    """The example of docs/statemachine.md, with one more transition for an outcome of Check."""
+    monkeypatch.chdir(tmp_path)
+
+    def load(trigger, entry, *more):
+        replaced = [
+            ("transitions:\n", f"transitions:\n  - {{trigger: {trigger}, {entry}, why: x}}\n")
+        ]
+        if trigger != "check_done":
+            replaced.append(("events:\n  ", f"events:\n  {trigger}: x\n  "))
+            replaced.append(("[check_done, ", f"[{trigger}, check_done, "))
+        if trigger == "seen":
+            seen = "class Seen(Event):\n    ends = Check\n\n\nclass FailoverAsked"
+            replaced.append(("class FailoverAsked", seen))
+        chart, code, *_ = pages.blocks("statemachine.md", *replaced, *more)
+        (tmp_path / "failover.yaml").write_text(chart)
+        (tmp_path / "failover.py").write_text(code)
+        example = pages.load(tmp_path / "failover.py", monkeypatch)
+
+        class Operator(Environment):
+            def carry_out(self, command):
+                observed = trigger == "seen" and isinstance(command, example.Check)
+                return example.Seen() if observed else None
+
+            @happens(times=2)
+            def asks_for_a_failover(self):
+                return example.FailoverAsked()
+
+        return example.controller, example.start, Operator
+
+    return load
+
+
+@pytest.mark.parametrize(
+    "trigger",
+    ["check_done", "check_failed", "check_unknown", "command_failed", "command_unknown", "seen"],
+)
+def test_the_outcome_of_a_check_is_not_taken_for_that_of_the_fence(trigger, failover, finding):
+    found = finding(*failover(trigger, "source: fencing, dest: promoting"), seconds=0)
+    assert "requested while serving, ends fencing" in found
+    assert f"({trigger}, failover.yaml:1" in found
+
+
+def test_an_intended_late_outcome_is_accepted(failover, finding):
+    entry = "source: fencing, dest: promoting, late: true"
+    ignored = (
+        ("[fence_done, promote_done]", "promote_done"),
+        ("[check_done, ", "[fence_done, check_done, "),
+    )
+    assert finding(*failover("check_done", entry, *ignored), seconds=0, faults=0) == ""
+
+
+def test_hypothesis_shows_the_steps_after_faults_stop(canary, defaults):
+    tests = canary(("context.wake_by(context.model.watch_until)", "context"))
+
+    class Undisturbed(faulty_world(tests.controller, tests.start, settled=lambda _: False)):
+        a_command_ends = commands_complete_newest_first = None
+
+    with pytest.raises(Broken, match="waits forever while watching") as found:
+        run_state_machine_as_test(Undisturbed, settings=defaults)
+    _, after = "\n".join(found.value.__notes__).split("s  faults stop")
+    assert "SetWeight(host='lb-2', weight=10) completes" in after
+    assert "shifting -> watching" in after
+
+
+@pytest.mark.parametrize(
+    ("planted", "said"),
+    [
+        (("(Environment):\n", "(Environment):\n    seen = []\n"), "set it in __init__"),
+        (("assert set(self", "yield set(self"), "check must not use `yield`"),
+        (("environment=Balancers", "environment=Balancers()"), "pass its class"),
+        (("assert set(self", "return set(self"), "must use `assert`"),
+    ],
+)
+def test_an_environment_that_would_check_nothing_is_refused(planted, said, canary):
+    with pytest.raises((TypeError, AssertionError), match=said):
+        canary(planted).test_every_order()
