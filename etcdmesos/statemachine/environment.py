@@ -25,6 +25,8 @@ class Environment:
     lost, and they do not outlive a crash."""
     instant: ClassVar[tuple[type[Command], ...]] = ()
     """Commands that complete at once, without a fault.  This makes a search smaller."""
+    sent_unsaved: ClassVar[tuple[type[Command], ...]] = ()
+    """Commands that the controller may send while a failed save waits for its retry."""
 
     def __init_subclass__(cls) -> None:
         """Raises TypeError for mistakes that would let a wrong controller pass."""
@@ -48,6 +50,12 @@ class Environment:
 
     def process_started(self) -> None:
         """Called whenever the controller's process starts.  Reset what does not survive it."""
+
+    def record_saved(self, record: Any, /) -> None:
+        """Called by `explore` and `faulty_world` when the store has accepted `record`."""
+
+    def save_failed(self) -> None:
+        """Called by `explore` and `faulty_world` when the store has rejected a record."""
 
 
 @frozen

@@ -299,8 +299,10 @@ class VirtualProcess:
     def _save_record(self, record: Any) -> StoreError | None:
         if self.save_fails:
             self.save_fails, self.unsaved = False, True
+            self._environment.save_failed()
             return StoreUnavailable("the store does not answer")
         self.record, self.unsaved = stored(self.controller, self.loop.model, record), False
+        self._environment.record_saved(self.record)
         if self.dies_after_save:
             self.dies_after_save = False
             self._transcript.then("the process crashes after the save, and restarts")
@@ -311,7 +313,7 @@ class VirtualProcess:
 
     def submit(self, command: Command) -> None:
         """Add a command to those in progress."""
-        if self.unsaved:
+        if self.unsaved and not isinstance(command, self._environment.sent_unsaved):
             raise Broken(f"{command} was sent although the record was not saved")
         if command in self.under_way:
             raise Broken(f"{command} is requested again while it is in progress")
