@@ -31,6 +31,7 @@ from etcdmesos.executor.commands import (
     Prepare,
     RestoreSeed,
     RunCopy,
+    SignalEtcd,
     StartEtcd,
     WriteExtended,
 )
@@ -42,6 +43,7 @@ from etcdmesos.executor.settings import RESTARTS_MAX, Settings
 from etcdmesos.executor.termination import spec_problem
 from etcdmesos.protocol.member_spec import of_a_drain
 from etcdmesos.statemachine import controller
+from etcdmesos.statemachine.asking import under_way
 from etcdmesos.statemachine.context import SOON, changed
 from etcdmesos.statemachine.controller import defined_in
 from etcdmesos.statemachine.definition import Definition, read
@@ -127,7 +129,9 @@ def may_run(context: Context) -> bool:
     model, etcd = context.model, context.model.etcd
     if to_be_stopped(model) or model.under_way(*WORK):
         return False
-    return etcd.process is Process.NONE or not etcd.signalled
+    pending = under_way(model.commands_asked)
+    signalling = any(isinstance(one, SignalEtcd) and one.run == etcd.run for one in pending)
+    return etcd.process is Process.NONE or not (etcd.stopping or signalling)
 
 
 def held_fast(context: Context) -> bool:

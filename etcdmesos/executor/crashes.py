@@ -114,6 +114,7 @@ def no_process(context: Context) -> Context:
         reaped=context.model.etcd.run,
         pid=0,
         signalled=0,
+        stopping=False,
         health=None,
         serving_since=None,
         unwell_since=None,

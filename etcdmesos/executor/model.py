@@ -79,6 +79,8 @@ class Etcd:
     started_at: float = 0.0
     signalled: int = 0
     """The last signal that was asked for this process."""
+    stopping: bool = False
+    """Whether a signal has reached this process.  It will not serve again."""
     probe_at: float = 0.0
     health: MemberHealth | None = None
     """The last answer of this process."""

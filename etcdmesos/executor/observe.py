@@ -279,6 +279,8 @@ def take_outcome(context: Context) -> Context:
             return context.with_link(again_at=context.now + UPDATE_RETRY_AFTER)
         case SignalEtcd(run=run) if run == etcd.run and isinstance(event, CommandFailed):
             return context.with_etcd(signalled=0)
+        case SignalEtcd(run=run) if run == etcd.run and etcd.process is Process.ALIVE:
+            return context.with_etcd(stopping=True)
         case StartEtcd() if start_failed(context):
             return no_process(context)
         case SaveSnapshot() | ReadLog() | RunCopy() | FetchSnapshot() | RestoreSeed() | PutBack():
@@ -340,7 +342,4 @@ def save_failed(context: Context) -> Context:
     context = context.update(record=stands, remark="the record could not be saved")
     if record.held is None or before.held is not None:
         return context
-    # The signal was in the same step: it was dropped.
-    return context.with_etcd(signalled=0).with_reseed(
-        failed="hold", reason="the record could not be saved"
-    )
+    return context.with_reseed(failed="hold", reason="the record could not be saved")

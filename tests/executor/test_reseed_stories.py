@@ -123,6 +123,19 @@ def test_a_hold_that_cannot_be_saved_is_none() -> None:
     assert world.model.phase == "held"
 
 
+def test_a_hold_that_cannot_be_saved_does_not_cancel_an_earlier_stop() -> None:
+    """etcd hangs after SIGTERM, so it must still be killed and restarted."""
+    world = surviving()
+    for order in (hold(2), release(2)):
+        world.order(order)
+        world.settle()
+    world.feed_unsaved(ev.MessageReceived(data=encode(hold(3))))
+    world.settle()
+    world.pass_time(SPEC.grace_seconds)
+    world.settle()
+    assert world.etcd_run == 2
+
+
 def test_a_full_disk_costs_no_signal() -> None:
     """An order whose epoch can't be saved comes first.  Once there is room, the KILL counts."""
     world = World()
