@@ -14,7 +14,7 @@ from etcdmesos.errors import StoreError
 from etcdmesos.statemachine.checks import AnyController, Broken
 from etcdmesos.statemachine.environment import Environment
 from etcdmesos.statemachine.numbering import Numbering
-from etcdmesos.statemachine.step import Event, Step
+from etcdmesos.statemachine.step import Command, Event, Step
 from etcdmesos.statemachine.transcript import Transcript
 from etcdmesos.statemachine.virtual_process import Answers, VirtualProcess
 
@@ -41,7 +41,7 @@ class Exploration:
     faults: int
     seconds: float
     unreached: tuple[str, ...]
-    """The states of the chart in which no step started or ended."""
+    """The states of the chart in which no step started or ended within the bounds."""
 
     def __bool__(self) -> bool:
         return self.complete and self.counterexample is None
@@ -80,6 +80,8 @@ def explore(
     Each of `events` occurs at most once in a run.  A run has at most `faults` faults: failed or
     lost commands, failed saves and, with `crashes`, crashes.  Timers after `seconds` are not
     explored.  The other arguments are those of `faulty_world`.
+
+    Time advances only when the timer fires, so nothing happens between two timers.
     """
     if faults < 0:
         raise ValueError(f"faults must be 0 or more, not {faults}")
@@ -91,19 +93,21 @@ def explore(
         pass
 
     Process.configure(controller, start, settled, answers, environment)
-    Process.reached = set()
     # A search with fewer faults is much smaller, and its counterexamples are easier to understand.
     for allowed in range(faults + 1):
+        Process.reached = set()
         search = _Search(Process(tuple(events), allowed), crashes, seconds, max_states)
-        if counterexample := search.first_error() or search.first_unsettled():
+        counterexample = search.first_error()
+        reached = set(Process.reached)  # settling goes beyond the bounds, in one order only
+        if counterexample := counterexample or search.first_unsettled():
             break
     return Exploration(
         counterexample=counterexample,
         complete=counterexample is None and search.exhausted,
-        states=len(search.nodes),
+        states=len({node.identity for node in search.nodes}),
         faults=faults,
         seconds=seconds,
-        unreached=tuple(s for s in controller.chart.definition.states if s not in Process.reached),
+        unreached=tuple(s for s in controller.chart.definition.states if s not in reached),
     )
 
 
@@ -172,6 +176,8 @@ class _Process(VirtualProcess):
                     yield _Move(_Process.end, (command, "failed"), faults=1)
                 if not self._is_local(command):
                     yield _Move(_Process.end, (command, "lost"), faults=1)
+                elif crashes:
+                    yield _Move(_Process._crash_after, (command,), faults=1)
             if crashes:
                 yield _Move(_Process._crash, faults=1)
 
@@ -185,6 +191,13 @@ class _Process(VirtualProcess):
         events = self.events_left
         self.events_left = events[:which] + events[which + 1 :]
         self.hear(events[which])
+
+    def _crash_after(self, command: Command) -> None:
+        """A local command cannot outlive the process, but its effect can."""
+        self._transcript.step(self.now, command, "takes effect")
+        self.answer(command)
+        self._check_environment()
+        self._crash()
 
     def _save_record(self, record: Any) -> StoreError | None:
         self.saves += 1
@@ -226,7 +239,6 @@ class _Search:
             for move in node.process.moves(self._crashes, self._seconds):
                 if found := self._try(node.process, node.path, move):
                     return found
-            self._number.refresh()
             if node.process.identity(self._number) != node.identity:
                 said = "the next step changes the model in place: use `context.update`"
                 return self._replay(node.path, Broken(said))
@@ -275,7 +287,6 @@ class _Search:
         passed = set()
 
         def known() -> bool:
-            self._number.refresh()
             passed.add(identity := process.identity(self._number))
             return identity in settling
 

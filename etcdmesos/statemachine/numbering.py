@@ -8,6 +8,7 @@ from collections.abc import Hashable, Mapping, Set
 from typing import Any
 
 ATOMS = frozenset({str, bytes, int, float, bool, types.NoneType})
+CONSTANTS = (enum.Enum, type, types.FunctionType)
 
 
 class Numbering:
@@ -15,26 +16,23 @@ class Numbering:
 
     def __init__(self) -> None:
         self._numbers: dict[Hashable, int] = {}
-        self._seen: dict[int, tuple[int, object]] = {}
-        """By `id`.  It holds each object, so that no other object gets the same `id`."""
 
     def __call__(self, value: Any) -> int:
         """Raises TypeError for a value whose contents cannot be read."""
-        if (seen := self._seen.get(id(value))) is None:
-            key = (type(value), self._contents(value))
-            seen = self._seen[id(value)] = (
-                self._numbers.setdefault(key, len(self._numbers)),
-                value,
-            )
-        return seen[0]
+        key: Hashable = (type(value), value)
+        if type(value) not in ATOMS:
+            key = (type(value), self._contents(value), self._attributes(value))
+        return self._numbers.setdefault(key, len(self._numbers))
 
-    def refresh(self) -> None:
-        """Read all objects again from now on, because they may have changed."""
-        self._seen.clear()
+    def _attributes(self, value: Any) -> Hashable:
+        """A subclass of a container or of an attrs class may have attributes of its own."""
+        attributes = getattr(value, "__dict__", None)
+        if not attributes or isinstance(value, CONSTANTS):
+            return None
+        fields = {one.name for one in getattr(type(value), "__attrs_attrs__", ())}
+        return frozenset((name, self(attributes[name])) for name in attributes.keys() - fields)
 
     def _contents(self, value: Any) -> Any:
-        if type(value) in ATOMS:
-            return value
         if isinstance(value, (tuple, list)):
             return tuple(map(self, value))
         if (fields := getattr(type(value), "__attrs_attrs__", None)) is not None:
@@ -43,7 +41,7 @@ class Numbering:
             return tuple(map(self, value.items()))
         if isinstance(value, Set):
             return frozenset(map(self, value))
-        if isinstance(value, (enum.Enum, type, types.FunctionType)):
+        if isinstance(value, CONSTANTS):
             return value
         # What pickle would store: constructor arguments, attributes, and the items of a container.
         reduced = value.__reduce_ex__(4)
