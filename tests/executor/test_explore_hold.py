@@ -1,0 +1,257 @@
+"""Every order of holds, releases, exits of etcd and faults, on the real controller.
+
+The checks never read the controller's model.  The executor itself does not crash here, because
+Mesos then destroys its container.
+"""
+
+import math
+from functools import partial
+from signal import SIGKILL
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.executor import events as ev
+from etcdmesos.executor.commands import (
+    ProbeMember,
+    ReadLog,
+    SendMessage,
+    SendUpdate,
+    SignalEtcd,
+    StartEtcd,
+)
+from etcdmesos.executor.controller import may_run
+from etcdmesos.executor.crashes import no_process
+from etcdmesos.executor.holding import let_run
+from etcdmesos.executor.model import ExecutorRecord
+from etcdmesos.executor.orders import take_message
+from etcdmesos.protocol.orders import ExecutorState, Hold, Release, decode, encode
+from etcdmesos.statemachine.environment import Environment, happens
+from etcdmesos.statemachine.exploration import explore
+from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed
+from tests.executor.reseeds import hold, release
+from tests.executor.sandbox import LOG_END
+from tests.executor.world import CONTROLLER, SPEC, TASK, World, health
+
+
+class Host(Environment):
+    """What is true of etcd, the disk and the scheduler."""
+
+    local = (StartEtcd, SignalEtcd, ReadLog)
+    instant = (SendMessage, SendUpdate, ProbeMember)
+    sent_unsaved = (Command,)  # the executor keeps working on a full disk
+
+    def __init__(self, exits):
+        self.etcd = 1  # the run number of the live process, or None
+        self.signals = set()  # those that it has received
+        self.exits_left = exits
+        self.disk = ExecutorRecord(epoch=SPEC.epoch, task_id=TASK)
+        self.epoch = SPEC.epoch  # the highest that has arrived
+        self.order = None  # the last valid one
+        self.order_unsaved = False  # whether a save has failed since it arrived
+        self.told = None  # the generation and the state in the last report
+        self.confirmed = False  # true from a report of a hold until a valid release
+
+    # The scheduler
+
+    def deliver(self, order):
+        self.epoch = max(self.epoch, order.epoch)
+        if order.epoch == self.epoch and (self.order is None or rank(order) >= rank(self.order)):
+            self.order, self.order_unsaved = order, False
+            if isinstance(order, Release):
+                self.confirmed = False
+        return ev.MessageReceived(data=encode(order))
+
+    def receive(self, report):
+        self.told = (report.generation, report.standing)
+        if report.standing is ExecutorState.HELD:
+            assert self.disk.held, "a hold is confirmed but not stored"
+            # If a later hold cannot be saved, the stored one still keeps etcd stopped.
+            if not self.order_unsaved:
+                stored = self.disk.held.generation
+                assert stored == report.generation, "only an earlier hold is stored"
+            self.confirmed = True
+
+    # The disk
+
+    def record_saved(self, record):
+        self.disk = record
+
+    def save_failed(self):
+        self.order_unsaved = True
+
+    # etcd
+
+    @happens(times=math.inf, when=lambda host: host.signals)
+    def etcd_stops(self):
+        return self.reap(-SIGKILL if SIGKILL in self.signals else 0)
+
+    @happens(times=math.inf, when=lambda host: host.etcd and host.exits_left)
+    def etcd_exits_by_itself(self):
+        self.exits_left -= 1
+        return self.reap(1)
+
+    def reap(self, status):
+        run, self.etcd, self.signals = self.etcd, None, set()
+        return ev.EtcdExited(run=run, wait_status=status, log_tail="")
+
+    def carry_out(self, command):
+        match command:
+            case StartEtcd(run=run):
+                assert self.etcd is None, "two etcds run"
+                self.etcd = run
+                return ev.EtcdStarted(run=run, pid=100 + run)
+            case SignalEtcd(run=run) | ProbeMember(run=run) if run != self.etcd:
+                return CommandFailed(command=command, reason="etcd has already exited")
+            case SignalEtcd():
+                self.signals.add(command.signal)
+            case ProbeMember(run=run):
+                return ev.MemberProbed(run=run, health=health())
+            case ReadLog():
+                assert self.etcd is None, "the log is read while etcd runs"
+                return ev.LogRead(end=LOG_END)
+            case SendMessage():
+                self.receive(decode(command.data))
+            case SendUpdate(update=update):
+                acknowledged = ev.UpdateAcknowledged(task_id=TASK, uuid=update.uuid)
+                return CommandDone(command=command), acknowledged
+            case _:
+                raise AssertionError(f"unexpected {command}")
+        return None
+
+    # The promises
+
+    def check(self, _model):
+        if self.confirmed:
+            assert self.etcd is None, "etcd runs during a confirmed hold"
+            assert self.disk.held, "a confirmed hold was erased without a valid release"
+
+    def settled(self, _model):
+        """The last valid order is obeyed and answered, even if etcd hangs after SIGTERM.
+
+        In two cases the next step is not the executor's.  Within its bounds, the search takes that
+        step too, and the state after it must settle as well.
+        """
+        if SIGKILL in self.signals:
+            return True  # the kernel ends the process
+        serves = self.etcd is not None and not self.signals
+        if self.order is None:
+            return serves
+        wanted = ExecutorState.HELD if isinstance(self.order, Hold) else ExecutorState.UNHELD
+        if self.told != (self.order.generation, wanted):
+            return self.order_unsaved  # the scheduler repeats the order
+        return self.confirmed if isinstance(self.order, Hold) else serves
+
+
+def rank(order):
+    """A release is the last order of its generation."""
+    return order.generation, isinstance(order, Release)
+
+
+def serving(_record, now):
+    world = World()
+    world.now = now
+    world.serve()
+    return world.model
+
+
+def search(controller, orders, *, exits, faults, seconds):
+    """Each of `orders` may arrive at any moment, any number of times.
+
+    etcd exits by itself at most `exits` times.  With `seconds=0`, timers fire only in the check
+    that the executor settles.
+    """
+
+    class Scenario(Host):
+        pass
+
+    for order in orders:
+        name = f"{type(order).__name__}_{order.generation}_of_epoch_{order.epoch}_arrives"
+        arrives = happens(times=math.inf)(lambda host, order=order: host.deliver(order))
+        setattr(Scenario, name, arrives)
+    return explore(
+        controller,
+        serving,
+        environment=partial(Scenario, exits),
+        faults=faults,
+        crashes=False,
+        seconds=seconds,
+        max_states=200_000,
+    )
+
+
+GRACE = SPEC.grace_seconds
+ONE_ATTEMPT = (hold(2), release(2))
+TWO_ATTEMPTS = (*ONE_ATTEMPT, hold(3), release(3))
+TWO_SCHEDULERS = (*ONE_ATTEMPT, hold(2, epoch=5), evolve(release(2), epoch=5))
+
+
+@pytest.mark.parametrize(
+    ("orders", "exits", "faults", "seconds"),
+    [
+        pytest.param(ONE_ATTEMPT, 1, 1, GRACE, id="one attempt"),
+        pytest.param(ONE_ATTEMPT, 0, 2, GRACE, id="two faults"),
+        pytest.param(TWO_ATTEMPTS, 1, 1, 0, id="stale generation"),
+        pytest.param(TWO_SCHEDULERS, 1, 1, 0, id="stale epoch"),
+        pytest.param(TWO_ATTEMPTS, 0, 1, GRACE, id="two slow attempts", marks=pytest.mark.long),
+        pytest.param(TWO_SCHEDULERS, 0, 3, 0, id="three faults", marks=pytest.mark.long),
+    ],
+)
+def test_hold_and_release(orders, exits, faults, seconds):
+    result = search(CONTROLLER, orders, exits=exits, faults=faults, seconds=seconds)
+    print(result)
+    assert result.counterexample is None
+    assert result.complete
+    assert {"starting", "running", "restarting", "holding", "held"}.isdisjoint(result.unreached)
+
+
+# Planted bugs
+
+
+def ignores_the_epoch(context):
+    return take_message(context.with_record(epoch=0))
+
+
+def ignores_the_generation(context):
+    if isinstance(decode(context.event.data), Release):
+        context = context.with_record(generation=0)
+    return take_message(context)
+
+
+def ignores_a_failed_save(context):
+    return context
+
+
+def does_not_wait_for_the_exit(context):
+    return context.model.record.held is not None and context.model.etcd.signalled == SIGKILL
+
+
+def assumes_that_a_hold_stopped_etcd(context):
+    return let_run(no_process(context))
+
+
+def never_kills(context):
+    return context.update(kill_at=math.inf)
+
+
+def misses_an_early_release(context):
+    return may_run(context) and context.model.phase != "holding"
+
+
+@pytest.mark.parametrize(
+    ("name", "bug", "orders", "seconds", "message"),
+    [
+        ("take_message", ignores_the_epoch, TWO_SCHEDULERS, 0, "without a valid release"),
+        ("take_message", ignores_the_generation, TWO_ATTEMPTS, 0, "without a valid release"),
+        ("save_failed", ignores_a_failed_save, ONE_ATTEMPT, 0, "confirmed but not stored"),
+        ("held_fast", does_not_wait_for_the_exit, ONE_ATTEMPT, GRACE, "runs during a confirmed"),
+        ("let_run", assumes_that_a_hold_stopped_etcd, ONE_ATTEMPT, 0, "two etcds run"),
+        ("begin_holding", never_kills, (hold(),), 0, "waits forever while holding"),
+        ("may_run", misses_an_early_release, ONE_ATTEMPT, 0, "waits forever while holding"),
+    ],
+)
+def test_finds_a_planted_bug(name, bug, orders, seconds, message):
+    planted = CONTROLLER.without_invariants().variant(**{name: bug})
+    result = search(planted, orders, exits=1, faults=1, seconds=seconds)
+    assert result.counterexample is not None, result
+    assert message in str(result.counterexample.error), result
