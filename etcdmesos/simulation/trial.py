@@ -129,8 +129,9 @@ class Trial(VirtualWorld):
 
     @property
     def model(self) -> Any:
-        """The controller's; None while it does not run."""
-        return self.program.model
+        """The controller's; None while it does not run, unless it exited after faults stopped."""
+        model = self.program.model
+        return self.program.model_at_exit if model is None and self.healed else model
 
     def send(self, event: Event, after: float = 0.0) -> None:
         """Deliver a request in `after` seconds, like a client that retries.
@@ -167,6 +168,7 @@ class Trial(VirtualWorld):
         self.run(max(0.0, self.program.last_request_at - self.clock.now))
         self._wait(lambda: not possible(self._environment, left), HAPPENINGS_WITHIN)
         self.heal()
+        self.run(LOOKS_EVERY)  # a process that was paused still has events in its queue
         self._wait(lambda: not self.program.busy and self._has_settled(), self.settles_within)
         if not self._has_settled():
             state = getattr(self.model, "phase", "not running")
@@ -188,7 +190,7 @@ class Trial(VirtualWorld):
             raise NotImplementedError(f"{type(self).__name__} {said}")
         return self._environment
 
-    def _plan_happening(self, random: Random, left: dict[str, int]) -> None:
+    def _plan_happening(self, random: Random, left: dict[str, float]) -> None:
         """After a random pause, call one of the environment's marked methods, and repeat."""
 
         def happen() -> None:

@@ -17,7 +17,7 @@ from etcdmesos.simulation.hosts import Host, Supervised
 from etcdmesos.simulation.judging import Fact, ImpossibleWorld, Violation
 from etcdmesos.simulation.network import CallFailure, Exchange
 from etcdmesos.statemachine.asking import ended_by
-from etcdmesos.statemachine.checks import check_outcome, pure_step, stored
+from etcdmesos.statemachine.checks import check_outcome, pure_step, requested_in, stored
 from etcdmesos.statemachine.environment import Environment, check, listed
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import (
@@ -94,6 +94,12 @@ class Program(Supervised[Any, Any]):
         """Whether a request or a delayed command may still change something."""
         until = max(self._quiet_at, self.last_request_at)
         return bool(self._requests) or self._world.clock.now <= until
+
+    @property
+    def model_at_exit(self) -> Any:
+        """The model of the last process if that sent Exit, or else None."""
+        core = self._core
+        return None if core is None or core.exit_status is None else core.model
 
     @property
     def lost_events(self) -> int:
@@ -185,10 +191,9 @@ class Program(Supervised[Any, Any]):
                 check(self.environment, self.model)
 
     def _released(self, command: Command) -> None:
-        assert self.model is not None
         self._has_sent = True
         others = (one for one in self._sent_in if one[0] != command)
-        self._sent_in = [*others, (command, self.model.phase)]
+        self._sent_in = [*others, (command, requested_in(self.model, command))]
         self._say(f"asks  {command}")
 
     # Commands at the machines
@@ -259,6 +264,9 @@ class _Disk:
         if durable:
             self._world.record = self._writing
             self._program.record_is_current()
+            self._program.environment.record_saved(self._writing)
+        elif self._disk.full:
+            self._program.environment.save_failed()
         self._writing = None
 
 

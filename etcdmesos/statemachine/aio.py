@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from inspect import isawaitable
 from typing import Any, TypeVar
@@ -94,7 +95,9 @@ class AsyncRuntime(BaseRuntime[M, R]):
 
 async def _in_thread(function: Callable[..., A], *arguments: Any) -> A:
     """Wait for the call even if cancelled, so that the store is never closed during a save."""
-    call = asyncio.get_running_loop().run_in_executor(None, function, *arguments)
+    thread = ThreadPoolExecutor(1)  # slow commands may fill the default executor
+    call = asyncio.get_running_loop().run_in_executor(thread, function, *arguments)
+    thread.shutdown(wait=False)
     try:
         return await asyncio.shield(call)
     finally:

@@ -73,14 +73,14 @@ def ended_by(asked: Iterable[Asked], event: Event) -> Asked | None:
     """The command that `event` brings to its end, if that was asked for.
 
     An observation says by its class which kind it ends.  Of several it is the one that agrees with
-    it in all fields that both have.
+    it in all fields that both have.  A command with an `order_key` must always agree with it.
     """
     command = getattr(event, "command", None)
     alive = [one for one in asked if one.under_way]
     if isinstance(command, Command):
         return find(alive, command)
     of_kind = [one for one in alive if isinstance(one.command, event.ends)]
-    if len(of_kind) > 1:
+    if len(of_kind) > 1 or any(one.command.order_key is not None for one in of_kind):
         of_kind = [one for one in of_kind if _answers(one, event)]
     return of_kind[0] if of_kind else None
 
@@ -103,6 +103,10 @@ def ended(asked: tuple[Asked, ...], known: Asked, event: Event, now: float) -> t
     """
     others = tuple(one for one in asked if one is not known and not _stale(one, now))
     over = _over(known, now)
+    ordered_poll = known.every is not None and known.command.order_key is not None
+    if ordered_poll and isinstance(event, CommandUnknown):
+        # Release the key before the next round, or a poll that keeps timing out holds it forever.
+        over = _over(known, now + known.command.longest_delay)
     if isinstance(event, CommandFailed | CommandUnknown):
         return (*others, evolve(over, failures=known.failures + 1, reason=event.reason))
     alike = [one for one in others if one.under_way and _answers(one, event)]

@@ -10,6 +10,7 @@ from etcdmesos.errors import StoreError
 from etcdmesos.statemachine.context import Durable, Saved
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.definition import Transition
+from etcdmesos.statemachine.ordering import Stage
 from etcdmesos.statemachine.record_text import RecordText
 from etcdmesos.statemachine.step import Command, CommandDone, Event, Step, TimerFired
 from etcdmesos.statemachine.triggers import OUTCOMES, event_name, outcome_name, outcome_trigger
@@ -25,7 +26,7 @@ class Broken(AssertionError):
 
 def stored(controller: AnyController, model: Any, record: Any) -> Any:
     """The record as the next process would load it from a RecordFile.  Raises Broken."""
-    if not (isinstance(model, Durable) and isinstance(record, Saved)):
+    if not (isinstance(model, Durable) and isinstance(record, Saved)) or model.custom_format:
         return record
     try:
         text = _record_text(type(model), controller.commands)  # type: ignore[arg-type]
@@ -36,13 +37,20 @@ def stored(controller: AnyController, model: Any, record: Any) -> Any:
 
 def pure_step(controller: AnyController, model: Any, event: Event, now: float) -> Step[Any, Any]:
     """Take a step.  Raises Broken if it changes a saved field in place, which is never saved."""
-    names = model.on_record if isinstance(model, Durable) else ()
+    names = model.on_record if isinstance(model, Durable) and not model.custom_format else ()
     before = {name: deepcopy(getattr(model, name, None)) for name in names}
     step = controller.step(model, event, now)
     for name, value in before.items():
-        if getattr(model, name) != value:
+        if [getattr(model, name)] != [value]:  # in a list, NaN equals itself
             raise Broken(f"{name} was changed in place: pass a new value to `context.update`")
     return step
+
+
+def requested_in(model: Any, command: Command) -> str:
+    """The state that requested a command that is being sent.  It may have waited for its key."""
+    queue = getattr(model, "command_queue", ())
+    states = (q.requested_in for q in queue if q.stage is Stage.SENT and q.command == command)
+    return str(next(states, model.phase))
 
 
 def check_outcome(
@@ -62,13 +70,13 @@ def check_outcome(
     if not entries or any(one.late for one in entries):
         return
     any_success = trigger == event_name(CommandDone) and any(one.dest for one in entries)
-    if not any_success:
-        if _meaning(entries) == _meaning(chart.transitions_of(sent_in, trigger)):
-            return
-        wanted = controller.wanted(model, now)
-        pending = (one.command for one in getattr(model, "commands_asked", ()) if one.under_way)
-        if command in wanted or all(one == command for one in (*wanted, *pending)):
-            return
+    if not any_success and _meaning(entries) == _meaning(chart.transitions_of(sent_in, trigger)):
+        return
+    wanted = controller.wanted(model, now)
+    pending = (one.command for one in getattr(model, "commands_asked", ()) if one.under_way)
+    waits_for_another = any(one != command for one in (*wanted, *pending))
+    if command in wanted or not (any_success or waits_for_another):
+        return
     after, without = (controller.step(model, one, now).model.phase for one in (event, TimerFired()))
     if after not in (state, without):
         said = f"the outcome of {command}, requested while {sent_in}, ends {state}"

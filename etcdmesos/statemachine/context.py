@@ -52,6 +52,8 @@ class Durable(Stateful):
     `on_record`, and the commands that were in progress."""
 
     on_record: ClassVar[tuple[str, ...]] = ()
+    custom_format: ClassVar[bool] = False
+    """True if the store does not use RecordText.  The saved fields may then have any type."""
 
     @property
     def record(self) -> Saved:

@@ -97,7 +97,7 @@ class Controller(Generic[C, M, R]):
         if events is not None:
             check_events(definition, self.events, self.commands)
         for kind in (model,) if model else _of_kind(Durable, functions or {}):
-            if issubclass(kind, Durable):
+            if issubclass(kind, Durable) and not kind.custom_format:
                 saved_types(kind, self.commands)
         self._invariants = tuple(invariants)
         if any(map(iscoroutinefunction, self._invariants)):
@@ -221,7 +221,7 @@ def _in_order(context: C) -> C:
     queue = getattr(context.model, "command_queue", ())
     if not queue and all(one.order_key is None for one in context.commands):
         return context
-    queue, commands = dispatched(queue, context.commands)
+    queue, commands = dispatched(queue, context.commands, context.model.phase)
     context = changed(context.update(command_queue=queue), {"commands": commands})
     released_at = min(one.until for one in queue)
     return context if released_at == math.inf else context.wake_by(released_at)

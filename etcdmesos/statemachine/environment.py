@@ -52,21 +52,23 @@ class Environment:
         """Called whenever the controller's process starts.  Reset what does not survive it."""
 
     def record_saved(self, record: Any, /) -> None:
-        """Called by `explore` and `faulty_world` when the store has accepted `record`."""
+        """Called when the store has accepted `record`."""
 
     def save_failed(self) -> None:
-        """Called by `explore` and `faulty_world` when the store has rejected a record."""
+        """Called when the store has rejected a record."""
 
 
 @frozen
 class Happening:
     """How often and when a method of an Environment may be called."""
 
-    times: int
+    times: float
     when: Callable[[Any], object]
 
 
-def happens(*, times: int = 1, when: Callable[[Any], object] = lambda _: True) -> Callable[[F], F]:
+def happens(
+    *, times: float = 1, when: Callable[[Any], object] = lambda _: True
+) -> Callable[[F], F]:
     """Mark a method of an Environment as something that can happen at any moment.
 
     It happens at most `times` times, and only while `when(environment)` is true.  The method may
@@ -80,13 +82,13 @@ def happens(*, times: int = 1, when: Callable[[Any], object] = lambda _: True) -
     return mark
 
 
-def happenings(environment: Environment) -> dict[str, int]:
+def happenings(environment: Environment) -> dict[str, float]:
     """The methods that are marked with `happens`, and how often each may be called."""
     marked = getmembers(type(environment), lambda member: hasattr(member, "happening"))
     return {name: method.happening.times for name, method in marked}
 
 
-def possible(environment: Environment, left: Mapping[str, int]) -> list[str]:
+def possible(environment: Environment, left: Mapping[str, float]) -> list[str]:
     """The marked methods that may be called now, given how many calls of each are `left`."""
     names = (name for name, times in left.items() if times > 0)
     return [name for name in names if getattr(environment, name).happening.when(environment)]

@@ -164,8 +164,8 @@ class _Process(VirtualProcess):
             yield _Move(_Process.end, (command, "done"))
         yield from (_Move(_Process._happen, (name,)) for name in self._possible_happenings())
         yield from (_Move(_Process._send, (n,)) for n in range(len(self.events_left)))
-        wake_at = self.loop.wake_at
-        if wake_at is not None and wake_at <= seconds and wake_at < math.inf:
+        wake_at = self._next_timer
+        if wake_at is not None and wake_at <= seconds:
             yield _Move(_Process.wake, (wake_at,))
         for command in filter(self._can_respond_late, self.under_way):
             yield _Move(_Process._take_effect, (command,))

@@ -31,6 +31,7 @@ from etcdmesos.statemachine.step import (
     CommandFailed,
     CommandUnknown,
     Event,
+    Exit,
     RecordLoaded,
     RecordPutAside,
     RecordUnavailable,
@@ -148,7 +149,7 @@ def endless(event: Event, before: M, step: Step[M, R], now: float) -> str:
     if isinstance(event, TimerFired) and step.wake_at is not None and step.wake_at <= now:
         said = f"{_state(before)}the timer is set to a time in the past"
     elif isinstance(event, CommandDone | CommandFailed | CommandUnknown) and (
-        event.command in step.commands
+        event.command in step.commands and not isinstance(event.command, Exit)
     ):
         how = "succeeded" if isinstance(event, CommandDone) else f"failed ({event.reason})"
         said = f"{_state(before)}{type(event.command).__name__} {how} and is requested again"

@@ -28,6 +28,8 @@ class Queued:
 
     command: Command
     stage: Stage
+    requested_in: str = ""
+    """The state of the chart at that time."""
     until: float = math.inf
     """When a command in doubt releases its key.  `advanced` sets it."""
 
@@ -59,7 +61,7 @@ def advanced(queue: Queue, event: Event, now: float) -> Queue:
     ended = ended_by((Asked(command=q.command) for q in queue if q.stage is Stage.SENT), event)
     left = []
     for one in queue:
-        if ended is not None and one == Queued(ended.command, Stage.SENT):
+        if ended is not None and one.stage is Stage.SENT and one.command == ended.command:
             if not isinstance(event, CommandUnknown):
                 continue
             one = evolve(one, stage=Stage.IN_DOUBT)
@@ -70,9 +72,11 @@ def advanced(queue: Queue, event: Event, now: float) -> Queue:
     return tuple(left)
 
 
-def dispatched(queue: Queue, commands: tuple[Command, ...]) -> tuple[Queue, tuple[Command, ...]]:
+def dispatched(
+    queue: Queue, commands: tuple[Command, ...], state: str
+) -> tuple[Queue, tuple[Command, ...]]:
     """Add a step's commands.  Returns the new queue, and the commands to send now."""
-    added = (Queued(one, Stage.WAITING) for one in commands if one.order_key is not None)
+    added = (Queued(one, Stage.WAITING, state) for one in commands if one.order_key is not None)
     ahead: list[Queued] = []
     sent = []
     for one in (*queue, *added):

@@ -11,12 +11,13 @@ import enum
 import types
 import typing
 from collections.abc import Iterable, Iterator, Mapping
-from inspect import formatannotation
+from inspect import formatannotation, getmodule
 from typing import Any
 
 import attrs
 
 from etcdmesos.statemachine.context import Durable
+from etcdmesos.statemachine.hints import alternatives, resolved, unaliased
 from etcdmesos.statemachine.step import Command
 
 SCALARS = (str, int, float, bool, types.NoneType)
@@ -26,6 +27,7 @@ OTHERS = {
     "datetime": ("date", "datetime", "timedelta"),
     "decimal": ("Decimal",),
     "pathlib": ("Path",),
+    "typing": ("Any",),
     "uuid": ("UUID",),
 }
 """Classes by package.  They are not imported, because a pure core must not depend on them."""
@@ -37,10 +39,9 @@ def saved_types(model: type[Durable], commands: Iterable[type[Command]] = ()) ->
 
     Commands with an `order_key` are checked too, because the next process must know of them.
     """
-    hints = _field_types(model)
-    saved = {name: hints[name] for name in model.on_record if name in hints}
+    saved = field_types(model, model.on_record)
     ordered = [kind for kind in commands if getattr(kind, "order_key", None) is not None]
-    for owner, fields in ((model, saved), *((kind, _field_types(kind)) for kind in ordered)):
+    for owner, fields in ((model, saved), *((kind, field_types(kind)) for kind in ordered)):
         for name, kind in fields.items():
             for unsupported in _unsupported(kind):
                 said = f"{owner.__name__}.{name} cannot be saved: unsupported type"
@@ -48,13 +49,29 @@ def saved_types(model: type[Durable], commands: Iterable[type[Command]] = ()) ->
     return saved
 
 
-def _field_types(kind: Any) -> dict[str, Any]:
+def field_types(kind: Any, only: Iterable[str] | None = None) -> dict[str, Any]:
+    """The types of a class's fields.  Raises TypeError."""
+    names = [name for name in _field_names(kind) or () if only is None or name in only]
     try:
+        if attrs.has(kind):
+            return {name: _attribute_type(kind, name) for name in names}
         hints = typing.get_type_hints(kind)
     except NameError as error:
         said = f"the types of {kind.__name__} cannot be resolved: {error}"
         raise TypeError(f"{said}; import it outside of `if TYPE_CHECKING`") from error
-    return {name: hints.get(name, Any) for name in _field_names(kind) or ()}
+    return {name: hints.get(name, Any) for name in names}
+
+
+def _attribute_type(kind: type, name: str) -> Any:
+    """Resolve a field's annotation where the field is declared."""
+    owner, field = next(
+        (base, one)
+        for base in kind.__mro__
+        for one in vars(base).get("__attrs_attrs__", ())
+        if one.name == name and not one.inherited
+    )
+    nested = {key: value for key, value in vars(owner).items() if isinstance(value, type)}
+    return resolved(field.type or Any, getattr(getmodule(owner), "__dict__", {}), nested)
 
 
 def _field_names(kind: Any) -> Iterable[str] | None:
@@ -68,7 +85,7 @@ def _field_names(kind: Any) -> Iterable[str] | None:
 
 def _unsupported(kind: Any, within: tuple[Any, ...] = ()) -> Iterator[Any]:
     """The types in `kind` that cannot be stored.  `within` are the enclosing types."""
-    parts = () if kind in within else _parts(kind)
+    parts = () if kind in within else _parts(unaliased(kind))
     if parts is None:
         yield kind
     for part in parts or ():
@@ -78,7 +95,7 @@ def _unsupported(kind: Any, within: tuple[Any, ...] = ()) -> Iterator[Any]:
 def _parts(kind: Any) -> Iterable[Any] | None:
     """The types that `kind` consists of, or None if it is not supported."""
     origin, arguments = typing.get_origin(kind), typing.get_args(kind)
-    if origin in (typing.Union, types.UnionType):
+    if len(alternatives(kind)) > 1:
         # JSON does not say which alternative a value has, unless all of them are scalars.
         optional = len(arguments) == 2 and types.NoneType in arguments
         return arguments if optional or all(one in SCALARS for one in arguments) else None
@@ -92,9 +109,11 @@ def _parts(kind: Any) -> Iterable[Any] | None:
     if not isinstance(kind, type):
         return None
     if _field_names(kind) is not None:
-        return _field_types(kind).values()
+        return field_types(kind).values()
+    if issubclass(kind, enum.Enum):
+        return () if all(type(one.value) in SCALARS for one in kind) else None
     known = kind.__name__ in OTHERS.get(kind.__module__.partition(".")[0], ())
-    return () if known or kind in SCALARS or issubclass(kind, enum.Enum) else None
+    return () if known or kind in SCALARS else None
 
 
 def is_mapping(kind: Any) -> bool:

@@ -88,7 +88,10 @@ class BaseRuntime(Generic[M, R]):
 
     @property
     def model(self) -> M:
-        """The model after the last step that was saved.  Any thread may read it."""
+        """The model after the last step.  It is saved unless its `save_at` is set.
+
+        Any thread may read it.
+        """
         return self._loop.model
 
     @property

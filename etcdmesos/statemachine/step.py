@@ -15,7 +15,8 @@ M = TypeVar("M")
 R = TypeVar("R")
 
 
-@frozen(kw_only=True)
+# With attrs' own pickling methods, a copy would lose the fields of a dataclass subclass.
+@frozen(kw_only=True, getstate_setstate=False)
 class Event:
     """Base class of a core's inputs.  An event is an observation, never a decision."""
 
@@ -24,7 +25,7 @@ class Event:
     progress, the event completes the one that matches it in all shared fields."""
 
 
-@frozen(kw_only=True)
+@frozen(kw_only=True, getstate_setstate=False)
 class Command:
     """Base class of everything that a core can request.
 

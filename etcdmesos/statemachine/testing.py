@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
+from random import Random
 from typing import Any
 
 from hypothesis import currently_in_test_context, note
@@ -123,6 +125,18 @@ class World(VirtualProcess, RuleBasedStateMachine):
     def the_environment_overtakes_commands(self, which: int) -> None:
         """It acts while commands are in progress, and the controller's reaction completes first."""
         self._overtake(lambda: self.the_environment_acts(which))
+
+    @rule(seed=st.integers(0, 1 << 16), steps=st.integers(1, 20))
+    def work_goes_on(self, seed: int, steps: int) -> None:
+        """Steps without a fault, in random order.  The other rules seldom get far in a long job."""
+        random = Random(seed)  # noqa: S311 - not a secret
+        for _ in range(steps):
+            moves = [partial(self.end, command, "done") for command in self.under_way]
+            moves += [partial(self._happen, name) for name in self._possible_happenings()]
+            if (at := self._next_timer) is not None:
+                moves.append(partial(self.wake, at))
+            if moves:
+                random.choice(moves)()
 
     def _overtake(self, cause: Callable[[], None]) -> None:
         """Separate rules produce this order too seldom."""

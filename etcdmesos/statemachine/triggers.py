@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import inspect
 import re
-import types
 import typing
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache, wraps
@@ -12,6 +11,7 @@ from typing import Any
 
 from etcdmesos.errors import BadChart
 from etcdmesos.statemachine.definition import Definition
+from etcdmesos.statemachine.hints import alternatives, parameters, resolved
 from etcdmesos.statemachine.step import (
     Command,
     CommandDone,
@@ -97,18 +97,15 @@ def bound(
 
 def _declared_event(function: Callable[..., Any], names: Mapping[str, type]) -> Any:
     """The type of the function's second parameter, or None if it requires only one."""
-    try:
-        _, event, *_ = inspect.signature(function).parameters.values()
-    except (TypeError, ValueError):  # one parameter, or a built-in function without a signature
+    if len(found := parameters(function)) < 2:
         return None
+    event = found[1]
     if event.default is not event.empty or event.kind > event.POSITIONAL_OR_KEYWORD:
         return None
     if event.annotation is event.empty:
         return Event
-    # Resolve only this annotation.  The others may use names from `if TYPE_CHECKING`.
-    alone = types.SimpleNamespace(__annotations__={"event": event.annotation})
     scope = getattr(inspect.unwrap(function), "__globals__", {})
-    return typing.get_type_hints(alone, scope, dict(names))["event"]
+    return resolved(event.annotation, scope, names)
 
 
 def _check_uses(definition: Definition, name: str, declared: Any) -> None:
@@ -125,19 +122,14 @@ def _check_uses(definition: Definition, name: str, declared: Any) -> None:
 
 def _triggers_of(declared: Any) -> Iterator[str]:
     """The triggers whose events always have the declared type."""
-    for one in _alternatives(declared):
+    for one in alternatives(declared):
         kind = typing.get_origin(one) or one
         if kind not in OUTCOMES:
             yield from map(event_name, _family(kind))
             continue
         (commands,) = typing.get_args(one) or (Command,)
-        for command in _alternatives(Command if commands is Any else commands):
+        for command in alternatives(Command if commands is Any else commands):
             yield from (outcome_name(sub, kind) for sub in _family(command))
-
-
-def _alternatives(kind: Any) -> tuple[Any, ...]:
-    union = typing.get_origin(kind) in (typing.Union, types.UnionType)
-    return typing.get_args(kind) if union else (kind,)
 
 
 def _family(kind: type[Any]) -> Iterator[type[Any]]:

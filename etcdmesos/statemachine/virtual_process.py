@@ -13,7 +13,14 @@ from typing import Any, ClassVar
 from etcdmesos.errors import StoreError, StoreUnavailable
 from etcdmesos.statemachine import environment
 from etcdmesos.statemachine.asking import ended_by, find
-from etcdmesos.statemachine.checks import AnyController, Broken, check_outcome, pure_step, stored
+from etcdmesos.statemachine.checks import (
+    AnyController,
+    Broken,
+    check_outcome,
+    pure_step,
+    requested_in,
+    stored,
+)
 from etcdmesos.statemachine.context import SOON
 from etcdmesos.statemachine.environment import Environment, happenings, listed, possible
 from etcdmesos.statemachine.loop import Loop, Save, after_loading, endless
@@ -37,7 +44,7 @@ from etcdmesos.statemachine.triggers import event_name
 MOST_STEPS = 1000
 """Steps without a fault within which a controller must settle."""
 MOST_AT_ONCE = 20
-"""Times that the timer may fire at the same moment."""
+"""Times that the timer may fire, or the process may exit, at the same moment."""
 
 Answers = Mapping[type[Command], Callable[[Any], Event]]
 
@@ -61,6 +68,7 @@ class VirtualProcess:
         self.record: Any = None
         self.dies_after_save = self.save_fails = False
         self.now = 0.0
+        self._exits_in_a_row = 0
         # Lists, because a command may have fields that cannot be hashed.
         self.under_way: list[Command] = []
         self._responses: list[tuple[Command, tuple[Event, ...]]] = []
@@ -90,6 +98,10 @@ class VirtualProcess:
     def state(self) -> str:
         return str(self.loop.model.phase)
 
+    @property
+    def _next_timer(self) -> float | None:
+        return None if self.loop.wake_at == math.inf else self.loop.wake_at
+
     # What can happen
 
     def begin(self) -> None:
@@ -101,7 +113,7 @@ class VirtualProcess:
         self.wakes_at_once = 0
         self.under_way, self._responses = [], []
         self.asked_while: list[str] = []
-        """The state that sent each command in `under_way`."""
+        """The state that requested each command in `under_way`."""
         self.failed: list[tuple[Command, float]] = []
         """Failed commands, with the time."""
         self._environment.process_started()
@@ -188,10 +200,13 @@ class VirtualProcess:
                 self.end(self.under_way[0], "done")
             elif self._is_settled():
                 return
-            elif self.loop.wake_at is not None and self.loop.wake_at < math.inf:
-                self.wake(self.loop.wake_at)
+            elif self._next_timer is not None:
+                self.wake(self._next_timer)
             else:
                 raise Broken(f"waits forever while {self.state}")
+        if self.under_way and self._is_settled():
+            said = f"does not settle: {self.under_way[0]} or another command is always in progress"
+            raise Broken(f"{said}; repeat commands with `every`")
         raise Broken(
             f"does not settle: still {self.state} after {MOST_STEPS} steps without a fault"
         )
@@ -211,11 +226,15 @@ class VirtualProcess:
         known = find(getattr(self.loop.model, "commands_asked", ()), command)
         if event and known and known.under_way and command not in self.under_way:
             kind, said = type(command).__name__, type(event).__name__
-            raise Broken(f"{said} does not complete {command}: set `ends = {kind}` in its class")
+            advice = f"set `ends = {kind}` in its class"
+            if isinstance(command, event.ends):
+                advice = "fields with the same name must be equal"
+            raise Broken(f"{said} does not complete {command}: {advice}")
 
     def _observe(self, event: Event) -> None:
         known = ended_by(getattr(self.loop.model, "commands_asked", ()), event)
         if known is not None and known.command in self.under_way:
+            self._lose_track(known.command)
             self._deliver(event, known.command, self.forget(known.command))
         else:
             self.take(event)
@@ -225,7 +244,7 @@ class VirtualProcess:
         self.take(event)
 
     def forget(self, command: Command) -> str:
-        """Remove a command from those in progress.  Returns the state that sent it."""
+        """Remove a command from those in progress.  Returns the state that requested it."""
         which = self.under_way.index(command)
         del self.under_way[which]
         self._responses = [one for one in self._responses if one[0] != command]
@@ -274,10 +293,11 @@ class VirtualProcess:
             self.begin()
         elif self.loop.urgent:
             self.take(self.loop.urgent.popleft())
-        elif instant:
-            self._complete(instant[0])
         else:
+            self._exits_in_a_row = 0
             self._check_environment()
+            if instant:
+                self._complete(instant[0])
 
     def do(self, asked: Save[Any] | Command) -> StoreError | None:
         """Save a record or send a command."""
@@ -292,6 +312,9 @@ class VirtualProcess:
         elif not isinstance(asked, Exit):
             self.submit(asked)
         elif not self._is_settled():
+            self._exits_in_a_row += 1
+            if self._exits_in_a_row > MOST_AT_ONCE:
+                raise Broken(f"while {self.state}, every new process exits before it has settled")
             self._transcript.then("its supervisor restarts the process")
             raise _Killed
         return None
@@ -324,7 +347,7 @@ class VirtualProcess:
                 said = f"{command} was sent while {other} holds its key"
                 raise Broken(f"{said}: give observations the fields that identify their command")
         self.under_way.append(command)
-        self.asked_while.append(self.state)
+        self.asked_while.append(requested_in(self.loop.model, command))
 
     def check(self, event: Event, before: Any, step: Step[Any, Any]) -> None:
         """Check a step for endless loops."""

@@ -199,9 +199,7 @@ TWO_SCHEDULERS = (*ONE_ATTEMPT, hold(2, epoch=5), evolve(release(2), epoch=5))
 )
 def test_hold_and_release(orders, exits, faults, seconds):
     result = search(CONTROLLER, orders, exits=exits, faults=faults, seconds=seconds)
-    print(result)
-    assert result.counterexample is None
-    assert result.complete
+    assert result, str(result)
     assert {"starting", "running", "restarting", "holding", "held"}.isdisjoint(result.unreached)
 
 

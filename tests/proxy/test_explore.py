@@ -71,7 +71,8 @@ class Host(Environment):
     def check(self, model):
         if self.front is not None:
             assert model.phase != "ended", "the proxy exits before its front"
-            stopping = self.front.run in self.signalled
+            # The check also runs just before an instant command takes effect.
+            stopping = self.front.run in self.signalled or model.under_way(w.SignalFront)
             assert stopping or self.forwards_to(self.told), "clients still reach the old cluster"
 
     def settled(self, model):

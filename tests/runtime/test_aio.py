@@ -3,6 +3,7 @@
 import asyncio
 import queue
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -136,3 +137,15 @@ def test_what_is_never_awaited_is_refused_at_once():
         AsyncRuntime(controller.step, model, AsyncStore())
     with pytest.raises(TypeError, match="attach it to an AsyncRuntime"):
         Runtime(controller.step, model, NoRecord()).attach(Coroutines(print, {}))
+
+
+def test_saves_do_not_wait_for_the_default_executor():
+    async def main():
+        loop, finish = asyncio.get_running_loop(), threading.Event()
+        loop.set_default_executor(ThreadPoolExecutor(1))
+        blocking = loop.run_in_executor(None, finish.wait, 60)
+        await runtime_with(nothing, NoRecord()).run(Pressed())
+        finish.set()
+        assert await blocking
+
+    asyncio.run(main())

@@ -26,11 +26,11 @@ about: Writes what it is told to.
 initial: up
 states: {up: x}
 final: up
-events: {told: x, command_done: x, command_failed: x, command_unknown: x}
+events: {told: x, seen: x, command_done: x, command_failed: x, command_unknown: x}
 transitions:
   - {trigger: told, source: up, before: obey, why: x}
   - {trigger: command_done, source: up, before: note_done, why: x}
-  - {trigger: [command_failed, command_unknown], source: up, why: x}
+  - {trigger: [seen, command_failed, command_unknown], source: up, why: x}
 reconcile:
   - {source: up, actions: write, why: x}
 """
@@ -40,6 +40,12 @@ reconcile:
 class Put(Command):
     order_key: str | None
     value: int
+
+
+@frozen
+class Seen(Event):
+    ends = Put
+    order_key: str
 
 
 @frozen
@@ -169,3 +175,18 @@ def test_an_ordered_command_must_be_known_to_the_next_process():
         Controller(CONTROLLER.chart.definition, functions=globals() | {"Upload": Upload})
     with pytest.raises(StoreUnavailable, match="Put has an order_key"):
         RecordText(Writer).write(CONTROLLER.step(Writer(), Told(emit=(A,)), 0.0).save)
+
+
+def test_a_poll_that_keeps_timing_out_lets_other_commands_run():
+    polling = CONTROLLER.variant(write=lambda context: context.ask(A, every=2).ask(B))
+    process = Process(controller=polling)
+    assert process.sends(TimerFired()) == [A]
+    assert process.sends(CommandUnknown(command=A, reason="x")) == []
+    assert process.sends(TimerFired(), process.loop.wake_at) == [B]
+
+
+def test_an_observation_about_something_else_does_not_release_the_key():
+    process = Process()
+    process.sends(Told(ask=(A, B)))
+    assert process.sends(Seen("other")) == []
+    assert process.sends(Seen("k")) == [B]

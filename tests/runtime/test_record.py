@@ -11,6 +11,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any, Literal, NamedTuple, NewType
 from uuid import UUID
+from zoneinfo import ZoneInfo, available_timezones
 
 import pytest
 from attrs import frozen
@@ -202,7 +203,7 @@ class Mood(enum.Enum):
 
 
 class Seat(NamedTuple):
-    row: int
+    row: "int"
     sides: frozenset[Side]
 
 
@@ -242,6 +243,7 @@ def test_ordinary_types_are_loaded_unchanged(kind, data):
     [
         (datetime, datetime(2026, 1, 2, 3, 4, 5, 6, tzinfo=UTC)),
         (timedelta, timedelta(days=2, microseconds=1)),
+        (dict[str, Any], {"a": [1, {"b": None}]}),
         (Decimal, Decimal("0.10")),
         (Path, Path("/a/b")),
         (Mapping[str, Guest], {"a": Guest("Ann")}),
@@ -319,7 +321,16 @@ def test_a_command_that_no_file_can_hold_is_carried_out_all_the_same(tmp_path):
 
 @pytest.mark.parametrize(
     "kind",
-    [object, Any, complex, set, Guest | Seat, Callable[[], int], dict[str, set[object]], Greet],
+    [
+        object,
+        enum.Enum("Pair", {"A": (1, 2)}),
+        complex,
+        set,
+        Guest | Seat,
+        Callable[[], int],
+        dict[str, set[object]],
+        Greet,
+    ],
 )
 def test_what_no_file_can_hold_is_told_at_the_start(kind, tmp_path):
     """Not when the first value comes, after which nothing could be saved any more."""
@@ -364,3 +375,28 @@ def test_a_slip_in_on_record_is_told():
         TypeError, match="on_record of Slip names 'p', which is not one of its fields"
     ):
         _ = Slip().record
+
+
+@pytest.mark.skipif("Europe/Berlin" not in available_timezones(), reason="needs tzdata")
+@pytest.mark.parametrize("day", [(3, 29), (10, 25)], ids=["skipped", "repeated"])
+@pytest.mark.parametrize("fold", [0, 1])
+def test_the_hour_in_which_clocks_change_can_be_saved(day, fold):
+    time = datetime(2026, *day, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=fold)
+    assert repr(reloaded(datetime, time)) == repr(time)
+
+
+def test_nan_can_be_saved():
+    assert math.isnan(reloaded(tuple[float, ...], (math.nan,))[0])
+
+
+def test_only_the_types_that_record_text_stores_are_checked():
+    @frozen(kw_only=True)
+    class Cached(Bell):
+        cache: "NotImported" = None  # noqa: F821 - as under TYPE_CHECKING
+
+    class Pickled(Cached):
+        on_record, custom_format = ("people", "cache"), True
+
+    for model in (Cached, Pickled):
+        controller = Controller(CONTROLLER.chart.definition, functions=globals(), model=model)
+        assert controller.step(model(), Counted(), 0.0).save.fields["people"] == 1

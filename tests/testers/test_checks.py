@@ -3,9 +3,13 @@
 import pytest
 from hypothesis.stateful import run_state_machine_as_test
 
+from etcdmesos.statemachine.controller import Controller
+from etcdmesos.statemachine.definition import parse
 from etcdmesos.statemachine.environment import Environment, happens
+from etcdmesos.statemachine.step import Command, Exit
 from etcdmesos.statemachine.testing import Broken, faulty_world
 from tests import pages
+from tests.testers import bell
 
 pytestmark = pytest.mark.filterwarnings("ignore::etcdmesos.simulation.trial.IdleRuns")
 
@@ -103,7 +107,7 @@ def test_hypothesis_shows_the_steps_after_faults_stop(canary, defaults):
     tests = canary(("context.wake_by(context.model.watch_until)", "context"))
 
     class Undisturbed(faulty_world(tests.controller, tests.start, settled=lambda _: False)):
-        a_command_ends = commands_complete_newest_first = None
+        a_command_ends = commands_complete_newest_first = work_goes_on = None
 
     with pytest.raises(Broken, match="waits forever while watching") as found:
         run_state_machine_as_test(Undisturbed, settings=defaults)
@@ -124,3 +128,58 @@ def test_hypothesis_shows_the_steps_after_faults_stop(canary, defaults):
 def test_an_environment_that_would_check_nothing_is_refused(planted, said, canary):
     with pytest.raises((TypeError, AssertionError), match=said):
         canary(planted).test_every_order()
+
+
+class Visitor(Environment):
+    @happens()
+    def presses(self):
+        return bell.Pressed()
+
+
+def test_a_controller_may_exit_once_it_has_settled(finding):
+    class Patient(Visitor):
+        def settled(self, model):
+            return model.phase != "ringing"
+
+    def leave(context):
+        return context.emit(Exit(status=0))
+
+    assert finding(bell.controller.variant(rest=leave), bell.start, Patient) == ""
+    assert "ringing" in finding(bell.controller.variant(ring=leave), bell.start, Patient)
+
+
+def test_the_environment_is_checked_before_an_instant_command(finding):
+    class Strict(Visitor):
+        instant = (bell.Ring,)
+
+        def check(self, model):
+            assert model.phase != "ringing", "it rings"
+
+    assert "it rings" in finding(bell.controller, bell.start, Strict, faults=0)
+
+
+def test_a_queued_command_belongs_to_the_state_that_requested_it(finding):
+    """Knock waits for Ring's key, so it is sent only in the next state."""
+
+    class Knock(Command):
+        order_key = "door"
+
+    class Ring(Knock): ...
+
+    class Wait(Command): ...
+
+    chart = bell.CHART.replace("{pressed: x", "{knock_done: x, pressed: x").replace(
+        "final: rung", ""
+    )
+    chart = chart.replace(
+        "reconcile:", "  - {trigger: knock_done, source: rung, dest: quiet, why: x}\nreconcile:"
+    )
+    chart += "ignored: [{trigger: knock_done, source: elsewhere, why: x}]"
+    functions = {
+        **{kind.__name__: kind for kind in (Knock, Ring, Wait, bell.Pressed)},
+        "count": lambda context: context.ask(Ring(), Knock()),
+        "ring": bell.rest,
+        "rest": lambda context: context.ask(Wait(), every=60),
+    }
+    controller = Controller(parse(chart, "bell.yaml"), functions=functions)
+    assert "requested while ringing, ends rung" in finding(controller, bell.start, Visitor)

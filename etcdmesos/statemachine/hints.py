@@ -1,0 +1,40 @@
+"""Reads single type annotations.  The others may use names from `if TYPE_CHECKING`."""
+
+from __future__ import annotations
+
+import inspect
+import types
+import typing
+from collections.abc import Callable, Mapping
+from typing import Any
+
+# Since Python 3.14, `signature` evaluates annotations unless it gets annotationlib's FORWARDREF.
+_LAZY = "annotation_format" in inspect.signature(inspect.signature).parameters
+_UNEVALUATED: dict[str, Any] = {"annotation_format": 3} if _LAZY else {}
+
+
+def parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:
+    """The function's parameters; none for a built-in function without a signature."""
+    try:
+        return list(inspect.signature(function, **_UNEVALUATED).parameters.values())
+    except (TypeError, ValueError):
+        return []
+
+
+def resolved(annotation: Any, scope: dict[str, Any], names: Mapping[str, Any]) -> Any:
+    """The type that an annotation names.  Raises NameError."""
+    alone = types.SimpleNamespace(__annotations__={"it": annotation})
+    return typing.get_type_hints(alone, scope, dict(names))["it"]
+
+
+def unaliased(kind: Any) -> Any:
+    """The value of an alias from a `type` statement.  Other types are returned unchanged."""
+    return unaliased(kind.__value__) if type(kind).__name__ == "TypeAliasType" else kind
+
+
+def alternatives(kind: Any) -> tuple[Any, ...]:
+    """The members of a union, or else the type itself."""
+    kind = unaliased(kind)
+    if typing.get_origin(kind) not in (typing.Union, types.UnionType):
+        return (kind,)
+    return tuple(one for member in typing.get_args(kind) for one in alternatives(member))
