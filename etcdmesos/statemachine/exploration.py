@@ -196,7 +196,6 @@ class _Process(VirtualProcess):
         """A local command cannot outlive the process, but its effect can."""
         self._transcript.step(self.now, command, "takes effect")
         self.answer(command)
-        self._check_environment()
         self._crash()
 
     def _save_record(self, record: Any) -> StoreError | None:

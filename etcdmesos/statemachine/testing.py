@@ -11,9 +11,9 @@ from hypothesis import currently_in_test_context, note
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 
-from etcdmesos.statemachine.checks import AnyController, Broken
+from etcdmesos.statemachine.checks import AnyController, Broken, check_outcome
 from etcdmesos.statemachine.environment import Environment
-from etcdmesos.statemachine.step import Event
+from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.virtual_process import Answers, VirtualProcess
 
 __all__ = ["Broken", "World", "faulty_world"]
@@ -77,6 +77,26 @@ class World(VirtualProcess, RuleBasedStateMachine):
         """Add all steps to the report of a failure.  One rule may take many steps."""
         if currently_in_test_context():
             note(self._transcript)
+
+    def take(self, event: Event) -> None:
+        """Also let a command fail whenever the controller would mistake that for another outcome.
+
+        Chance seldom picks the right command, state and kind of failure together.
+        """
+        super().take(event)
+        for command, state in list(zip(self.under_way, self.asked_while, strict=True)):
+            for how in ("failed", "lost"):
+                if self._would_mistake(self._failure(command, how), command, state):
+                    self.end(command, how)
+
+    def _would_mistake(self, outcome: Event, command: Command, requested_in: str) -> bool:
+        try:
+            check_outcome(
+                self.controller, self.loop.model, outcome, self.now, command, requested_in
+            )
+        except Exception:  # the real step raises it again, and is then in the transcript
+            return True
+        return False
 
     @rule(seconds=st.integers(1, 600))
     def time_passes(self, seconds: int) -> None:

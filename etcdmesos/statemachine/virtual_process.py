@@ -182,12 +182,12 @@ class VirtualProcess:
             self._transcript.step(self.now, *said)
             self._complete(command, response)
             return
-        failed = response is None and (how == "failed" or self._is_local(command))
+        outcome = self._failure(command, how)
+        failed = isinstance(outcome, CommandFailed)
         self._transcript.step(self.now, command, "fails" if failed else "times out")
         if not failed:
             self._lose_track(command)
         self.failed.append((command, self.now))
-        outcome = (CommandFailed if failed else CommandUnknown)(command=command, reason=how)
         self._deliver(outcome, command, self.forget(command))
 
     def _settle(self, known_to_settle: Callable[[], bool] = lambda: False) -> None:
@@ -252,6 +252,10 @@ class VirtualProcess:
 
     def _response(self, command: Command) -> tuple[Event, ...] | None:
         return next((events for one, events in self._responses if one == command), None)
+
+    def _failure(self, command: Command, how: str) -> Event:
+        certain = self._response(command) is None and (how == "failed" or self._is_local(command))
+        return (CommandFailed if certain else CommandUnknown)(command=command, reason=how)
 
     def _is_local(self, command: Command) -> bool:
         return isinstance(command, (*self.never_lost, *self._environment.local))

@@ -147,6 +147,7 @@ TRAPS = {
             ("{trigger: promote_done", "{trigger: command_done"),
             *TO_COMMAND_DONE,
             ("[fence_done, promote_done]", "command_done"),
+            ("impossible:\n", ""),
         ],
         "requested while fencing, ends promoting: use its own event",
     ),
@@ -159,7 +160,7 @@ TRAPS = {
     ),
     "a failure is tried again at once": (
         [("class Fence(Command):", "class Fence(Command):\n    first_pause = 0.0")],
-        "Fence(server='db-1') failed and is requested again with no delay",
+        "failed and is requested again with no delay",
     ),
 }
 

@@ -503,7 +503,7 @@ ANYTHING = st.deferred(
 REPEATED = (
     *(c.Acknowledge, c.AnswerOperator, c.Decline, c.Kill, c.Reconcile, c.SendMessage, c.Shutdown),
     *(c.AbandonBackup, c.ReadLastWords, c.Revive, c.SignCertificate, c.Suppress),
-    c.UnpublishSnapshot,
+    *(c.AcceptInverseOffers, c.UnpublishSnapshot),
 )
 """What goes by its own timers, or answers what somebody else repeats."""
 
@@ -548,6 +548,8 @@ class AnyEvents(
             case c.ListMembers():
                 entries = [make.listed(m) for m in model.record.members]
                 yield e.MembersListed(members=make.listing(*entries))
+            case FollowerCommand():  # its adapter never answers with CommandDone
+                yield e.CommandFailed(command=command, reason="no response")
             case _:
                 yield e.CommandDone(command=command)
 

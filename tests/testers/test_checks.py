@@ -50,12 +50,19 @@ def test_a_mistake_is_found(planted, said, canary, finding):
     assert said in finding(tests.controller, tests.start, tests.Balancers)
 
 
+# Otherwise the late fence_done is impossible, and that alone reveals the mistake.
+FENCE_IGNORED = [
+    ("[fence_done, promote_done]", "promote_done"),
+    ("check_done, failover_asked]", "check_done, failover_asked, fence_done]"),
+]
+
+
 @pytest.fixture
 def failover(tmp_path, monkeypatch):
     """The example of docs/statemachine.md, with one more transition for an outcome of Check."""
     monkeypatch.chdir(tmp_path)
 
-    def load(trigger, entry, *more):
+    def load(trigger, entry):
         replaced = [
             ("transitions:\n", f"transitions:\n  - {{trigger: {trigger}, {entry}, why: x}}\n")
         ]
@@ -63,9 +70,9 @@ def failover(tmp_path, monkeypatch):
             replaced.append(("events:\n  ", f"events:\n  {trigger}: x\n  "))
             replaced.append(("[check_done, ", f"[{trigger}, check_done, "))
         if trigger == "seen":
-            seen = "class Seen(Event):\n    ends = Check\n\n\nclass FailoverAsked"
-            replaced.append(("class FailoverAsked", seen))
-        chart, code, *_ = pages.blocks("statemachine.md", *replaced, *more)
+            seen = "@frozen\nclass Seen(Event):\n    ends = Check\n    server: str\n"
+            replaced.append(("class FailoverAsked", f"{seen}class FailoverAsked"))
+        chart, code, *_ = pages.blocks("statemachine.md", *replaced, *FENCE_IGNORED)
         (tmp_path / "failover.yaml").write_text(chart)
         (tmp_path / "failover.py").write_text(code)
         example = pages.load(tmp_path / "failover.py", monkeypatch)
@@ -73,7 +80,7 @@ def failover(tmp_path, monkeypatch):
         class Operator(Environment):
             def carry_out(self, command):
                 observed = trigger == "seen" and isinstance(command, example.Check)
-                return example.Seen() if observed else None
+                return example.Seen(command.server) if observed else None
 
             @happens(times=2)
             def asks_for_a_failover(self):
@@ -96,11 +103,7 @@ def test_the_outcome_of_a_check_is_not_taken_for_that_of_the_fence(trigger, fail
 
 def test_an_intended_late_outcome_is_accepted(failover, finding):
     entry = "source: fencing, dest: promoting, late: true"
-    ignored = (
-        ("[fence_done, promote_done]", "promote_done"),
-        ("[check_done, ", "[fence_done, check_done, "),
-    )
-    assert finding(*failover("check_done", entry, *ignored), seconds=0, faults=0) == ""
+    assert finding(*failover("check_done", entry), seconds=0, faults=0) == ""
 
 
 def test_hypothesis_shows_the_steps_after_faults_stop(canary, defaults):
