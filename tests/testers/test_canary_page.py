@@ -1,6 +1,7 @@
 """docs/canary.md works as written, and each of its tests finds the planted bug."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -8,26 +9,38 @@ from textwrap import indent
 
 import pytest
 
-from etcdmesos.simulation.judging import Violation
 from tests import pages
 from tests.waiting import until
 
 UNORDERED = ("def order_key", "def unused")
 
 
-def run(tests, name, defaults):
-    if name == "TestRandomOrders":
-        tests.TestRandomOrders.settings = defaults
-        tests.TestRandomOrders().runTest()
-    else:
-        getattr(tests, name)()
+# A slow machine is no finding.  The search itself keeps hypothesis' defaults.
+CONFTEST = """
+from hypothesis import HealthCheck, settings
+
+settings.register_profile("slow", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.load_profile("slow")
+"""
+
+
+def run(folder, name, *replaced):
+    """In a new process, because the examples of a seed also depend on the imported modules."""
+    folder.mkdir()
+    pages.write_canary(folder, *replaced)
+    (folder / "conftest.py").write_text(CONFTEST)
+    options = ["--hypothesis-seed=1", "-p", "no:schemathesis", "--tb=short"]
+    command = [sys.executable, "-m", "pytest", *options, f"test_canary.py::{name}"]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True)
 
 
 @pytest.mark.parametrize("name", ["test_every_order", "TestRandomOrders", "test_simulation"])
-def test_it_passes_only_with_the_key(name, canary, defaults):
-    run(canary(), name, defaults)
-    with pytest.raises((AssertionError, Violation), match=r"rolled_back with \{.*: 10"):
-        run(canary(UNORDERED), name, defaults)
+def test_it_passes_only_with_the_key(name, tmp_path):
+    ordered = run(tmp_path / "ordered", name)
+    assert ordered.returncode == 0, ordered.stdout
+    unordered = run(tmp_path / "unordered", name, UNORDERED)
+    assert unordered.returncode == 1, unordered.stdout
+    assert re.search(r"rolled_back with \{.*: 10", unordered.stdout)
 
 
 def test_the_page_shows_the_real_counterexample(canary):
