@@ -178,14 +178,6 @@ def stopped(*pids: int) -> Iterator[None]:
                 os.kill(pid, signal.SIGCONT)
 
 
-def running(pid: int) -> bool:
-    """Whether that process is there, and no zombie."""
-    try:
-        return ") Z " not in Path(f"/proc/{pid}/stat").read_text()
-    except OSError:
-        return False
-
-
 def etcd_of(here: Cluster, name: str) -> int:
     return etcd_process(here.stand.folder, name)
 

@@ -200,17 +200,44 @@ def executor_process(folder: Path, member: str) -> int:
 
 
 def destroy(folder: Path, *members: str) -> None:
-    """kill -9 of the executors of these members, all at once, and their data is gone with them, as
-    with a disk.  Where only the executors end, members go on from their data."""
+    """Take away the data of these members, as if their disks failed, and kill their executors.
+
+    Returns when their etcd processes have exited too.  The kernel kills each one only when its
+    executor exits, and until then a leader can still replicate its log to a survivor.
+    """
     pids = [executor_process(folder, member) for member in members]
+    children = set(_processes(folder, lambda _, process: _parent(process) in pids))
     for pid in pids:
         data = (Path(f"/proc/{pid}/cwd") / "data").resolve()  # on a volume, if there is one
         data.rename(data.with_name("lost"))
     for pid in pids:
         os.kill(pid, signal.SIGKILL)
+    until(
+        lambda: not any(running(pid) for pid in children),
+        f"etcd has exited on {', '.join(members)}",
+        0.005,
+    )
+
+
+def running(pid: int) -> bool:
+    """Whether that process exists and is not a zombie."""
+    try:
+        return ") Z " not in Path(f"/proc/{pid}/stat").read_text()
+    except OSError:
+        return False
+
+
+def _parent(process: Path) -> int:
+    return int((process / "stat").read_bytes().rpartition(b")")[2].split()[1])
 
 
 def _process(folder: Path, matches: Callable[[list[str], Path], bool], what: str) -> int:
+    pid = next(_processes(folder, matches), None)
+    assert pid is not None, f"no process of {what} below {folder}"
+    return pid
+
+
+def _processes(folder: Path, matches: Callable[[list[str], Path], bool]) -> Iterator[int]:
     for entry in Path("/proc").iterdir():
         if not entry.name.isdigit():
             continue
@@ -218,7 +245,6 @@ def _process(folder: Path, matches: Callable[[list[str], Path], bool], what: str
             arguments = (entry / "cmdline").read_bytes().decode(errors="replace").split("\0")
             working = os.readlink(entry / "cwd")
             if working.startswith(str(folder)) and matches(arguments, entry):
-                return int(entry.name)
+                yield int(entry.name)
         except OSError:
             continue
-    raise AssertionError(f"no process of {what} below {folder}")

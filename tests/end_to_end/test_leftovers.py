@@ -20,11 +20,10 @@ from tests.end_to_end.reseeds import (
     cluster,
     etcd_of,
     executor_of,
-    running,
     stopped,
 )
 from tests.end_to_end.schedulers import healthy
-from tests.end_to_end.stand import BIN, etcd_binary, get, until
+from tests.end_to_end.stand import BIN, etcd_binary, get, running, until
 from tests.real_etcd import PATIENT
 from tests.real_mesos import needed
 

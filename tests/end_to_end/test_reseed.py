@@ -21,11 +21,10 @@ from tests.end_to_end.reseeds import (
     cluster,
     etcd_of,
     executor_of,
-    running,
     stopped,
 )
 from tests.end_to_end.schedulers import healthy, listed, seen
-from tests.end_to_end.stand import BIN, get, processes_below, until
+from tests.end_to_end.stand import BIN, get, processes_below, running, until
 from tests.waiting import LIMIT
 
 

@@ -19,11 +19,10 @@ from tests.end_to_end.reseeds import (
     cluster,
     etcd_of,
     executor_of,
-    running,
     stopped,
 )
 from tests.end_to_end.schedulers import healthy
-from tests.end_to_end.stand import etcd_binary, until
+from tests.end_to_end.stand import etcd_binary, running, until
 from tests.real_etcd import PATIENCE, timeouts
 
 pytestmark = pytest.mark.long
