@@ -22,10 +22,6 @@ KEYRINGS = [
 ]
 
 
-class OutOfReach(Refused):
-    """Debian's archive does not answer, or not with what its keys have signed."""
-
-
 def why_no_apt() -> str | None:
     """Why Debian's packages cannot be had here; None if they can."""
     for program in ("apt-get", "apt-cache", "dpkg"):
@@ -57,7 +53,7 @@ def debian_mirror() -> str | None:
 def private_apt(suite: str, folder: Path) -> list[str]:
     """The options that make apt work in `folder` alone, on one suite, with Debian's keys only.
 
-    The suite's lists are fetched.  Raises OutOfReach.
+    The suite's lists are fetched.  Raises Refused.
     """
     for name in ("lists/partial", "cache/archives/partial"):
         (folder / name).mkdir(parents=True)
@@ -91,8 +87,8 @@ def private_apt(suite: str, folder: Path) -> list[str]:
     options = ["-c", str(configuration)]
     try:
         run(["apt-get", *options, "-qq", "update"])
-    except Refused as refused:
-        raise OutOfReach(f"Debian's archive is out of reach ({refused})") from None
+    except Refused:
+        raise Refused(f"cannot download the package list of Debian {suite}") from None
     return options
 
 

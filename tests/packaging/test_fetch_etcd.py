@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.real_etcd import VERSIONS, binary
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -41,8 +43,9 @@ def fetch(tree: Path, programs: Path, *versions: str) -> subprocess.CompletedPro
     )
 
 
-def debian(programs: Path, *, offered: str, update: str = "exit 0") -> None:
-    """An apt that knows one mirror and offers these versions; its packages hold shell scripts."""
+def debian(programs: Path, *, offered: str, update: str = "exit 0", **suites: str) -> None:
+    """An apt that knows one mirror; its packages hold shell scripts.  Each suite offers the
+    versions that `suites` has for it, or else `offered`."""
     stub(
         programs,
         "apt-get",
@@ -53,8 +56,15 @@ def debian(programs: Path, *, offered: str, update: str = "exit 0") -> None:
         *download*) for last; do :; done; echo "$last" >"${{last%=*}}_1.deb" ;;
         esac""",
     )
-    lines = "".join(f"echo 'etcd-server | {version} | somewhere'\n" for version in offered.split())
-    stub(programs, "apt-cache", lines)
+    cases = "".join(f"{suite}) offered='{versions}' ;; " for suite, versions in suites.items())
+    stub(
+        programs,
+        "apt-cache",
+        f"""
+        read _ _ _ suite _ <"${{2%/*}}/sources.list"
+        case $suite in {cases} *) offered='{offered}' ;; esac
+        for version in $offered; do echo "etcd-server | $version | somewhere"; done""",
+    )
     # dpkg -x FILE FOLDER
     stub(
         programs,
@@ -136,10 +146,67 @@ def test_a_newer_one_of_the_line_takes_its_place_and_says_so(tree: Path, program
 @pytest.mark.parametrize("offered", ["", "3.6.2-1", "3.5.2-1"])
 def test_without_a_good_enough_version_it_refuses(tree: Path, programs: Path, offered: str) -> None:
     debian(programs, offered=offered)
-    answer = fetch(tree, programs, "3.5.30")
+    answer = fetch(tree, programs, "--no-substitute", "3.5.30")
     assert answer.returncode == 1
-    assert answer.stderr.splitlines()[-1].startswith("etcd: Debian unstable has no etcd 3.5.30")
+    assert answer.stderr.splitlines()[-1].startswith("etcd: Debian has no usable etcd 3.5.30")
     assert store(tree) == set()
+
+
+@needs_keys
+def test_testing_is_tried_when_unstable_has_moved_on(tree: Path, programs: Path) -> None:
+    debian(programs, offered="3.6.2-1", testing="3.5.30-2")
+    answer = fetch(tree, programs, "--no-substitute", "3.5.30")
+    assert answer.stdout == f"{tree}/.cache/etcd/3.5.30\n", answer.stderr
+    assert "3.5.30 from Debian testing" in answer.stderr
+
+
+@needs_keys
+@pytest.mark.parametrize(("trixie", "used"), [("3.5.16-4", "3.5.16"), ("3.5.2-1", "3.4.23")])
+def test_a_stable_suite_has_the_substitute(tree, programs, tmp_path, trixie, used) -> None:
+    """It is named each time, fetched once, and used only until the real version is there."""
+    debian(programs, offered="3.6.2-1", trixie=trixie, bookworm="3.4.23-4")
+    for path in (programs, tmp_path / "no programs at all"):
+        answer = fetch(tree, path, "3.5.30")
+        assert answer.stdout == f"{tree}/.cache/etcd/{used}\n", answer.stderr
+        assert f"using Debian's {used} instead of 3.5.30" in answer.stderr
+    assert "3.5.30" not in store(tree)
+    debian(programs, offered="3.5.30-2")
+    fetch(tree, programs, "--no-substitute", "3.5.30")
+    assert fetch(tree, programs, "3.5.30").stdout == f"{tree}/.cache/etcd/3.5.30\n"
+
+
+@needs_keys
+def test_a_substitute_that_is_already_stored_is_not_fetched_again(tree, programs) -> None:
+    debian(programs, offered="", bookworm="3.4.23-4")
+    answer = fetch(tree, programs, "3.4.23", "3.5.30")
+    assert answer.stdout == f"{tree}/.cache/etcd/3.4.23\n" * 2, answer.stderr
+    assert answer.stderr.count("fetching") == 1
+
+
+def test_without_debian_the_etcd_on_the_path_is_used(tree: Path, programs: Path) -> None:
+    for name in ("etcd", "etcdctl"):
+        stub(programs, name, f"echo {name} Version: 3.4.30")
+    answer = fetch(tree, programs, "3.5.30")
+    assert answer.stdout == f"{programs}\n", answer.stderr
+    assert f"using 3.4.30 from the PATH ({programs}/etcd) instead of 3.5.30" in answer.stderr
+
+
+@pytest.mark.parametrize(
+    ("version", "reason"),
+    [
+        ("3.3.25", "3.3.25 is not supported"),
+        ("3.5.2", "3.5.2 is not supported"),
+        ("3.6.2", "etcdutl does not run"),
+        ("unknown", "etcd does not run"),
+    ],
+)
+def test_an_unusable_etcd_on_the_path_is_ignored(tree, programs, version, reason) -> None:
+    for name in ("etcd", "etcdctl"):
+        stub(programs, name, f"echo {name} Version: {version}")
+    answer = fetch(tree, programs, "3.4.23")
+    assert (answer.returncode, answer.stdout) == (1, "")
+    assert f"ignoring {programs}/etcd: {reason}" in answer.stderr
+    assert answer.stderr.endswith("put etcd and etcdctl on the PATH\n")
 
 
 @needs_keys
@@ -151,7 +218,7 @@ def test_binaries_that_do_not_run_are_not_kept(tree: Path, programs: Path) -> No
         '/bin/mkdir -p "$3/usr/bin"\n'
         "printf '#!/bin/sh\\necho GLIBC_2.99 not found; exit 1\\n' >\"$3/usr/bin/etcd\"",
     )
-    answer = fetch(tree, programs, "3.5.30")
+    answer = fetch(tree, programs, "--no-substitute", "3.5.30")
     assert answer.returncode == 1
     assert "does not run on this machine: GLIBC_2.99 not found" in answer.stderr
     assert store(tree) == set()
@@ -205,7 +272,7 @@ def test_without_a_network_the_wheel_stands_in_with_a_warning(tree: Path, progra
 
 
 def test_without_apt_there_is_no_3_4(tree: Path, programs: Path) -> None:
-    answer = fetch(tree, programs, "3.4.23")
+    answer = fetch(tree, programs, "--no-substitute", "3.4.23")
     assert answer.returncode == 1
     assert answer.stderr == (
         "etcd: 3.4.23 comes from Debian's packages only, and there is no apt-get\n"
@@ -219,9 +286,8 @@ def test_a_version_without_a_source_is_bad_usage(tree: Path, programs: Path, ver
     assert f"no source for etcd {version}" in answer.stderr
 
 
-@pytest.mark.skipif(not os.path.exists(ROOT / ".cache/etcd/3.5/etcd"), reason="needs `make etcd`")
-def test_the_fetched_binaries_are_what_they_are_called() -> None:
-    for line in ("3.4", "3.5"):
-        folder = (ROOT / ".cache" / "etcd" / line).resolve()
-        answer = subprocess.run([folder / "etcd", "--version"], capture_output=True, text=True)
-        assert f"etcd Version: {folder.name}" in answer.stdout
+@pytest.mark.parametrize("version", VERSIONS)
+def test_the_fetched_binaries_are_what_they_are_called(version: str) -> None:
+    etcd = binary(version).resolve()
+    answer = subprocess.run([etcd, "--version"], capture_output=True, text=True)
+    assert f"etcd Version: {etcd.parent.name}" in answer.stdout
