@@ -20,7 +20,7 @@ from hypothesis import HealthCheck, Phase, settings
 
 from tests import parallel
 
-pytest_plugins = ["tests.flaky"]
+pytest_plugins = ["tests.fetching", "tests.flaky"]
 
 # A slow or shared machine is no finding: no deadline per example, and none for drawing them.
 settings.register_profile(

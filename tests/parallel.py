@@ -32,8 +32,8 @@ TOO_EARLY = 0.05
 """Part of the work before whose end nobody can say how long the rest will take."""
 CLUSTERS = ("tests/end_to_end/", "tests/chaos/test_driver.py")
 """Tests that start Mesos, schedulers, executors and etcd together."""
-UNDER_LOAD = "tests/end_to_end/writers.py"
-"""The unit of all tests that use these writers.  Each needs about two cores, so they take turns."""
+UNDER_LOAD = "tests/end_to_end/load.py"
+"""The unit of all tests that use this load.  Each needs about two cores, so they take turns."""
 MOST_WORKERS = 15
 """With more, the longest unit sets the pace, and `free_ports.py` runs out of blocks."""
 BYTES_PER_WORKER = 2**30
@@ -65,7 +65,7 @@ def stays_together(file: str) -> str:
         return "swift"  # takes long to start, and is shared within a worker
     if not file.startswith("tests/end_to_end/"):
         return file
-    if "end_to_end.writers" in text:
+    if "end_to_end.load" in text:
         return UNDER_LOAD
     return file if any(word in text for word in SHARED) else ""
 

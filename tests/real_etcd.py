@@ -19,11 +19,14 @@ import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.etcd.members import MemberHealth
+from tests.fetching import PROJECT, fetched, missing_server
 from tests.free_ports import free_port
 from tests.waiting import LIMIT, TimedOut, until
 
-VERSIONS = ("3.4.23", "3.5.30")
-_ROOT = Path(__file__).resolve().parent.parent
+_OWN_FOLDER = os.environ.get("ETCD_MESOS_TEST_ETCD")
+STORE = Path(_OWN_FOLDER or PROJECT / ".cache" / "etcd")
+VERSIONS = tuple((STORE / version).resolve().name for version in ("3.4.23", "3.5.30"))
+"""These are links to later patch releases once Debian has replaced them."""
 PATIENCE = 30.0
 """Seconds that one answer may take, where its time is not the question."""
 
@@ -37,12 +40,18 @@ PATIENT = timeouts(PATIENCE)
 
 
 def binary(version: str, name: str = "etcd") -> Path:
-    """The real `name` (etcd, etcdctl, from 3.5 etcdutl); fails the test if it is not there."""
-    folder = Path(os.environ.get("ETCD_MESOS_TEST_ETCD", _ROOT / ".cache" / "etcd"))
-    path = folder / version / name
+    """The real `name` (etcd, etcdctl, from 3.5 etcdutl).  See `fetching.py` for a missing one."""
+    path = STORE / version / name
+    if not path.exists() and not _OWN_FOLDER:
+        fetched("fetch_etcd.py", "--no-substitute", version)
     if not path.exists():
-        pytest.fail(f"{path} is not there: run `make etcd`")
+        missing_server(f"{path} does not exist")
     return path
+
+
+def of_make_run() -> str:
+    """The `version` for the etcd that `make run` uses, which may be a substitute."""
+    return "default" if (STORE / "default").exists() else VERSIONS[-1]
 
 
 def etcdctl(version: str, endpoints: str, *arguments: str, user: str = "") -> str:

@@ -13,6 +13,7 @@ Where it can't run, tests that ask for it are skipped.
 from __future__ import annotations
 
 import os
+import platform
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -20,10 +21,10 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.apache_mesos import ApacheMesos
+from tests.fetching import PROJECT, missing_server
 from tests.free_ports import block_of_ports, free_port
 
-_ROOT = Path(__file__).resolve().parent.parent
-LIBRARY = Path(os.environ.get("ETCD_MESOS_TEST_MESOS", _ROOT / ".cache" / "mesos"))
+LIBRARY = Path(os.environ.get("ETCD_MESOS_TEST_MESOS", PROJECT / ".cache" / "mesos"))
 
 
 def here() -> bool:
@@ -31,10 +32,16 @@ def here() -> bool:
     return (LIBRARY / "libmesos.so").exists()
 
 
-needed = pytest.mark.skipif(
-    not here(),
-    reason="Apache Mesos is not here; `make mesos` fetches it, or says why it can't run",
-)
+def require() -> None:
+    """End the test unless Apache Mesos is here."""
+    if here():
+        return
+    if platform.machine() != "x86_64":
+        pytest.skip("Apache Mesos is available only for x86-64")
+    missing_server("Apache Mesos is not here; `make mesos` fetches it, or says why it can't run")
+
+
+needed = pytest.mark.requires.with_args(require)
 """For tests and parameters; `mesos` skips by itself."""
 
 
@@ -52,8 +59,7 @@ def mesos(
     `master` and `agent` are flags as mesos-master and mesos-agent take them, `of_agent` those of
     single agents, from 0.  Agent n is 127.0.0.(11+n), in rack r0 or r1, and offers 100 ports.
     """
-    if needed.args[0]:
-        pytest.skip(needed.kwargs["reason"])
+    require()
     quick = {"allocation_interval": "100ms"}
     with block_of_ports() as first:
         address = f"127.0.0.1:{free_port()}"

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import atexit
 import http.client
-import os
 import shutil
 import signal
 import subprocess
@@ -18,10 +17,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.fetching import server_folder
 from tests.free_ports import free_port
 from tests.waiting import until
-
-_ROOT = Path(__file__).resolve().parent.parent
 
 KEY = "etcd:backup"
 SECRET = "planted-s3-secret"
@@ -87,10 +85,7 @@ use = egg:swift#{kind}
 
 
 def _bin() -> Path:
-    folder = Path(os.environ.get("ETCD_MESOS_TEST_SWIFT", _ROOT / ".cache" / "swift")) / "bin"
-    if not (folder / "swift-proxy-server").exists():
-        pytest.fail(f"{folder.parent} is not there: run `make swift`")
-    return folder
+    return server_folder("swift") / "bin"
 
 
 class SwiftServer:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import atexit
 import contextlib
-import os
 import random
 import selectors
 import shutil
@@ -25,8 +24,8 @@ from pathlib import Path
 
 import kazoo.protocol.connection
 import kazoo.retry
-import pytest
 
+from tests.fetching import server_folder
 from tests.free_ports import free_port
 from tests.waiting import until
 
@@ -34,14 +33,10 @@ from tests.waiting import until
 # test it happens to run: they get a generator of their own.
 kazoo.protocol.connection.random = kazoo.retry.random = random.Random()
 
-_ROOT = Path(__file__).resolve().parent.parent
-
 
 def program() -> list[str]:
-    """The command that runs a server, less its configuration; fails the test if it isn't there."""
-    folder = Path(os.environ.get("ETCD_MESOS_TEST_ZOOKEEPER", _ROOT / ".cache" / "zookeeper"))
-    if not (folder / "java").exists():
-        pytest.fail(f"{folder} is not there: run `make zookeeper`")
+    """The command that runs a server, less its configuration."""
+    folder = server_folder("zookeeper")
     return [
         *(str(folder / "java"), "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"),
         *("-Dorg.slf4j.simpleLogger.defaultLogLevel=info", "-cp", f"{folder / 'lib'}/*"),

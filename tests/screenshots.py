@@ -23,9 +23,10 @@ from pathlib import Path
 from typing import Any
 
 from tests.browser import browser
-from tests.end_to_end.acknowledged import put
 from tests.end_to_end.commands import run
-from tests.end_to_end.stand import BIN, PROJECT, get, local, until
+from tests.end_to_end.json_api import put
+from tests.end_to_end.stand import BIN, get, local, until
+from tests.fetching import PROJECT
 
 README = PROJECT / "README.md"
 PICTURE = PROJECT / "docs" / "dashboard.png"

@@ -135,13 +135,13 @@ def test_a_timeout_is_a_failure_in_a_run_that_stops_early(tmp_path):
 
 def test_clusters_under_load_take_turns(tmp_path):
     tests = """
-import tests.end_to_end.writers
+import tests.end_to_end.load
 
 def test_it(worker_id):
     first_run(worker_id)
 """
     files = {f"end_to_end/test_{number}.py": tests for number in range(6)}
-    done = run(tmp_path, {**files, "end_to_end/writers.py": ""}, "-n4")
+    done = run(tmp_path, {**files, "end_to_end/load.py": ""}, "-n4")
     assert done.returncode == 0, done.stdout
     assert runs(tmp_path) == runs(tmp_path)[:1] * 6
 

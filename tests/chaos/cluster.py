@@ -6,7 +6,6 @@ import http.client
 import json
 import random
 import signal
-import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
@@ -17,18 +16,19 @@ from typing import Any, TypeVar
 
 from attrs import define, evolve, field, frozen
 
-from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.client import grpc
-from etcdmesos.certificates.contents import members_name
 from tests.chaos import record
 from tests.chaos.clients import Access, enable_users, newest, voters_of
 from tests.chaos.corruption import Corruption
 from tests.chaos.hosts import Machines, machines
 from tests.chaos.losses import Truth
 from tests.chaos.witness import Witness
-from tests.end_to_end.operators import token_file
+from tests.end_to_end.commands import CTL, execute
+from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, token_flag, user_flag
 from tests.end_to_end.schedulers import Scheduler, Stand, on
-from tests.end_to_end.stand import BIN, etcd_binary, etcd_process, executor_process
+from tests.end_to_end.stand import etcd_process, executor_process
+from tests.real_etcd import VERSIONS, binary
 from tests.real_zookeeper import ZooKeeperServers
 
 HOSTS = 7
@@ -40,7 +40,7 @@ RESEED_TIMEOUT = 120.0
 PLANNED = {"rolling", "member_to_replace", "member_to_restart"}
 """What a healthy cluster says of orders that are not carried out yet."""
 ROOT = ("root", "a-password")
-OLD, NEWEST = "3.4.23", "3.5.30"
+OLD, NEWEST = VERSIONS
 VOLUMES = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB")
 
 T = TypeVar("T")
@@ -226,15 +226,9 @@ class Cluster:
 
     def order(self, *words: str) -> str:
         """What etcd-mesos-ctl prints; it must succeed."""
-        command = [
-            str(BIN / "etcd-mesos-ctl"),
-            f"-admin={','.join(one.admin for one in self.schedulers)}",
-            f"-token-file={self.here.folder}/token",
-            *words,
-        ]
-        done = subprocess.run(
-            command, capture_output=True, text=True, timeout=HEALED_WITHIN, check=False
-        )
+        admin = f"-admin={','.join(one.admin for one in self.schedulers)}"
+        token = f"-token-file={self.here.folder}/token"
+        done = execute(CTL, admin, token, *words, seconds=HEALED_WITHIN)
         if done.returncode:
             raise Unhealed(f"`etcd-mesos-ctl {' '.join(words)}` failed: {done.stderr.strip()}")
         return done.stdout
@@ -262,20 +256,14 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
     """Healthy when it is handed out."""
     backups = folder / "backups"
     backups.mkdir()
-    token, flags = token_file(folder), ()
-    who, certificate = None, ()
+    flags, who, certificate = (), None, ()
     if kind.tls:
-        authority, certificate = _certificates(folder)
-        files = [flag.partition("=")[2] for flag in certificate]
-        who, flags = of_files(*files, members_name("etcd-mycluster")), authority
+        tls = Certificates.create(folder / "tls")
+        flags, who, certificate = tls.scheduler_flags, tls.identity(), tls.client_flags
     if kind.volumes:
         flags = (*flags, *VOLUMES)
     if kind.users:
-        (folder / "user").touch(0o600)
-        (folder / "user").write_text(":".join(ROOT))
-        # With the usual cost, logins alone can keep a busy machine from healing.
-        cheap = "-etcd-option=bcrypt-cost=4"
-        flags = (*flags, f"-etcd-credentials-file={folder}/user", cheap, "-allow-mixed-versions")
+        flags = (*flags, user_flag(folder, ":".join(ROOT)), CHEAP_LOGINS, "-allow-mixed-versions")
     with (
         machines(folder, HOSTS, apart=apart) as hosts,
         closing(ZooKeeperServers(1, folder / "zookeeper")) as servers,
@@ -284,8 +272,8 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
         servers.start()
         always = (
             f"-cluster-size={kind.size}",
-            f"-etcd-bin={etcd_binary(kind.version)}",
-            f"-admin-token-file={token}",
+            f"-etcd-bin={binary(kind.version)}",
+            token_flag(folder),
             f"-zk-framework-persist={servers.url(record.ROOT)}",
             "-member-timeout=20",
             f"-reseed-timeout={RESEED_TIMEOUT:g}",
@@ -321,15 +309,3 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
             # Backups need a token, which schedulers get with their next probe.
             made.wait(5.0)
         yield made
-
-
-def _certificates(folder: Path) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The flags for schedulers, and those for a proxy: authority, certificate, key."""
-    tls = folder / "tls"
-    tls.mkdir()
-    authority = (f"-ca-cert-file={tls}/ca.crt", f"-ca-key-file={tls}/ca.key")
-    for words in (("ca", "init"), ("client-cert", "shop", f"-into={tls}")):
-        subprocess.run(
-            [str(BIN / "etcd-mesos-ctl"), *words, *authority], capture_output=True, check=True
-        )
-    return authority, (authority[0], f"-cert-file={tls}/shop.crt", f"-key-file={tls}/shop.key")

@@ -25,7 +25,8 @@ from tests.chaos.clients import put, value_of
 from tests.chaos.cluster import NEWEST, Cluster
 from tests.chaos.hosts import Host
 from tests.end_to_end.operators import drain, drained, reactivate
-from tests.end_to_end.stand import etcd_binary, etcd_process, executor_process
+from tests.end_to_end.stand import etcd_process, executor_process
+from tests.real_etcd import binary
 
 USUAL, LONGEST = 10.0, 60.0
 """Seconds that something is away, frozen or cut off."""
@@ -465,7 +466,7 @@ class Faults:
         cluster = self.cluster
         if cluster.version != NEWEST:
             cluster.version = NEWEST
-            cluster.restart_schedulers("-etcd-bin", str(etcd_binary(NEWEST)))
+            cluster.restart_schedulers("-etcd-bin", str(binary(NEWEST)))
         else:
             count = self.random.randrange(500, 5000)
             cluster.restart_schedulers("-etcd-option", f"snapshot-count={count}")

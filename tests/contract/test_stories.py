@@ -40,6 +40,7 @@ from etcdmesos.cluster.state.events import (
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.resources import PortRange, Resource, port_ranges, total
 from etcdmesos.mesos.tasks import TaskState
+from tests import real_mesos
 from tests.contract.stands import EmbeddedStand, RealStand, Session, SimulatedStand, Stand
 from tests.real_mesos import needed
 
@@ -440,7 +441,7 @@ def test_a_new_master_knows_agents_and_tasks_as_they_come_back(start: Start) -> 
 @pytest.fixture(scope="module", autouse=True)
 def unacknowledged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Session | None]:
     """An update waits on the real Mesos while the other stories are told, if it can run."""
-    if needed.args[0]:
+    if not real_mesos.here():
         yield None
         return
     stand = RealStand(1, False, tmp_path_factory.mktemp("mesos"))

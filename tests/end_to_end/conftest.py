@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import os
 import subprocess
-import sys
 from collections.abc import Generator
 from pathlib import Path
 
 import pytest
 
 from tests.end_to_end import diagnosis
-from tests.end_to_end.stand import PROJECT, Daemon
+from tests.end_to_end.clusters import Cluster
+from tests.fetching import fetched
 
 
 @pytest.fixture(scope="module")
@@ -20,11 +20,7 @@ def roots() -> Path:
     own = subprocess.run(["unshare", "--mount", "true"], capture_output=True, text=True)
     if own.returncode != 0:
         pytest.skip(f"no mounts of our own: {own.stderr.strip()}")
-    script = PROJECT / "packaging" / "fetch_for_tests.py"
-    fetched = subprocess.run([sys.executable, script, "roots"], capture_output=True, text=True)
-    if fetched.returncode != 0:
-        pytest.skip((fetched.stderr.splitlines() or ["no roots"])[-1])
-    return Path(fetched.stdout.strip())
+    return fetched("fetch_for_tests.py", "roots", otherwise=pytest.skip)
 
 
 @pytest.fixture
@@ -52,7 +48,7 @@ def pytest_runtest_makereport(
     report = yield
     if report.failed and report.when == "call":
         for fixture in item.funcargs.values():
-            if isinstance(daemon := getattr(fixture, "daemon", None), Daemon):
-                lines = diagnosis.known([daemon], getattr(fixture, "folder", None))
+            if isinstance(fixture, Cluster) and fixture.scheduler:
+                lines = diagnosis.known([fixture.scheduler.daemon], fixture.folder)
                 report.sections.append(("What the daemons say", "\n".join(lines)))
     return report

@@ -5,33 +5,28 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from tests.end_to_end.schedulers import Scheduler, Stand
+from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.stand import until
 
 
-def killed_at_each_step(
-    here: Stand, flags: tuple[str, ...], done: Callable[[Any], Any], least: int = 5
-) -> Scheduler:
+def killed_at_each_step(here: Cluster, done: Callable[[Any], Any], least: int = 5) -> None:
     """Kills the scheduler, and those after it, whenever the record says that a member has come
-    further, until it is `done`.  The last one, which lives.
+    further, until it is `done`.  The last one keeps running.
 
     `least`: so many must have been killed.  Steps that take milliseconds may be over before seen.
     """
-    scheduler = here.started[-1]
     steps: list[str] = []
 
     def further() -> str:
-        record = here.record()
+        record = here.stand.record()
         now = "done" if done(record) else str([_standing(one) for one in record["members"]])
         return now if now not in steps else ""
 
     while (step := until(further, "it goes on", pause=0.0)) != "done":
         steps.append(step)
-        scheduler.kill()
-        scheduler = here.scheduler(*flags)
+        here.restart_scheduler()
     print(f"{len(steps)} schedulers were killed")
     assert len(steps) >= least, steps
-    return scheduler
 
 
 def _standing(member: dict[str, Any]) -> tuple[Any, ...]:

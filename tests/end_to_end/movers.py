@@ -15,16 +15,17 @@ from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.etcd.members import secure_options
+from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.commands import CTL, ctl, execute
+from tests.end_to_end.credentials import ROOT, user_flag
 from tests.end_to_end.killing import killed_at_each_step
-from tests.end_to_end.schedulers import Scheduler, Stand, healthy, stand
-from tests.end_to_end.stand import BIN, etcd_binary, until
+from tests.end_to_end.schedulers import stand
+from tests.end_to_end.stand import until
 from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, enable_users
+from tests.real_etcd import PATIENCE, binary, enable_users
 
 NAME = members_name("etcd-mycluster")
 """Of all members: a client with one channel to several can check no other."""
-ROOT = ("root", "secret")
-"""Where there is TLS, etcd has users, too."""
 
 
 @define(eq=False)
@@ -43,7 +44,7 @@ class Elsewhere:
             self.processes[name] = subprocess.Popen(
                 ["setpriv", "--pdeathsig", "KILL", "sh", "-c", f"exec {command}"],
                 cwd=self.folder,
-                env={"PATH": f"{etcd_binary(self.version).parent}:/usr/bin:/bin"},
+                env={"PATH": f"{binary(self.version).parent}:/usr/bin:/bin"},
                 stdout=log,
                 stderr=log,
             )
@@ -79,18 +80,13 @@ class Elsewhere:
         """`name`.crt and `name`.key."""
         self.folder.mkdir(exist_ok=True)
         authority = (f"-ca-cert-file={self.files[0]}", f"-ca-key-file={self.files[1]}")
-        ctl = str(BIN / "etcd-mesos-ctl")
-        subprocess.run(
-            [ctl, "client-cert", name, *authority, f"-into={self.folder}", *flags],
-            check=True,
-            capture_output=True,
-        )
+        ctl("client-cert", name, *authority, f"-into={self.folder}", *flags)
         (self.folder / "ca.crt").write_bytes(Path(self.files[0]).read_bytes())
 
     @property
-    def user(self) -> tuple[str, str]:
-        """Its name and password."""
-        return ROOT if self.files[0] else ("", "")
+    def user(self) -> str:
+        """Its name:password.  With TLS, etcd has users too."""
+        return ROOT if self.files[0] else ""
 
     def who(self) -> Who | None:
         """An application of this cluster."""
@@ -111,7 +107,7 @@ class Elsewhere:
         """From here on root alone is answered."""
         files = {"cacert": "ca.crt", "cert": "shop.crt", "key": "shop.key"}
         secure = [f"--{flag}={self.folder / file}" for flag, file in files.items()]
-        enable_users(self.version, ",".join(urls), ":".join(ROOT), *secure)
+        enable_users(self.version, ",".join(urls), ROOT, *secure)
 
     def cluster_ids(self, urls: list[str]) -> set[str]:
         """Of those that serve there."""
@@ -128,53 +124,25 @@ class Elsewhere:
 
 @define(eq=False)
 class Mover:
-    """Who gives the orders."""
+    """Moves members between a cluster on Mesos and `elsewhere`."""
 
-    here: Stand
+    cluster: Cluster
     elsewhere: Elsewhere
-    flags: tuple[str, ...]
-
-    @property
-    def scheduler(self) -> Scheduler:
-        """The last one, as others may have been killed."""
-        return self.here.started[-1]
-
-    def start(self) -> None:
-        self.here.scheduler(*self.flags)
 
     def divided(self) -> tuple[int, int]:
         """How many members run outside, and how many here; (0, 0) while one comes or leaves."""
-        return _divided(self.here.record())
+        return _divided(self.cluster.stand.record())
 
     def killed_until(self, outside: int) -> None:
         """Schedulers are killed at each step, until so many of three members run outside."""
         wanted = (outside, 3 - outside)
-        last = killed_at_each_step(
-            self.here, self.flags, lambda record: _divided(record) == wanted, least=1
-        )
+        killed_at_each_step(self.cluster, lambda record: _divided(record) == wanted, least=1)
         if outside < 3:
-            healthy(last)
-
-    def uninstall(self) -> int:
-        """Delete the record; the exit status."""
-        return self.here.scheduler(*self.flags, "-uninstall=mycluster").ended()
-
-    def ctl(self, *words: str) -> subprocess.CompletedProcess[str]:
-        """Fails the test when it does."""
-        ctl = (str(BIN / "etcd-mesos-ctl"), f"-admin={self.scheduler.admin}")
-        command = (*ctl, f"-token-file={self.here.folder}/token", *words)
-        done = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
-        assert done.returncode == 0, done.stderr
-        return done
-
-    def outside(self) -> dict[str, Any]:
-        """What is said of members outside."""
-        told: dict[str, Any] = self.scheduler.stats()["outside"]
-        return told
+            self.cluster.healthy()
 
     def client_urls(self) -> list[str]:
         """Of all members that serve, wherever they run, by the record."""
-        record = self.here.record()
+        record = self.cluster.stand.record()
         urls = []
         for one in record["members"]:
             if one["step"] == "voter":
@@ -188,7 +156,9 @@ class Mover:
         # Its clients are served at the port before that for its peers, so both have to be free:
         # nobody else listens at this address.
         url = f"{scheme}://127.0.0.{100 + len(self.elsewhere.processes)}:{free_port()}"
-        done = self.ctl("move-out", f"{name}={url}")
+        access = self.cluster.scheduler.access
+        done = execute(CTL, *access, "move-out", f"{name}={url}", seconds=240)
+        assert done.returncode == 0, done.stderr
         if "-serves=" in done.stderr:
             serves = done.stderr.partition("-serves=")[2].split()[0]
             self.elsewhere.certify(name, f"-serves={serves}")
@@ -209,23 +179,20 @@ def moving(
 ) -> Iterator[tuple[Elsewhere, Callable[..., Mover]]]:
     """What runs elsewhere, and how to begin to take in what serves at some URLs."""
     files = (str(folder / "ca.crt"), str(folder / "ca.key")) if secure else ("", "")
-    secrets = {"token": "0123456789abcdef", "user": ":".join(ROOT)}
-    for name, secret in secrets.items():
-        (folder / name).write_text(secret)
-        (folder / name).chmod(0o600)
-    flags = (f"-admin-token-file={folder}/token", f"-etcd-bin={etcd_binary(version)}", *flags)
     if secure:
         authority = (f"-ca-cert-file={files[0]}", f"-ca-key-file={files[1]}")
-        subprocess.run([str(BIN / "etcd-mesos-ctl"), "ca", "init", *authority], check=True)
+        ctl("ca", "init", *authority)
         theirs = {"ca": "ca.crt", "cert": "shop.crt", "key": "shop.key"}
         adopts = (f"-adopt-{what}-file={folder}/elsewhere/{name}" for what, name in theirs.items())
-        flags = (*flags, *authority, *adopts, f"-etcd-credentials-file={folder}/user")
+        flags = (*flags, *authority, *adopts, user_flag(folder))
     elsewhere = Elsewhere(folder / "elsewhere", version, files)
     with stand(folder) as here:
+
+        def adopting(urls: list[str]) -> Mover:
+            adopt = f"-adopt={','.join(urls)}"
+            return Mover(Cluster(here, adopt, *flags, version=version), elsewhere)
+
         try:
-            yield (
-                elsewhere,
-                lambda urls: Mover(here, elsewhere, (f"-adopt={','.join(urls)}", *flags)),
-            )
+            yield elsewhere, adopting
         finally:
             elsewhere.close()

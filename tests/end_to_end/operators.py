@@ -1,4 +1,4 @@
-"""What operators do: with etcd-mesos-ctl, with Mesos, and while clients write."""
+"""What operators do to Mesos and to programs, while clients write."""
 
 from __future__ import annotations
 
@@ -12,33 +12,14 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.end_to_end.commands import run
 from tests.end_to_end.proxies import Proxy
-from tests.end_to_end.schedulers import VERSION, Scheduler
-from tests.end_to_end.stand import BIN, etcd_binary, get
-from tests.end_to_end.steady_client import PAUSE, SteadyClient
-from tests.waiting import LIMIT
+from tests.end_to_end.schedulers import VERSION
+from tests.end_to_end.stand import BIN, get
+from tests.end_to_end.writer import Writer, lost_revisions
+from tests.real_etcd import binary
 
 ELECTION = 10.0
 """Seconds that a client may wait for a leader on a busy machine; an outage would be far longer."""
-
-
-def token_file(folder: Path) -> Path:
-    """A new one, for schedulers and `ctl`."""
-    token = folder / "token"
-    token.write_text("0123456789abcdef0123456789abcdef\n")
-    return token
-
-
-def ctl(scheduler: Scheduler, folder: Path, *arguments: str) -> str:
-    """The last line of what etcd-mesos-ctl prints; it must succeed."""
-    command = [
-        str(BIN / "etcd-mesos-ctl"),
-        f"-admin={scheduler.admin}",
-        f"-token-file={folder / 'token'}",
-        *arguments,
-    ]
-    return run(*command, seconds=2 * LIMIT).strip().splitlines()[-1]
 
 
 def another_executor(folder: Path) -> Path:
@@ -55,18 +36,12 @@ def writing(through: Proxy) -> Iterator[None]:
     """A client writes twenty times a second.  It never fails for longer than an election takes,
     and finds all that was acknowledged."""
     through.put("key", "once it is there")
-    client = SteadyClient(through.address)
-    try:
+    with Writer([through.url]) as writer:
         yield
-    finally:
-        client.stop()
-    print(
-        f"{client.begun} writes, of which {len(client.failed)} failed; "
-        f"at most {client.outage():.2f} s without an acknowledgement"
-    )
-    assert client.outage() < ELECTION
-    assert len(client.failed) < ELECTION / PAUSE, client.failed
-    assert client.lost() == set()
+        writer.wait_for(1)
+    assert writer.longest_pause() < ELECTION
+    assert sum(failure.seconds for failure in writer.failures) < ELECTION, writer.failures
+    assert lost_revisions([writer], through.url) == []
 
 
 def drain(master: str, agent_id: str, *, mark_gone: bool = False) -> None:
@@ -123,7 +98,7 @@ def broken_etcd(folder: Path) -> Path:
     """One that tells its version, and does not start."""
     made = folder / "broken" / "etcd"
     made.parent.mkdir()
-    version = f'[ "$1" = --version ] && exec {etcd_binary(VERSION)} --version'
+    version = f'[ "$1" = --version ] && exec {binary(VERSION)} --version'
     made.write_text(f"#!/bin/sh\n{version}\necho out of order >&2\nexit 1\n")
     made.chmod(0o755)
     return made

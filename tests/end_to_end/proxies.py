@@ -5,15 +5,15 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.end_to_end.stand import Daemon, etcd_binary
+from tests.end_to_end.commands import execute
+from tests.end_to_end.stand import Daemon
 from tests.free_ports import free_port
-from tests.real_etcd import PATIENCE, timeouts
+from tests.real_etcd import PATIENCE, binary, timeouts
 from tests.waiting import LIMIT, TimedOut
 
 
@@ -22,12 +22,13 @@ class Proxy:
 
     def __init__(self, master: str, version: str, *flags: str) -> None:
         self.address = f"127.0.0.1:{free_port()}"
-        self._etcdctl = str(etcd_binary(version, "etcdctl"))
+        self.url = f"http://{self.address}"
+        self._etcdctl = str(binary(version, "etcdctl"))
         self.daemon = Daemon(
             "etcd-mesos-proxy",
             f"-master={master}",
-            f"-etcd-bin={etcd_binary(version)}",
-            f"-listen-client-urls=http://{self.address}",
+            f"-etcd-bin={binary(version)}",
+            f"-listen-client-urls={self.url}",
             *flags,
         )
 
@@ -38,14 +39,7 @@ class Proxy:
     def etcdctl(
         self, *arguments: str, seconds: float = PATIENCE
     ) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
-            self.command(*arguments, seconds=seconds),
-            capture_output=True,
-            text=True,
-            timeout=LIMIT,
-            check=False,
-            env={**os.environ, "ETCDCTL_API": "3"},
-        )
+        return execute(*self.command(*arguments, seconds=seconds))
 
     def put(self, key: str, value: str) -> float:
         """Put, and again until it is done, as a client would; returns the seconds it took."""
@@ -83,35 +77,10 @@ def proxy(master: str, version: str, *flags: str) -> Iterator[Proxy]:
         made.end()
 
 
-class Writer:
-    """Puts one value after the other, until told to stop, and knows how long each took."""
-
-    def __init__(self, through: Proxy) -> None:
-        self.through = through
-        self.written: list[str] = []
-        self.took: list[float] = []
-        """Seconds, of each."""
-        self._stopped = threading.Event()
-        self._thread = threading.Thread(target=self._write, name="writer", daemon=True)
-        self._thread.start()
-
-    def _write(self) -> None:
-        while not self._stopped.is_set():
-            value = f"value-{len(self.written)}"
-            self.took.append(self.through.put("key", value))
-            self.written.append(value)
-            self._stopped.wait(0.05)
-
-    def stop(self) -> None:
-        self._stopped.set()
-        self._thread.join(LIMIT)
-        assert not self._thread.is_alive()
-
-
 @contextmanager
-def watching(through: Proxy, log: Path) -> Iterator[Path]:
-    """An `etcdctl watch` of the writer's key, begun once and never again; what it saw."""
-    command = [*through.command("watch", "key", "--rev=1")]
+def watching(through: Proxy, log: Path, *arguments: str) -> Iterator[Path]:
+    """An `etcdctl watch` that is never restarted.  Its output goes to `log`."""
+    command = through.command("watch", *arguments)
     with log.open("wb") as output:
         watcher = subprocess.Popen(
             command, stdout=output, stderr=output, env={**os.environ, "ETCDCTL_API": "3"}

@@ -1,168 +1,58 @@
-"""A cluster whose quorum can be taken away, and what is left of what its members acknowledged."""
+"""How tests take a quorum away, and what must be true after a reseed."""
 
 from __future__ import annotations
 
-import http.client
-import json
 import os
 import signal
-import subprocess
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from attrs import define, field
-
-from tests.end_to_end.acknowledged import Writer, call, loss, put
-from tests.end_to_end.schedulers import VERSION, Scheduler, Stand, healthy, stand
-from tests.end_to_end.stand import destroy, etcd_binary, etcd_process, executor_process, until
-from tests.real_etcd import PATIENT
+from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.json_api import call, put
+from tests.end_to_end.stand import until
+from tests.end_to_end.writer import lost_revisions
+from tests.real_etcd import etcdctl
 
 TIMEOUT = 5.0
-"""-reseed-timeout of every scheduler here: the least that is taken."""
-
-
+"""The shortest -reseed-timeout that a scheduler accepts."""
+QUICK_RESEED = f"-reseed-timeout={TIMEOUT:g}"
 QUICK_TO_LOSE = ("-agent-ping-timeout-seconds=0.5",)
 """Mesos gives up an agent that it does not hear for five times as long."""
 
 
-@define(eq=False)
-class Cluster:
-    """A cluster that was healthy, and what was acknowledged by it."""
-
-    stand: Stand
-    scheduler: Scheduler
-    version: str
-    flags: tuple[str, ...]
-    generation: int = 1
-    """Of the cluster that was healthy first."""
-    urls: Mapping[str, str] = field(factory=dict)
-    """Where clients reached each of its members."""
-    writers: list[Writer] = field(factory=list)
-
-    # What it says
-
-    def stats(self) -> dict[str, Any]:
-        return self.scheduler.stats()
-
-    def why(self) -> str:
-        return str(self.stats()["why"])
-
-    def reasons(self) -> list[str]:
-        """The codes of what it says of the phase."""
-        return self.scheduler.reasons()
-
-    def about(self, reason: str) -> list[str]:
-        """The members that are named for this reason."""
-        told = [one["about"] for one in self.stats()["reasons"] if one["reason"] == reason]
-        return [name for about in told for name in about.get("members", [about.get("member")])]
-
-    def stage(self) -> str:
-        """Of the attempt on record; "" while there is none."""
-        reseed = self.stand.record()["reseed"]
-        return "" if reseed is None else str(reseed["stage"])
-
-    def members(self) -> dict[str, dict[str, Any]]:
-        return {member["name"]: member for member in self.stats()["members"]}
-
-    def sandbox(self, name: str) -> Path:
-        """That of the member's executor."""
-        pid = executor_process(self.stand.folder, name)
-        return Path(os.readlink(f"/proc/{pid}/cwd"))
-
-    # What is done to it
-
-    def writing(self, *members: str, name: str = "writer") -> Writer:
-        """Writes through these members (through all of them, if none is named) while in use."""
-        made = Writer([self.urls[one] for one in members or self.urls], name)
-        self.writers.append(made)
-        return made
-
-    def kill(self, *members: str) -> None:
-        """They end for good, all at once."""
-        destroy(self.stand.folder, *members)
-
-    def kill_executors(self, *members: str) -> None:
-        """kill -9 of their executors, all at once, and so of their etcds; the data stays."""
-        for pid in [executor_process(self.stand.folder, name) for name in members]:
-            os.kill(pid, signal.SIGKILL)
-
-    def kill_etcds(self, *members: str) -> None:
-        """kill -9 of the etcds under living executors."""
-        for pid in self.stand.etcds(*members).values():
-            os.kill(pid, signal.SIGKILL)
-
-    def tell(self, path: str, **body: Any) -> None:
-        """A call of the embedded Mesos' control API."""
-        connection = http.client.HTTPConnection(self.stand.control, timeout=30)
-        connection.request("POST", f"/control/{path}", json.dumps(body))
-        answer = connection.getresponse()
-        assert answer.status == 200, answer.read()
-        connection.close()
-
-    def restart_scheduler(self, *flags: str, prefix: tuple[str, ...] = ()) -> None:
-        """kill -9, and the next one."""
-        self.scheduler.kill()
-        self.scheduler = self.stand.scheduler(*self.flags, *flags, prefix=prefix)
-
-    # What becomes of it
-
-    def reseeded(self) -> dict[str, Any]:
-        """What is told of the new cluster, once there is one; what it must be like."""
-        told: dict[str, Any] = until(self._told, "reseeded", 0.02)
-        assert self.stats()["cluster_id"] != ""
-        assert told["generation"] == self.stats()["generation"] > self.generation
-        assert told["highest_revision"] >= told["revision"]
-        assert f"after revision {told['revision']} may be missing" in told["text"]
-        return told
-
-    def _told(self) -> dict[str, Any] | None:
-        told = self.stats().get("reseeds") or [None]
-        last: dict[str, Any] | None = told[-1]
-        return last
-
-    def kept_what_it_promised(self, told: Mapping[str, Any]) -> tuple[int, ...]:
-        """All that was acknowledged up to the seed's revision is there, and what is missing is
-        above it: its revisions.  A first write is taken, beyond every revision given out before
-        if etcd can do that."""
-        seed = self.members()[told["member"]]
-        first = put(seed["clientURL"], "first", "write")
-        found = loss(self.writers, seed["clientURL"])
-        assert found.written > 0
-        assert all(revision > told["revision"] for revision in found.missing), found
-        assert len(found.missing) <= max(0, self.highest() - told["revision"])
-        if told["bump"]:
-            assert first > self.highest()
-        return found.missing
-
-    def highest(self) -> int:
-        """The highest revision that was acknowledged to a writer."""
-        return max(revision for one in self.writers for revision in list(one.acknowledged.values()))
+def reseed_stage(here: Cluster) -> str:
+    """The stage in the record; "" while there is no reseed."""
+    reseed = here.stand.record()["reseed"]
+    return "" if reseed is None else reseed["stage"]
 
 
-@contextmanager
-def cluster(
-    folder: Path,
-    size: int = 3,
-    version: str = VERSION,
-    *flags: str,
-    mesos: tuple[str, ...] = (),
-    timeout: float = TIMEOUT,
-) -> Iterator[Cluster]:
-    """A healthy one; `flags` are for the scheduler, `mesos` for etcd-mesos-local: QUICK_TO_LOSE, if
-    the story is of agents out of reach.  A quorum that is gone for `timeout` ends in a reseed."""
-    given = (
-        f"-cluster-size={size}",
-        f"-etcd-bin={etcd_binary(version)}",
-        f"-reseed-timeout={timeout:g}",
-        *flags,
-    )
-    with stand(folder, *mesos) as made:
-        scheduler = made.scheduler(*given)
-        said = healthy(scheduler)
-        urls = {member["name"]: member["clientURL"] for member in said["members"]}
-        yield Cluster(made, scheduler, version, given, said["generation"], urls)
+def reseeded(here: Cluster) -> dict[str, Any]:
+    """Wait for a reseed, check its report, and return that."""
+    report = until(lambda: here.stats().get("reseeds"), "reseeded")[-1]
+    assert here.stats()["cluster_id"] != ""
+    assert report["generation"] == here.stats()["generation"] > here.first_generation
+    assert report["highest_revision"] >= report["revision"]
+    assert f"after revision {report['revision']} may be missing" in report["text"]
+    return report
+
+
+def kept_what_it_promised(here: Cluster, report: Mapping[str, Any]) -> list[int]:
+    """The revisions of the lost writes, which must all be above the seed's.  The seed must accept a
+    write, at a revision above all earlier ones if its etcd can raise revisions."""
+    url = here.members()[report["member"]]["clientURL"]
+    first = put(url, "first", "write")
+    lost = lost_revisions(here.writers, url)
+    assert all(revision > report["revision"] for revision in lost), lost
+    assert len(lost) <= max(0, highest_acknowledged(here) - report["revision"])
+    if report["bump"]:
+        assert first > highest_acknowledged(here)
+    return lost
+
+
+def highest_acknowledged(here: Cluster) -> int:
+    return max(write.revision for writer in here.writers for write in writer.acknowledged)
 
 
 @contextmanager
@@ -176,14 +66,6 @@ def stopped(*pids: int) -> Iterator[None]:
         for pid in pids:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGCONT)
-
-
-def etcd_of(here: Cluster, name: str) -> int:
-    return etcd_process(here.stand.folder, name)
-
-
-def executor_of(here: Cluster, name: str) -> int:
-    return executor_process(here.stand.folder, name)
 
 
 class Gate:
@@ -210,9 +92,7 @@ def lead(here: Cluster, name: str) -> None:
     member = said["header"]["member_id"]
     for url in urls.values():
         if status(url)["header"]["member_id"] == said["leader"] != member:
-            etcdctl = [str(etcd_binary(here.version, "etcdctl")), f"--endpoints={url}"]
-            command = [*etcdctl, *PATIENT, "move-leader", f"{int(member):x}"]
-            subprocess.run(command, check=True, timeout=90, capture_output=True)
+            etcdctl(here.version, url, "move-leader", f"{int(member):x}")
     until(lambda: status(urls[name])["leader"] == member, f"{name} leads")
 
 

@@ -1,12 +1,10 @@
-"""Schedulers of one cluster beside an embedded Mesos: each can be killed, paused and started
-again."""
+"""Scheduler processes on one Mesos: each can be killed, paused and started again."""
 
 from __future__ import annotations
 
 import json
 import signal
-import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -14,22 +12,24 @@ from typing import Any
 from attrs import define, field
 
 from tests.end_to_end import diagnosis
+from tests.end_to_end.commands import ctl
 from tests.end_to_end.stand import (
     BIN,
     Daemon,
+    control,
     destroy,
-    etcd_binary,
     etcd_process,
     get,
     local,
+    mesos_of,
     stats,
     until,
 )
 from tests.free_ports import free_port
-from tests.real_etcd import PATIENT
+from tests.real_etcd import VERSIONS, binary, etcdctl
 from tests.waiting import LIMIT
 
-VERSION = "3.5.30"
+OLD, VERSION = VERSIONS
 SESSION = 10.0
 """Seconds after which ZooKeeper lets the next scheduler take over.  A scheduler gives ZooKeeper a
 third of that to answer, which a busy machine needs."""
@@ -42,6 +42,16 @@ class Scheduler:
 
     daemon: Daemon
     admin: str
+    token_file: str = ""
+
+    @property
+    def access(self) -> tuple[str, ...]:
+        """The flags with which etcd-mesos-ctl reaches it."""
+        token = (f"-token-file={self.token_file}",) if self.token_file else ()
+        return f"-admin={self.admin}", *token
+
+    def ctl(self, *words: str, **options: Any) -> str:
+        return ctl(*self.access, *words, **options)
 
     def kill(self) -> None:
         self.daemon.end(signal.SIGKILL)
@@ -52,6 +62,13 @@ class Scheduler:
     def reasons(self) -> list[str]:
         """The codes of what it says of the phase."""
         return [reason["reason"] for reason in self.stats()["reasons"]]
+
+    def findings(self) -> list[str]:
+        return [finding["name"] for finding in self.stats()["findings"]]
+
+    def members_with(self, finding: str) -> list[str]:
+        """The members that have this finding, sorted; "" stands for the cluster."""
+        return sorted(f["member"] for f in self.stats()["findings"] if f["name"] == finding)
 
     def stats(self) -> dict[str, Any]:
         """Raises OSError while it does not answer, which `until` waits for."""
@@ -95,12 +112,13 @@ class Stand:
     ) -> Scheduler:
         """Another scheduler of the cluster; `flags` come last."""
         admin = free_port()
+        given = dict(flag.partition("=")[::2] for flag in flags)
         daemon = Daemon(
             str(executables / "etcd-mesos-scheduler"),
             f"-master={self.master}",
             "-cluster-name=mycluster",
             f"-executor-bin={executables / 'etcd-mesos-executor'}",
-            f"-etcd-bin={etcd_binary(VERSION)}",
+            f"-etcd-bin={given.get('-etcd-bin') or binary(VERSION)}",
             f"-admin-port={admin}",
             f"-artifact-port={self.artifact_port if artifact_port is None else artifact_port}",
             f"-zk-framework-persist=file://{self.folder}/record",
@@ -109,7 +127,8 @@ class Stand:
             prefix=prefix,
         )
         # It listens where it reaches the master.
-        made = Scheduler(daemon, f"{self.master.partition(':')[0]}:{admin}")
+        address = f"{self.master.partition(':')[0]}:{admin}"
+        made = Scheduler(daemon, address, given.get("-admin-token-file", ""))
         self.started.append(made)
         return made
 
@@ -120,6 +139,11 @@ class Stand:
     def end_member(self, name: str) -> None:
         destroy(self.folder, name)
 
+    def inject(self, action: str, **body: Any) -> None:
+        """Break or repair a part of Mesos, through the control API."""
+        status, answer = control(self.control, action, **body)
+        assert status == 200, answer
+
     def frameworks(self, kind: str = "frameworks") -> list[str]:
         return [f["id"] for f in json.loads(get(self.master, "/state")[1])[kind]]
 
@@ -128,15 +152,15 @@ def names(scheduler: Scheduler) -> list[str]:
     return [member["name"] for member in scheduler.stats()["members"]]
 
 
-def healthy(scheduler: Scheduler) -> dict[str, Any]:
-    """Its /stats once the cluster is healthy."""
+def healthy(scheduler: Scheduler, without: Collection[str] = ()) -> dict[str, Any]:
+    """Its /stats, once the cluster is healthy and these members are gone."""
 
-    def said() -> dict[str, Any]:
+    def when_healthy() -> dict[str, Any] | None:
         now = scheduler.stats()
-        return now if now["phase"] == "healthy" else {}
+        remaining = [member for member in now["members"] if member["name"] in without]
+        return now if now["phase"] == "healthy" and not remaining else None
 
-    found: dict[str, Any] = until(said, "healthy", pause=0.05)
-    return found
+    return until(when_healthy, f"healthy without {', '.join(without)}" if without else "healthy")
 
 
 def seen(condition: Callable[[], bool], what: str) -> None:
@@ -164,9 +188,7 @@ def caught(stand: Stand, lost: str, moment: Callable[[dict[str, Any]], bool]) ->
 def listed(stand: Stand, scheduler: Scheduler) -> list[str]:
     """The names that etcd lists as voters, sorted."""
     endpoints = ",".join(m["clientURL"] for m in scheduler.stats()["members"])
-    etcdctl = str(etcd_binary(VERSION, "etcdctl"))
-    command = [etcdctl, f"--endpoints={endpoints}", *PATIENT, "member", "list", "-w=json"]
-    said = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, check=True).stdout
+    said = etcdctl(VERSION, endpoints, "member", "list", "-w=json")
     return sorted(m["name"] for m in json.loads(said)["members"] if not m.get("isLearner"))
 
 
@@ -174,9 +196,7 @@ def listed(stand: Stand, scheduler: Scheduler) -> list[str]:
 def stand(folder: Path, *flags: str) -> Iterator[Stand]:
     """`flags` are for etcd-mesos-local, and come last."""
     with local(folder, "-mesos-only", "-agents=5", *flags) as mesos:
-        master = mesos.wait_for("Mesos master: http://").split(" ")[0]
-        control = mesos.wait_for("control of Mesos: http://")
-        with on(folder, master, control) as made:
+        with on(folder, *mesos_of(mesos)) as made:
             yield made
 
 

@@ -11,7 +11,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -19,10 +19,11 @@ import pytest
 
 from tests import real_mesos, waiting
 from tests.end_to_end import diagnosis
+from tests.fetching import PROJECT
 from tests.free_ports import block_of_ports
+from tests.real_etcd import VERSIONS
 from tests.waiting import LIMIT, TimedOut
 
-PROJECT = Path(__file__).resolve().parent.parent.parent
 BIN = PROJECT / "bin"
 BOTH = [pytest.param("real", marks=real_mesos.needed), "embedded"]
 """Parameters of a story that is told on Apache Mesos and on the embedded one.  Few are: that both
@@ -30,14 +31,9 @@ are the same to a scheduler is what tests/contract holds."""
 PRESENT_MESOS = "real" if real_mesos.here() else "embedded"
 """What all other stories are told on."""
 on_each_etcd = pytest.mark.parametrize(
-    "version", ["3.5.30", pytest.param("3.4.23", marks=pytest.mark.long)]
+    "version", [VERSIONS[-1], pytest.param(VERSIONS[0], marks=pytest.mark.long)]
 )
-"""`make test` has the story with one, `make test-long` with the other."""
-
-
-def etcd_binary(version: str, name: str = "etcd") -> Path:
-    """The program `name` of that etcd, as `make etcd` puts it."""
-    return PROJECT / ".cache" / "etcd" / version / name
+"""`make test-all` has the story with one, `make test-long` with the other."""
 
 
 class Daemon:
@@ -138,6 +134,21 @@ def local(folder: Path, *arguments: str, mesos: str = PRESENT_MESOS) -> Iterator
             raise
         finally:
             daemon.end()
+
+
+def mesos_of(daemon: Daemon) -> tuple[str, str]:
+    """host:port of the master and of the control API, as etcd-mesos-local prints them."""
+    master = daemon.wait_for("Mesos master: http://").split(" ")[0]
+    return master, daemon.wait_for("control of Mesos: http://")
+
+
+def control(address: str, action: str, **body: Any) -> tuple[int, Any]:
+    """(status, answer) of a call to the control API of etcd-mesos-local."""
+    with closing(http.client.HTTPConnection(address, timeout=60)) as connection:
+        connection.request("POST", f"/control/{action}", json.dumps(body))
+        answer = connection.getresponse()
+        text = answer.read().decode()
+        return answer.status, json.loads(text) if answer.status == 200 else text
 
 
 def get(address: str, path: str) -> tuple[int, str]:

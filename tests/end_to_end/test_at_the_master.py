@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import getpass
 import json
-import subprocess
 from pathlib import Path
 
 import pytest
 
 from etcdmesos import discovery
-from tests.end_to_end.schedulers import Scheduler, healthy, on
-from tests.end_to_end.stand import BIN, PROJECT, get, until
+from tests.end_to_end.credentials import token_flag
+from tests.end_to_end.schedulers import healthy, on
+from tests.end_to_end.stand import get, until
+from tests.fetching import PROJECT
 from tests.real_mesos import mesos, needed
 from tests.waiting import LIMIT
 
@@ -20,19 +21,8 @@ pytestmark = needed
 GANG = ("etcd-1", "etcd-2", "etcd-3")
 
 
-def findings(scheduler: Scheduler) -> list[str]:
-    return [found["name"] for found in scheduler.stats()["findings"]]
-
-
 def principals(master: str) -> list[str]:
     return [f.get("principal", "") for f in json.loads(get(master, "/state")[1])["frameworks"]]
-
-
-def test_an_attribute_that_is_no_text(tmp_path: Path) -> None:
-    """One byte in Latin-1, as Mesos takes it from whoever writes an agent's flags."""
-    attributes = {"attributes": "city:M\udcfcnchen"}
-    with mesos(tmp_path, agent=attributes) as real, on(tmp_path, real.master.address) as here:
-        healthy(here.scheduler("-constraints=city:LIKE:M.nchen"))
 
 
 def test_the_account_can_be_corrected(tmp_path: Path) -> None:
@@ -62,7 +52,7 @@ def test_a_principal_for_a_running_cluster(tmp_path: Path) -> None:
         first.kill()
         second = here.scheduler(*named)
         healthy(second)
-        assert findings(second) == ["principal"]
+        assert second.findings() == ["principal"]
         for agent in real.agents:
             agent.kill()
         real.master.kill()
@@ -76,7 +66,7 @@ def test_a_principal_for_a_running_cluster(tmp_path: Path) -> None:
         for agent in real.agents:
             agent.start()
         healthy(second)
-        until(lambda: findings(second) == [], "every agent is back, and nothing else is wrong")
+        until(lambda: second.findings() == [], "every agent is back, and nothing else is wrong")
         assert here.etcds(*GANG) == etcds
 
 
@@ -107,11 +97,10 @@ def only_what_the_manual_names() -> str:
 def test_a_master_that_allows_only_what_the_manual_names(tmp_path: Path) -> None:
     """A cluster with a volume starts, is found by a program, and ends without leaving it.  The
     program is told what to give in its own terms."""
-    credentials, secret, token = (tmp_path / name for name in ("credentials", "secret", "token"))
+    credentials, secret = tmp_path / "credentials", tmp_path / "secret"
     known = [{"principal": name, "secret": "hush"} for name in ("etcd", "shop")]
     credentials.write_text(json.dumps({"credentials": known}))
     secret.write_text("hush")
-    token.write_text("0123456789abcdef" * 2)
     strict = {
         "acls": only_what_the_manual_names(),
         "credentials": str(credentials),
@@ -124,7 +113,7 @@ def test_a_master_that_allows_only_what_the_manual_names(tmp_path: Path) -> None
         on(tmp_path, real.master.address) as here,
     ):
         scheduler = here.scheduler(
-            *("-cluster-size=1", "-mesos-role=infra/etcd", f"-admin-token-file={token}"),
+            *("-cluster-size=1", "-mesos-role=infra/etcd", token_flag(tmp_path)),
             *("-volume-size=512MB", "-sandbox-disk-limit=256MB"),
             *(
                 "-mesos-authentication-principal=etcd",
@@ -142,6 +131,5 @@ def test_a_master_that_allows_only_what_the_manual_names(tmp_path: Path) -> None
 
         volumes = real.agents[0].folder / "agents" / "0" / "work" / "volumes"
         assert list(volumes.glob("roles/*/etcd-1*"))
-        ctl = (str(BIN / "etcd-mesos-ctl"), f"-admin={scheduler.admin}", f"-token-file={token}")
-        subprocess.run([*ctl, "uninstall", "mycluster", "-wait"], check=True, timeout=LIMIT)
+        scheduler.ctl("uninstall", "mycluster", "-wait")
         until(lambda: not list(volumes.glob("roles/*/etcd-1*")), "the volume is destroyed")

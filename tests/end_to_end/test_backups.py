@@ -4,195 +4,130 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
-import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
-from attrs import frozen
 
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, FileServer, file_server
 from tests.cli.ctl.operating import without_ages
-from tests.end_to_end.stand import (
-    BIN,
-    Daemon,
-    destroy,
-    etcd_binary,
-    get,
-    local,
-    on_each_etcd,
-    processes_below,
-    stats,
-    until,
-)
-from tests.real_etcd import PATIENT
+from tests.end_to_end.clusters import Cluster, cluster, local_cluster
+from tests.end_to_end.stand import destroy, get, on_each_etcd, processes_below, until
+from tests.real_etcd import binary
 
-CLUSTER = "demo"
 PLANTED = ("planted-http-secret", "planted-upload-secret")
 
 
-@frozen
-class Stand:
-    """A healthy cluster whose backups go to `server`."""
-
-    folder: Path
-    daemon: Daemon
-    server: FileServer
-    admin: str
-    endpoints: str
-    version: str
-
-    def backups(self) -> dict[str, Any]:
-        found: dict[str, Any] = stats(self.admin)["backups"]
-        return found
-
-    def manifests(self) -> list[dict[str, Any]]:
-        """Of those that count, oldest first."""
-        files = [json.loads(path.read_text()) for path in self.server.folder.glob("*-e*[0-9].json")]
-        return sorted(files, key=lambda one: one["taken_at"])
-
-    def ctl(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
-            [
-                BIN / "etcd-mesos-ctl",
-                f"-admin={self.admin}",
-                f"-token-file={self.folder}/run/admin-token",
-                *arguments,
-            ],
-            capture_output=True,
-            text=True,
-            timeout=90,
-            env={"PATH": os.environ["PATH"]},
-            check=False,
-        )
-
-    def ctl_at_the_target(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """Without any scheduler."""
-        return self.ctl(
-            *arguments,
-            f"-backup-url={self.server.url}/etcd",
-            f"-backup-credentials-file={self.folder}/credentials",
-            f"-cluster-name={CLUSTER}",
-        )
-
-    def put(self, count: int) -> None:
-        """What is acknowledged then is applied at every member: one that merely follows may be
-        behind, and so may its snapshot be."""
-        endpoints = self.endpoints.split(",")
-        for n in range(count):
-            self._etcdctl(endpoints[0], "put", f"key-{n}", "value")
-        for endpoint in endpoints:
-            self._etcdctl(endpoint, "get", "key-0")
-
-    def _etcdctl(self, endpoint: str, *arguments: str) -> None:
-        tool = etcd_binary(self.version, "etcdctl")
-        subprocess.run(
-            [tool, f"--endpoints={endpoint}", *PATIENT, *arguments],
-            check=True,
-            capture_output=True,
-            env={"ETCDCTL_API": "3"},
-        )
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[FileServer]:
+    """An HTTP target that requires the tokens in `tmp_path`/credentials."""
+    (tmp_path / "credentials").write_text(f"{TOKEN}\n{UPLOAD_TOKEN}\n")
+    with file_server(tmp_path / "server") as started:
+        yield started
 
 
-@contextmanager
-def stand(folder: Path, version: str) -> Iterator[Stand]:
-    (folder / "credentials").write_text(f"{TOKEN}\n{UPLOAD_TOKEN}\n")
-    with (
-        file_server(folder / "server") as server,
-        local(
-            folder,
-            "-cluster-size=3",
-            f"-cluster-name={CLUSTER}",
-            f"-etcd-bin={etcd_binary(version)}",
-            f"-backup-url={server.url}/etcd",
-            f"-backup-credentials-file={folder}/credentials",
-        ) as daemon,
-    ):
-        endpoints = daemon.wait_for("client endpoints:")
-        admin = daemon.wait_for("dashboard: http://").split("/")[0]
-        yield Stand(folder, daemon, server, admin, endpoints, version)
+def target_flags(folder: Path, server: FileServer) -> tuple[str, ...]:
+    return f"-backup-url={server.url}/etcd", f"-backup-credentials-file={folder}/credentials"
+
+
+def at_target(here: Cluster, server: FileServer) -> tuple[str, ...]:
+    """The flags with which etcd-mesos-ctl reads the backups without a scheduler."""
+    return *target_flags(here.folder, server), f"-cluster-name={here.name}"
+
+
+def manifests(server: FileServer) -> list[dict[str, Any]]:
+    """Of the complete backups, oldest first."""
+    files = [json.loads(path.read_text()) for path in server.folder.glob("*-e*[0-9].json")]
+    return sorted(files, key=lambda manifest: manifest["taken_at"])
+
+
+def write_keys(here: Cluster, count: int) -> None:
+    """Returns when every member has applied them, so that they are in any snapshot."""
+    for n in range(count):
+        here.etcdctl("put", f"key-{n}", "value")
+    for name in here.urls:
+        here.etcdctl("get", "key-0", through=[name])
 
 
 @on_each_etcd
-def test_a_life_with_backups(version: str, tmp_path: Path) -> None:
+def test_a_life_with_backups(version: str, tmp_path: Path, server: FileServer) -> None:
     """The first is taken at once, the next when asked; both are good by every measure; a target
     that refuses is told and keeps nothing else from being done; no secret shows anywhere."""
-    with stand(tmp_path, version) as here:
+    with local_cluster(tmp_path, *target_flags(tmp_path, server), version=version) as here:
         until(lambda: here.backups()["count"] == 1, "the first backup")
-        here.put(7)
+        write_keys(here, 7)
         asked = here.ctl("backup", "now", "-wait")
-        assert asked.returncode == 0, asked.stderr
-        assert asked.stdout.endswith(" at revision 8\n")
+        assert asked.endswith(" at revision 8\n")
         assert here.backups()["count"] == 2
-        _tried_out(here)
-        _refused(here)
+        _tried_out(here, server)
+        _refused(here, server)
         _told(here)
         _nothing_secret(here)
 
 
-def _tried_out(here: Stand) -> None:
+def _tried_out(here: Cluster, server: FileServer) -> None:
     newest = here.backups()["newest"]
     listed = here.ctl("backup", "list")
-    assert listed.returncode == 0, listed.stderr
-    assert newest["name"] in listed.stdout
-    at_the_target = here.ctl_at_the_target("backup", "list")
-    assert without_ages(at_the_target.stdout) == without_ages(listed.stdout)
+    assert newest["name"] in listed
+    at_the_target = here.ctl("backup", "list", *at_target(here, server))
+    assert without_ages(at_the_target) == without_ages(listed)
     read_back = here.ctl("backup", "verify", f"-backup-credentials-file={here.folder}/credentials")
-    assert "is complete and undamaged" in read_back.stdout, read_back.stderr
+    assert "is complete and undamaged" in read_back
     file = here.folder / "fetched.db"
-    fetched = here.ctl_at_the_target("backup", "fetch", f"-to={file}")
-    assert fetched.returncode == 0, fetched.stderr
+    here.ctl("backup", "fetch", *at_target(here, server), f"-to={file}")
     assert hashlib.sha256(file.read_bytes()).hexdigest() == newest["sha256"]
-    assert here.ctl_at_the_target("backup", "fetch", f"-to={file}").returncode == 2
-    tried = here.ctl_at_the_target(
-        "backup", "verify", "-restore", f"-etcd-bin={etcd_binary(here.version)}"
+    here.ctl("backup", "fetch", *at_target(here, server), f"-to={file}", status=2)
+    tried = here.ctl(
+        "backup",
+        "verify",
+        *at_target(here, server),
+        "-restore",
+        f"-etcd-bin={binary(here.version)}",
     )
-    assert "is good: 7 keys at revision 8" in tried.stdout, tried.stderr
+    assert "is good: 7 keys at revision 8" in tried
 
 
-def _told(here: Stand) -> None:
+def _told(here: Cluster) -> None:
     """In /events and /metrics."""
-    events = json.loads(get(here.admin, "/events")[1])
+    events = json.loads(get(here.scheduler.admin, "/events")[1])
     told = [one["text"] for one in events if one["kind"] == "backup"]
     assert sum("is complete" in text for text in told) == 3, events
     assert sum("rejected the upload with 507" in text for text in told) == 1, told
-    metrics = get(here.admin, "/metrics")[1]
+    metrics = get(here.scheduler.admin, "/metrics")[1]
     assert "etcd_mesos_backup_count 3.0" in metrics
     assert 'etcd_mesos_findings{name="backup"} 0.0' in metrics
 
 
-def _refused(here: Stand) -> None:
-    here.server.faults.refuse = 507
-    asked = here.ctl("backup", "now", "-wait")
-    assert (asked.returncode, "rejected the upload with 507" in asked.stderr) == (1, True)
-    shown = stats(here.admin)
+def _refused(here: Cluster, server: FileServer) -> None:
+    server.faults.refuse = 507
+    asked = here.ctl("backup", "now", "-wait", status=1)
+    assert "rejected the upload with 507" in asked
+    shown = here.stats()
     assert shown["phase"] == "healthy"
     assert [f["name"] for f in shown["findings"]] == ["backup"]
     assert "rejected the upload with 507" in shown["why"]
     assert here.backups()["count"] == 2
-    here.server.faults.refuse = 0
-    assert here.ctl("backup", "now").returncode == 0
+    server.faults.refuse = 0
+    here.ctl("backup", "now")
     until(lambda: here.backups()["count"] == 3, "the next backup")
-    assert stats(here.admin)["findings"] == []
-    files = here.server.stored()
+    assert here.stats()["findings"] == []
+    files = server.stored()
     assert sum(name.endswith(".db") for name in files) == 3
     assert (
         sum(name.endswith(".json") and ".log." not in name for name in files) == 4
     )  # the index, too
 
 
-def _nothing_secret(here: Stand) -> None:
+def _nothing_secret(here: Cluster) -> None:
     """Not in what any process is told or says, and not in what Mesos shows."""
-    master = next(p for p in here.daemon.lines if "Mesos master:" in p).split()[2]
     shown = {
-        "master's state": get(master.removeprefix("http://"), "/state")[1],
+        "master's state": get(here.stand.master, "/state")[1],
         "argument lists": "\n".join(processes_below(Path("/"))),
-        "output": "\n".join(here.daemon.drain()),
+        "output": "\n".join(here.scheduler.daemon.drain()),
         **{
-            path: get(here.admin, path)[1] for path in ("/stats", "/backups", "/events", "/metrics")
+            path: get(here.scheduler.admin, path)[1]
+            for path in ("/stats", "/backups", "/events", "/metrics")
         },
     }
     for path in (here.folder / "run").rglob("*"):
@@ -204,54 +139,89 @@ def _nothing_secret(here: Stand) -> None:
     assert json.loads(shown["/backups"])["backups"]
 
 
-def test_whoever_dies_on_the_way_leaves_no_half_backup(tmp_path: Path) -> None:
+def test_whoever_dies_on_the_way_leaves_no_half_backup(tmp_path: Path, server: FileServer) -> None:
     """The executor is killed while a backup is under way: nothing half is
     listed, the one before stays, and the next one counts."""
-    with stand(tmp_path, "3.5.30") as here:
+    with cluster(tmp_path, *target_flags(tmp_path, server)) as here:
         until(lambda: here.backups()["count"] == 1, "the first backup")
-        [first] = _names(here)
-        here.server.faults.stall_after = 0
+        [first] = _names(here, server)
+        server.faults.stall_after = 0
         _begin(here)
         member = here.backups()["under_way"]["member"]
         destroy(tmp_path, member)
         until(lambda: here.backups()["failures_in_a_row"], "the failure")
-        here.server.faults.free.set()
-        assert _names(here) == [first]
-        here.server.faults.stall_after = -1
-        until(lambda: stats(here.admin)["phase"] == "healthy", "health again")
-        assert here.ctl("backup", "now").returncode == 0
+        server.faults.free.set()
+        assert _names(here, server) == [first]
+        server.faults.stall_after = -1
+        until(lambda: here.stats()["phase"] == "healthy", "health again")
+        here.ctl("backup", "now")
         until(lambda: here.backups()["count"] > 1, "the next backup")
-        assert _names(here)[-1] == first
-        for name in _names(here):
-            assert f"{name}.db" in here.server.stored()
+        assert _names(here, server)[-1] == first
+        for name in _names(here, server):
+            assert f"{name}.db" in server.stored()
 
 
 @pytest.mark.long
-def test_what_a_reseed_grows_from_is_backed_up_and_what_has_grown(tmp_path: Path) -> None:
+def test_what_a_reseed_grows_from_is_backed_up_and_what_has_grown(
+    tmp_path: Path, server: FileServer
+) -> None:
     """Two of three die: the survivor's snapshot is sent from its sandbox, and told from those that
     a quorum stood behind; the new cluster has a backup of its own at once."""
-    with stand(tmp_path, "3.5.30") as here:
+    with cluster(tmp_path, *target_flags(tmp_path, server)) as here:
         until(lambda: here.backups()["count"] == 1, "the first backup")
-        here.put(7)
+        write_keys(here, 7)
         destroy(tmp_path, "etcd-2", "etcd-3")
         until(lambda: here.backups()["count"] == 3, "the survivor's, and the new cluster's")
-        first, survivors, grown = here.manifests()
+        first, survivors, grown = manifests(server)
         assert [one["survivor"] for one in (first, survivors, grown)] == [False, True, False]
         assert (survivors["member"], survivors["revision"]) == ("etcd-1", 8)
         assert survivors["cluster_id"] == first["cluster_id"] != grown["cluster_id"]
         assert (survivors["generation"], grown["generation"]) == (1, 2)
         assert grown["revision"] > 1_000_000_000
-        read_back = here.ctl_at_the_target("backup", "verify", f"-backup={survivors['name']}")
-        assert "is complete and undamaged" in read_back.stdout, read_back.stderr
+        read_back = here.ctl(
+            "backup", "verify", *at_target(here, server), f"-backup={survivors['name']}"
+        )
+        assert "is complete and undamaged" in read_back
 
 
-def _begin(here: Stand) -> None:
-    """A backup that gets no further."""
-    assert here.ctl("backup", "now").returncode == 0
-    until(lambda: (here.backups()["under_way"] or {}).get("stage") == "sending", "it is sent")
+@pytest.mark.long
+@pytest.mark.parametrize("stage", ["sending", "counting"])
+def test_the_scheduler_is_killed_on_the_way(stage: str, tmp_path: Path, server: FileServer) -> None:
+    """While the executor sends, or while the target's copy is read back: nothing half is listed,
+    the backup before stays, and the next scheduler's counts, beside what was left."""
+    with cluster(tmp_path, *target_flags(tmp_path, server)) as here:
+        until(lambda: here.backups()["count"] == 1, "the first backup")
+        [first] = _names(here, server)
+        if stage == "sending":
+            server.faults.stall_after = 0
+        else:
+            server.faults.stall_reading = True
+        _begin(here, stage)
+        here.scheduler.kill()
+        assert _names(here, server) == [first]
+        server.faults.heal()
+        here.start()
+        here.ctl("backup", "now")
+        until(lambda: here.backups()["count"] == 2, "the next backup")
+        assert here.backups()["failures_in_a_row"] == 0
+        newest, before = _names(here, server)
+        assert before == first
+        stored = server.stored()
+        assert {f"{name}.{kind}" for name in (newest, first) for kind in ("db", "json")} <= {
+            *stored
+        }
+        # All of the one that was read back lay there already: too young to be tidied away.
+        left = {name for name in stored if name.endswith(".db")} - {f"{newest}.db", f"{first}.db"}
+        assert len(left) == (1 if stage == "counting" else 0)
 
 
-def _names(here: Stand) -> list[str]:
+def _begin(here: Cluster, stage: str = "sending") -> None:
+    """Request a backup, and wait until it is in that stage."""
+    here.ctl("backup", "now")
+    until(lambda: (here.backups()["under_way"] or {}).get("stage") == stage, stage)
+
+
+def _names(here: Cluster, server: FileServer) -> list[str]:
     """What counts by the target's own word, newest first."""
-    listed = json.loads(here.ctl_at_the_target("backup", "list", "-output=json").stdout)
+    listed = json.loads(here.ctl("backup", "list", *at_target(here, server), "-output=json"))
     return [one["name"] for one in listed["backups"]]

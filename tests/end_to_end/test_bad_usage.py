@@ -7,18 +7,22 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.stand import BIN, Daemon, etcd_binary, processes_below
+from tests.end_to_end.schedulers import VERSION
+from tests.end_to_end.stand import BIN, Daemon, processes_below
 from tests.free_ports import free_port
+from tests.real_etcd import binary
 from tests.real_mesos import needed
 from tests.waiting import LIMIT
 
-GOOD = {
-    "master": "127.0.0.1:1",
-    "etcd-bin": str(etcd_binary("3.5.30")),
-    "executor-bin": str(BIN / "etcd-mesos-executor"),
-    "admin-port": "0",
-    "artifact-port": "0",
-}
+
+def good_flags() -> dict[str, str]:
+    return {
+        "master": "127.0.0.1:1",
+        "etcd-bin": str(binary(VERSION)),
+        "executor-bin": str(BIN / "etcd-mesos-executor"),
+        "admin-port": "0",
+        "artifact-port": "0",
+    }
 
 
 def refused(program: str, *arguments: str) -> str:
@@ -63,7 +67,7 @@ def refused(program: str, *arguments: str) -> str:
 )
 def test_a_bad_flag_ends_the_scheduler_with_one_line(flag: str, value: str, says: str) -> None:
     """The line names what was wrong."""
-    flags = {**GOOD, flag: value}
+    flags = {**good_flags(), flag: value}
     line = refused("etcd-mesos-scheduler", *(f"-{k}={v}" for k, v in flags.items()))
     assert line.startswith("etcd-mesos-scheduler: ")
     assert says in line
@@ -76,7 +80,7 @@ def test_a_port_in_use_ends_the_scheduler_with_one_line(flag: str) -> None:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
         port = taken.getsockname()[1]
-        flags = {**GOOD, flag: str(port)}
+        flags = {**good_flags(), flag: str(port)}
         line = refused("etcd-mesos-scheduler", *(f"-{k}={v}" for k, v in flags.items()))
     assert str(port) in line
 
@@ -145,7 +149,7 @@ def test_a_bad_flag_ends_the_proxy_with_one_line(flag: str, value: str, says: st
     """The line names what was wrong."""
     flags = {
         "master": "127.0.0.1:1",
-        "etcd-bin": GOOD["etcd-bin"],
+        "etcd-bin": str(binary(VERSION)),
         "listen-client-urls": f"http://127.0.0.1:{free_port()}",
         flag: value,
     }

@@ -11,16 +11,16 @@ import shutil
 from pathlib import Path
 
 import pytest
-from attrs import define
 
 from etcdmesos.apache_mesos.containerizer import ROOT
 from tests import real_mesos
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, file_server
+from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.commands import run
-from tests.end_to_end.schedulers import VERSION, Scheduler, Stand, healthy, names, on
-from tests.end_to_end.stand import BIN, destroy, etcd_binary, executor_process, until
+from tests.end_to_end.credentials import Certificates
+from tests.end_to_end.schedulers import healthy, on
+from tests.end_to_end.stand import BIN, until
 from tests.end_to_end.test_power_cut import REMEMBERS, power_cut
-from tests.real_etcd import PATIENT
 
 pytestmark = [
     real_mesos.needed,
@@ -44,38 +44,12 @@ def bare(kept: Path, folder: Path) -> dict[str, str]:
     }
 
 
-@define(eq=False)
-class Operator:
-    """Starts schedulers of one cluster, and writes to it as its clients do."""
-
-    here: Stand
-    flags: tuple[str, ...]
-    scheduler: Scheduler
-
-    def ctl(self, *words: str) -> str:
-        token = f"-token-file={self.here.folder}/token"
-        admin = f"-admin={self.scheduler.admin}"
-        return run(BIN / "etcd-mesos-ctl", admin, token, *words, seconds=120)
-
-    def etcdctl(self, *words: str) -> str:
-        tls = self.here.folder / "tls"
-        members = self.scheduler.stats()["members"]
-        return run(
-            str(etcd_binary(VERSION, "etcdctl")),
-            f"--endpoints={','.join(member['clientURL'] for member in members)}",
-            f"--cacert={tls}/ca.crt",
-            f"--cert={tls}/shop.crt",
-            f"--key={tls}/shop.key",
-            *PATIENT,
-            *words,
-        )
-
-    def lose(self, *lost: str) -> None:
-        """These members and their data; returns when others have taken their place."""
-        destroy(self.here.folder, *lost)
-        until(lambda: not set(lost) & set(names(self.scheduler)), "they are replaced")
-        healthy(self.scheduler)
-        assert "kept" in self.etcdctl("get", "key")
+def survives_loss(here: Cluster, count: int) -> None:
+    """Destroy so many members, and wait until others have taken their place."""
+    lost = list(here.members())[:count]
+    here.destroy(*lost)
+    here.healthy(without=lost)
+    assert here.value("key") == "kept"
 
 
 @pytest.mark.parametrize("kind", ["debian-11", "busybox"])
@@ -93,47 +67,33 @@ def test_programs_run_there(roots, tmp_path, kind, program):
 
 def test_a_cluster_lives_where_there_is_no_python(roots, seen, tmp_path):
     """With TLS: a member is lost, the scheduler, a majority; then all, and a backup is restored."""
-    (tmp_path / "token").write_text("a-token-for-the-admin-port-of-this-test")
     (tmp_path / "credentials").write_text(f"{TOKEN}\n{UPLOAD_TOKEN}\n")
-    (tmp_path / "tls").mkdir()
-    authority = (f"-ca-cert-file={tmp_path}/tls/ca.crt", f"-ca-key-file={tmp_path}/tls/ca.key")
-    run(str(BIN / "etcd-mesos-ctl"), "ca", "init", *authority)
-    run(str(BIN / "etcd-mesos-ctl"), "client-cert", "shop", f"-into={tmp_path}/tls", *authority)
     kinds = ("debian-11", "busybox", "debian-11", "busybox")
     agents = {n: bare(roots / kind, tmp_path / f"root{n}") for n, kind in enumerate(kinds)}
     with (
         file_server(tmp_path / "server") as server,
         real_mesos.mesos(tmp_path / "mesos", agents=len(agents), of_agent=agents) as mesos,
-        on(tmp_path, mesos.master.address) as here,
+        on(tmp_path, mesos.master.address) as started,
     ):
         flags = (
-            *authority,
-            "-cluster-size=3",
-            f"-admin-token-file={tmp_path}/token",
             f"-backup-url={server.url}/etcd",
             f"-backup-credentials-file={tmp_path}/credentials",
         )
-        operator = Operator(here, flags, here.scheduler(*flags))
-        healthy(operator.scheduler)
-        for name in names(operator.scheduler):
-            found = os.readlink(f"/proc/{executor_process(tmp_path, name)}/root")
-            assert found.startswith(f"{tmp_path}/root")
-        operator.etcdctl("put", "key", "kept")
-        operator.lose(names(operator.scheduler)[0])
-        operator.scheduler.kill()
+        here = Cluster(started, *flags, tls=Certificates.create(tmp_path / "tls")).start()
+        for name in here.members():
+            assert os.readlink(f"/proc/{here.executor(name)}/root").startswith(f"{tmp_path}/root")
+        here.etcdctl("put", "key", "kept")
+        survives_loss(here, 1)
         # As an app of Marathon it has a sandbox, too, and so a Python of its own.
         (tmp_path / "app").mkdir()
-        in_a_sandbox = ("env", f"MESOS_SANDBOX={tmp_path}/app")
-        operator.scheduler = here.scheduler(*flags, prefix=in_a_sandbox)
-        healthy(operator.scheduler)
-        operator.lose(*names(operator.scheduler)[:2])
-        assert operator.scheduler.stats()["cluster_reseeds"] == 1
-        operator.ctl("backup", "now", "-wait")
-        destroy(tmp_path, *names(operator.scheduler))
-        until(lambda: operator.scheduler.stats()["phase"] == "lost", "lost")
-        operator.ctl("restore", "-wait")
-        healthy(operator.scheduler)
-        assert "kept" in operator.etcdctl("get", "key")
+        here.start(prefix=("env", f"MESOS_SANDBOX={tmp_path}/app"))
+        survives_loss(here, 2)
+        assert here.stats()["cluster_reseeds"] == 1
+        here.ctl("backup", "now", "-wait")
+        here.lose()
+        here.ctl("restore", "-wait")
+        here.healthy()
+        assert here.value("key") == "kept"
 
 
 def test_an_image_of_its_own_hides_the_data(roots, seen, tmp_path):

@@ -3,50 +3,18 @@
 from __future__ import annotations
 
 import ssl
-import threading
-import time
 
 import pytest
 from cryptography import x509
 
-from etcdmesos.adapters.etcd.client import client_of
-from tests.end_to_end.schedulers import stand
+from tests.end_to_end.clusters import cluster
+from tests.end_to_end.credentials import Certificates
 from tests.end_to_end.stand import until
-from tests.end_to_end.test_to_tls import Operator
 from tests.real_etcd import PATIENCE
 from tests.waiting import LIMIT
 
 SHORTEST = ("-certificate-lifetime=2m", "-failover-timeout-seconds=1")
 """What a takeover may take comes on top: they are good for 140 s, and renewed after 47."""
-
-
-class Writer:
-    """Puts keys, over one connection and over a new one each second; no error is forgiven."""
-
-    def __init__(self, urls, who) -> None:
-        self.written, self.connections, self.failures = 0, 0, []
-        self._urls, self._who, self._over = urls, who, threading.Event()
-        self._thread = threading.Thread(target=self._write, daemon=True)
-        self._thread.start()
-
-    def _write(self) -> None:
-        with client_of(self._urls, PATIENCE, who=self._who) as steady:
-            while not self._over.is_set():
-                try:
-                    with client_of(self._urls, PATIENCE, who=self._who) as another:
-                        another.put(f"another/{self.connections}", "x")
-                    self.connections += 1
-                    second = time.monotonic() + 1.0
-                    while time.monotonic() < second:
-                        steady.put(f"steady/{self.written}", "x")
-                        self.written += 1
-                        time.sleep(0.05)
-                except Exception as error:
-                    self.failures.append(f"{time.ctime()}: {error!r}")
-
-    def stop(self) -> None:
-        self._over.set()
-        self._thread.join(60.0)
 
 
 @pytest.mark.parametrize(
@@ -55,18 +23,17 @@ class Writer:
 )
 def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> None:
     """Of all members, for clients and for peers, without a restart and without an error."""
-    with stand(tmp_path) as here:
-        operator = Operator(here)
-        stats = operator.scheduler(*operator.files, *SHORTEST).stats()
-        members = [member["name"] for member in stats["members"]]
+    with cluster(tmp_path, *SHORTEST, tls=Certificates.create(tmp_path / "tls")) as here:
         places = [
             (member["host"], member[port])
-            for member in stats["members"]
+            for member in here.members().values()
             for port in ("clientPort", "rpcPort")
         ]
-        began = here.etcds(*members)
-        writer = Writer([member["clientURL"] for member in stats["members"]], operator.shop)
-        try:
+        began = here.etcds()
+        with (
+            here.writing(name="steady", timeout=PATIENCE, writes_per_connection=None) as steady,
+            here.writing(name="reconnecting", timeout=PATIENCE, rate=1) as reconnecting,
+        ):
             for _ in range(renewals):
                 had = {place: _serial(place) for place in places}
                 until(
@@ -74,11 +41,9 @@ def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> 
                     "every certificate is another one",
                     pause=1.0,
                 )
-        finally:
-            writer.stop()
-        assert writer.failures == []
-        assert writer.connections > 20 * renewals
-        assert here.etcds(*members) == began
+        assert steady.failures + reconnecting.failures == []
+        assert len(reconnecting.acknowledged) > 20 * renewals
+        assert here.etcds() == began
 
 
 def _serial(place: tuple[str, int]) -> int:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import json
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,81 +11,48 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.adapters.certificates.identity import of_files
-from etcdmesos.certificates.contents import members_name
 from tests import real_zookeeper
-from tests.end_to_end.commands import run
-from tests.end_to_end.operators import token_file
+from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
+from tests.end_to_end.load import load
 from tests.end_to_end.schedulers import OF_SESSION, Stand, stand
-from tests.end_to_end.stand import BIN, etcd_binary, on_each_etcd, until
-from tests.end_to_end.writers import AFTER_FAILURE, FAILURES, Writers, connected
-from tests.real_etcd import enable_users, etcdctl
+from tests.end_to_end.stand import on_each_etcd, until
+from tests.end_to_end.writer import FAILURES
 
-ROOT, APP = "root:secret", "app:other"
-CTL = str(BIN / "etcd-mesos-ctl")
+APP = "app:other"
 EXPIRING = b"expiring/"
 
 
-class Site:
-    """A cluster with its own name, CA, path in ZooKeeper, and backup target."""
+def new_site(here: Stand, name: str, *flags: str, **options: Any) -> Cluster:
+    """Start a cluster with its own name, CA, path in ZooKeeper, and backup target."""
+    folder = here.folder / name
+    (folder / "backups").mkdir(parents=True)
+    flags = (
+        f"-zk-framework-persist={real_zookeeper.shared(1).url(f'/{here.folder.name}-{name}')}",
+        f"-backup-url=file://{folder}/backups",
+        *(OF_SESSION, CHEAP_LOGINS, user_flag(folder), "-artifact-port=0"),
+        *("-probe-interval-seconds=2", "-backup-drill-interval=0", *flags),
+    )
+    site = Cluster(here, *flags, name=name, tls=Certificates.create(folder / "tls"), **options)
+    site.restart_scheduler()
+    return site
 
-    def __init__(self, here: Stand, name: str, version: str, *flags: str) -> None:
-        self.folder, self.version, self._here = here.folder / name, version, here
-        (self.folder / "backups").mkdir(parents=True)
-        (self.folder / "root").touch(0o600)
-        (self.folder / "root").write_text(ROOT)
-        ca = (f"-ca-cert-file={self.folder}/ca.crt", f"-ca-key-file={self.folder}/ca.key")
-        run(CTL, "ca", "init", *ca)
-        run(CTL, "client-cert", "app", f"-into={self.folder}", *ca)
-        files = [str(self.folder / file) for file in ("ca.crt", "app.crt", "app.key")]
-        self.who = of_files(*files, members_name(f"etcd-{name}"))
-        self.tls = [f"--{x}={y}" for x, y in zip(("cacert", "cert", "key"), files, strict=True)]
-        self._flags = (
-            f"-cluster-name={name}",
-            f"-etcd-bin={etcd_binary(version)}",
-            f"-zk-framework-persist={real_zookeeper.shared(1).url(f'/{here.folder.name}-{name}')}",
-            OF_SESSION,
-            f"-backup-url=file://{self.folder}/backups",
-            f"-admin-token-file={token_file(self.folder)}",
-            f"-etcd-credentials-file={self.folder}/root",
-            "-etcd-option=bcrypt-cost=4",
-            "-probe-interval-seconds=2",
-            "-backup-drill-interval=0",
-            *ca,
-            *flags,
-        )
-        self.start()
 
-    def start(self) -> None:
-        self.scheduler = self._here.scheduler(*self._flags, artifact_port=0)
+def contents(site: Cluster) -> tuple[int, dict[bytes, tuple[Any, ...]]]:
+    """Its revision, and all that it has of each key."""
+    with site.client() as client:
+        found = client.get_all_response()
+    about = {x.key: (x.value, x.mod_revision, x.version, x.lease) for x in found.kvs}
+    return found.header.revision, about
 
-    def ctl(self, *arguments: str) -> Any:
-        where = (f"-admin={self.scheduler.admin}", f"-token-file={self.folder}/token")
-        return json.loads(run(CTL, *where, "-output=json", *arguments))
 
-    def urls(self) -> list[str]:
-        return [member["clientURL"] for member in self.scheduler.stats()["members"]]
-
-    def etcdctl(self, *arguments: str, user: str = ROOT) -> str:
-        return etcdctl(self.version, ",".join(self.urls()), *self.tls, *arguments, user=user)
-
-    def client(self) -> Any:
-        return connected(self.urls(), ROOT, self.who)
-
-    def keys(self) -> tuple[int, dict[bytes, tuple[Any, ...]]]:
-        """Its revision, and all that it has of each key."""
-        with self.client() as client:
-            found = client.get_all_response()
-        about = {x.key: (x.value, x.mod_revision, x.version, x.lease) for x in found.kvs}
-        return found.header.revision, about
-
-    def window(self) -> dict[str, Any]:
-        windows = self.scheduler.stats()["backups"]["change_log"]["windows"]
-        return windows[-1] if windows else {}
+def window(site: Cluster) -> dict[str, Any]:
+    windows = site.backups()["change_log"]["windows"]
+    return windows[-1] if windows else {}
 
 
 @contextmanager
-def expiring_leases(site: Site) -> Iterator[None]:
+def expiring_leases(site: Cluster) -> Iterator[None]:
     """Keys are put with the shortest lease, so that some are always about to expire."""
     done = threading.Event()
 
@@ -97,7 +63,7 @@ def expiring_leases(site: Site) -> Iterator[None]:
             try:
                 client.put(EXPIRING + str(number).encode(), "x", lease=client.lease(2))
             except FAILURES:
-                done.wait(AFTER_FAILURE)
+                done.wait(0.5)
 
     with site.client() as client:
         thread = threading.Thread(target=put, args=(client,))
@@ -111,17 +77,17 @@ def expiring_leases(site: Site) -> Iterator[None]:
             thread.join()
 
 
-def restored(here: Stand, name: str, old: Site, closed: dict[str, Any]) -> Site:
+def restored(here: Stand, name: str, old: Cluster, closed: dict[str, Any]) -> Cluster:
     """A new site that has the old one's keys, says so, and takes writes."""
-    new = Site(
-        here, name, old.version, "-cluster-size=1", f"-restore-from={closed['restore_from']}"
-    )
-    [told] = new.ctl("wait", "healthy", "-timeout=80s")["restores"]
+    source = f"-restore-from={closed['restore_from']}"
+    new = new_site(here, name, source, size=1, version=old.version)
+    new.user = old.user
+    [told] = new.ctl_json("wait", "healthy", "-timeout=80s")["restores"]
     assert (told["former"], told["revision"]) == ("closed", closed["revision"])
     assert "has every write" in told["text"]
-    assert told["text"] in [event["text"] for event in new.ctl("events")["events"]]
+    assert told["text"] in [event["text"] for event in new.ctl_json("events")["events"]]
     assert any(told["text"] in line for line in new.scheduler.daemon.drain())
-    (_, theirs), (_, ours) = old.keys(), new.keys()
+    (_, theirs), (_, ours) = contents(old), contents(new)
     assert ours.items() <= theirs.items()
     assert all(key.startswith(EXPIRING) for key in theirs.keys() - ours.keys())
     new.etcdctl("put", "moved", "yes")
@@ -133,45 +99,45 @@ def test_a_closed_cluster_moves_with_every_write_and_can_be_reopened(
     tmp_path: Path, version: str
 ) -> None:
     with stand(tmp_path) as here:
-        old = Site(here, "east", version)
-        old.ctl("wait", "healthy", "-timeout=80s")
-        enable_users(version, ",".join(old.urls()), ROOT, *old.tls)
-        until(old.window, "the change log has started")
-        with Writers(old.urls(), user=ROOT, who=old.who) as writers, expiring_leases(old):
-            writers.wait_for(100)
-            until(lambda: not old.ctl("close", "-dry-run")["refused"], "it can be closed")
-            closed = old.ctl("close")
-            assert max(writers.acknowledged).revision <= closed["revision"]
+        old = new_site(here, "east", version=version)
+        old.healthy()
+        old.enable_users()
+        until(lambda: window(old), "the change log has started")
+        with load(old) as writer, expiring_leases(old):
+            writer.wait_for(100)
+            until(lambda: not old.ctl_json("close", "-dry-run")["refused"], "it can be closed")
+            closed = old.ctl_json("close")
+            assert max(writer.acknowledged).revision <= closed["revision"]
 
             new = restored(here, "west", old, closed)
             with new.client() as client:
-                assert writers.missing(client) == []
+                assert writer.missing(client) == []
             new.scheduler.kill()
 
             # The next scheduler keeps it closed, and stores users that are changed meanwhile.
             old.scheduler.daemon.end()
-            old.start()
-            until(lambda: old.scheduler.stats()["phase"] == "closed", "it is still closed")
+            old.restart_scheduler()
+            until(lambda: old.stats()["phase"] == "closed", "it is still closed")
             old.etcdctl("user", "add", APP)
             old.etcdctl("user", "grant-role", "app", "root")
-            until(lambda: old.scheduler.stats()["closure"]["stage"] == "storing", "it is noticed")
-            assert old.ctl("close")["revision"] == closed["revision"]
+            until(lambda: old.stats()["closure"]["stage"] == "storing", "it is noticed")
+            assert old.ctl_json("close")["revision"] == closed["revision"]
             restored(here, "north", old, closed).etcdctl("put", "by", "app", user=APP)
 
-            revision, keys = old.keys()
+            revision, keys = contents(old)
             assert revision == closed["revision"]
             assert any(key.startswith(EXPIRING) for key in keys)
-            assert [one["name"] for one in old.scheduler.stats()["findings"]] == ["closed"]
+            assert [one["name"] for one in old.stats()["findings"]] == ["closed"]
 
             old.ctl("reopen")
-            assert not old.window()["closed"]
-            assert writers.wait_for(100).revision > closed["revision"]
+            assert not window(old)["closed"]
+            assert writer.wait_for(100).revision > closed["revision"]
         old.ctl("wait", "healthy", "-timeout=80s")
         with old.client() as client:
-            assert writers.missing(client) == []
+            assert writer.missing(client) == []
 
         # The command fails, whether or not the scheduler has noticed the target's failure yet.
-        (old.folder / "backups").rename(old.folder / "unmounted")
-        (old.folder / "backups").touch()
+        (tmp_path / "east/backups").rename(tmp_path / "east/unmounted")
+        (tmp_path / "east/backups").touch()
         with pytest.raises(AssertionError, match=r"the backup (target is failing|failed)"):
             old.ctl("close", "-retry-for=1s")

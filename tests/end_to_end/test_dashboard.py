@@ -2,7 +2,6 @@
 
 import json
 import shutil
-import signal
 import time
 from datetime import datetime
 
@@ -10,10 +9,11 @@ import pytest
 
 from tests.browser import browser, needs_browser
 from tests.end_to_end import schedulers
-from tests.end_to_end.acknowledged import keys, put
+from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.schedulers import OF_SESSION, healthy, stand
-from tests.end_to_end.stand import BIN, etcd_binary, get, local, until
+from tests.end_to_end.stand import BIN, get, local, until
 from tests.free_ports import free_port
+from tests.real_etcd import binary
 from tests.real_zookeeper import shared
 
 SHOWN = "document.getElementById('{}').innerText.includes(arguments[0])"
@@ -43,27 +43,9 @@ def test_whoever_looks_at_a_standby_sees_the_cluster_also_when_it_takes_over(tmp
 
 
 @needs_browser
-def test_a_scheduler_that_stands_still_is_not_taken_for_healthy(tmp_path):
-    """Its connections stay open, as those of a machine without power do."""
-    with stand(tmp_path / "run") as on, browser(tmp_path / "profile") as window:
-        scheduler = on.scheduler()
-        healthy(scheduler)
-        window.open(f"http://{scheduler.admin}/")
-        window.wait("document.documentElement.dataset.state === 'good'")
-        window.run("document.querySelector('#members button').click()")
-        window.wait("document.querySelector('.lines .info')")
-        window.press("Close")
-        scheduler.signal(signal.SIGSTOP)
-        window.wait(SHOWN.format("connection"), "No answer from the scheduler")
-        assert window.run("return document.documentElement.dataset.state") == "unknown"
-        scheduler.signal(signal.SIGCONT)
-        window.wait("document.documentElement.dataset.state === 'good'")
-
-
-@needs_browser
 def test_a_time_picked_on_the_timeline_is_restored(tmp_path):
     flags = ("-cluster-name=c", "-cluster-size=1", "-agents=1", "-change-log-interval=1s")
-    flags += (f"-etcd-bin={etcd_binary('3.5.30')}", f"-backup-url=file://{tmp_path}/backups")
+    flags += (f"-etcd-bin={binary('3.5.30')}", f"-backup-url=file://{tmp_path}/backups")
     with local(tmp_path, *flags) as daemon, browser(tmp_path / "profile") as window:
         url = daemon.wait_for("client endpoints: ")
         admin = daemon.wait_for("dashboard: http://").partition("/")[0]

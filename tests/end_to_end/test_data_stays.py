@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdmesos.executor.settings import RESTARTS_MAX
-from tests.end_to_end.acknowledged import PREFIX, keys, put
+from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.schedulers import Stand, healthy, on
 from tests.end_to_end.stand import executor_process, get, until
 from tests.quiet_server import QuietServer
@@ -24,6 +24,7 @@ pytestmark = needed
 
 COLLECTS_AT_ONCE = {"gc_delay": "1secs", "disk_watch_interval": "1secs"}
 """As an agent whose disk is more than 90 % full."""
+PREFIX = "orders/"
 WRITTEN = {f"{PREFIX}{number}": "paid" for number in range(20)}
 
 
@@ -73,7 +74,7 @@ def test_the_only_copy_survives_a_full_disk(tmp_path: Path) -> None:
         real.agents[0].restart()
         until(lambda: failed_starts() > RESTARTS_MAX, "the executor continues to retry")
         (disk / "filler").unlink()
-        assert until(lambda: keys(url), "etcd serves") == WRITTEN
+        assert until(lambda: keys(url, PREFIX), "etcd serves") == WRITTEN
         assert healthy(scheduler)["cluster_id"] == before["cluster_id"]
         assert list(running_tasks(here)) == ["etcd-1-1"]
 
@@ -124,7 +125,7 @@ def test_a_peer_that_replays_its_log_proves_no_removal(tmp_path: Path) -> None:
                 write(first["clientURL"])
                 for pid in etcds.values():
                     os.kill(pid, signal.SIGKILL)
-                assert until(lambda: keys(first["clientURL"]), "two serve again") == WRITTEN
+                assert until(lambda: keys(first["clientURL"], PREFIX), "two serve again") == WRITTEN
         finally:
             os.kill(executor, signal.SIGCONT)
         assert healthy(scheduler)["cluster_id"] == before["cluster_id"]

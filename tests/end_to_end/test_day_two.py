@@ -10,31 +10,33 @@ from typing import Any
 import pytest
 
 from tests import real_mesos
+from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.killing import killed_at_each_step
 from tests.end_to_end.operators import (
     another_executor,
     answers_to_maintenance,
     broken_etcd,
-    ctl,
     drain,
     drained,
     schedule_maintenance,
-    token_file,
     writing,
 )
 from tests.end_to_end.proxies import proxy
-from tests.end_to_end.schedulers import VERSION, healthy, listed, names, stand
-from tests.end_to_end.stand import etcd_binary, until
+from tests.end_to_end.schedulers import OLD, VERSION, healthy, listed, names, stand
+from tests.end_to_end.stand import until
+from tests.real_etcd import binary
 
-OLD = "3.4.23"
+
+def last_line(output: str) -> str:
+    return output.strip().splitlines()[-1]
 
 
 @pytest.mark.long
 def test_members_come_and_go_while_a_client_writes(tmp_path: Path) -> None:
     """Five members instead of three, a leader that is replaced, three again; and a scheduler with
     the old -cluster-size that takes over changes nothing."""
-    token = token_file(tmp_path)
-    given = f"-admin-token-file={token}"
+    given = token_flag(tmp_path)
     with stand(tmp_path, "-agents=6") as here:
         first = here.scheduler(given, "-cluster-size=3")
         healthy(first)
@@ -42,14 +44,14 @@ def test_members_come_and_go_while_a_client_writes(tmp_path: Path) -> None:
             proxy(here.master, VERSION, "-cluster-name=mycluster") as through,
             writing(through),
         ):
-            assert ctl(first, tmp_path, "resize", "5", "-wait") == "there are 5 members"
+            assert last_line(first.ctl("resize", "5", "-wait")) == "there are 5 members"
             leader = first.stats()["leader"]
-            assert ctl(first, tmp_path, "replace", leader, "-wait") == f"{leader} has been replaced"
+            assert last_line(first.ctl("replace", leader, "-wait")) == f"{leader} has been replaced"
             assert len(names(first)) == 5
             first.kill()
             second = here.scheduler(given, "-cluster-size=3")
             assert len(healthy(second)["members"]) == 5
-            assert ctl(second, tmp_path, "resize", "3", "-wait") == "there are 3 members"
+            assert last_line(second.ctl("resize", "3", "-wait")) == "there are 3 members"
             assert listed(here, second) == sorted(names(second))
 
 
@@ -58,25 +60,23 @@ def test_members_come_and_go_while_a_client_writes(tmp_path: Path) -> None:
 def test_a_cluster_is_rolled_on_to_another_etcd(tmp_path: Path) -> None:
     """And to other options, by restarts on the members' own data, one after the other; not before
     the operator says so.  That schedulers are killed at each step makes no difference."""
-    token = token_file(tmp_path)
-    given = f"-admin-token-file={token}"
+    given = token_flag(tmp_path)
     with stand(tmp_path) as here:
-        first = here.scheduler(given, f"-etcd-bin={etcd_binary(OLD)}")
+        first = here.scheduler(given, f"-etcd-bin={binary(OLD)}")
         before = healthy(first)["members"]
         with (
             proxy(here.master, VERSION, "-cluster-name=mycluster") as through,
             writing(through),
         ):
             first.daemon.end(signal.SIGTERM)
-            newer = (given, "-etcd-option=snapshot-count=5000")
-            second = here.scheduler(*newer)
-            assert [one["version"] for one in healthy(second)["members"]] == [OLD] * 3
-            assert f"etcd {OLD}" in ctl(second, tmp_path, "rollout", "status")
-            ctl(second, tmp_path, "rollout", "start")
-            ctl(second, tmp_path, "rollout", "pause")
-            ctl(second, tmp_path, "rollout", "resume")
-            last = killed_at_each_step(here, newer, lambda now: not now["rollout"])
-            after = healthy(last)["members"]
+            second = Cluster(here, "-etcd-option=snapshot-count=5000").start()
+            assert [one["version"] for one in second.healthy()["members"]] == [OLD] * 3
+            assert f"etcd {OLD}" in last_line(second.ctl("rollout", "status"))
+            second.ctl("rollout", "start")
+            second.ctl("rollout", "pause")
+            second.ctl("rollout", "resume")
+            killed_at_each_step(second, lambda now: not now["rollout"])
+            after = second.healthy()["members"]
             assert [one["version"] for one in after] == [VERSION] * 3
             assert [one["id"] for one in after] == [one["id"] for one in before]
 
@@ -86,10 +86,9 @@ def test_a_rollout_is_undone_on_the_way_and_then_done(tmp_path: Path) -> None:
     """The member that had the new etcd goes back to the old one, which is kept where agents fetch
     it.  Then all get the new etcd, fewer cpus and another executor by restarts where they are, and
     an agent that a new constraint excludes is left."""
-    token = token_file(tmp_path)
-    given = (f"-admin-token-file={token}", f"-artifact-dir={tmp_path}/programs")
+    given = (token_flag(tmp_path), f"-artifact-dir={tmp_path}/programs")
     with stand(tmp_path) as here:
-        first = here.scheduler(*given, f"-etcd-bin={etcd_binary(OLD)}")
+        first = here.scheduler(*given, f"-etcd-bin={binary(OLD)}")
         before = healthy(first)["members"]
         barred, executor = before[0], here.last_tasks()[0]["given"]["executor"]
 
@@ -103,10 +102,10 @@ def test_a_rollout_is_undone_on_the_way_and_then_done(tmp_path: Path) -> None:
             first.daemon.end(signal.SIGTERM)
             second = here.scheduler(*given)
             healthy(second)
-            ctl(second, tmp_path, "rollout", "start")
+            second.ctl("rollout", "start")
             # The next one has its turn once all have been healthy for ten seconds.
             until(lambda: versions() == [OLD, OLD, VERSION], "one member has the new etcd")
-            said = ctl(second, tmp_path, "rollout", "undo", "-wait")
+            said = last_line(second.ctl("rollout", "undo", "-wait"))
             assert said == "all members have been rolled back"
             assert versions() == [OLD] * 3
 
@@ -118,7 +117,7 @@ def test_a_rollout_is_undone_on_the_way_and_then_done(tmp_path: Path) -> None:
                 f"-constraints=hostname:UNLIKE:{re.escape(barred['hostname'])}",
             )
             healthy(third)
-            ctl(third, tmp_path, "rollout", "start", "-wait")
+            third.ctl("rollout", "start", "-wait")
             after = healthy(third)["members"]
             assert versions() == [VERSION] * 3
             assert barred["hostname"] not in [one["hostname"] for one in after]
@@ -127,7 +126,7 @@ def test_a_rollout_is_undone_on_the_way_and_then_done(tmp_path: Path) -> None:
             assert {one["cpus"] for one in now} == {"0.5"}
             assert executor not in [one["executor"] for one in now]
             with pytest.raises(AssertionError, match="there is no rollout"):
-                ctl(third, tmp_path, "rollout", "undo")
+                third.ctl("rollout", "undo")
 
 
 @pytest.mark.long
@@ -155,9 +154,8 @@ def test_a_member_leaves_a_machine_before_its_maintenance(tmp_path: Path) -> Non
 def test_a_member_serves_on_while_its_agent_is_drained(tmp_path: Path) -> None:
     """DRAIN_AGENT ends a member, the leader even, only once another one serves elsewhere; so it
     ends none while the scheduler is paused."""
-    token = token_file(tmp_path)
     with stand(tmp_path, "-mesos=real") as here:
-        scheduler = here.scheduler(f"-admin-token-file={token}")
+        scheduler = here.scheduler(token_flag(tmp_path))
         moved = next(m for m in healthy(scheduler)["members"] if m["leader"])
 
         def now() -> dict[str, Any]:
@@ -168,11 +166,11 @@ def test_a_member_serves_on_while_its_agent_is_drained(tmp_path: Path) -> None:
             proxy(here.master, VERSION, "-cluster-name=mycluster") as through,
             writing(through),
         ):
-            ctl(scheduler, tmp_path, "pause", "-wait")
+            scheduler.ctl("pause", "-wait")
             drain(here.master, moved["slaveID"])
             until(lambda: now()["leaving"] == "drain", "the scheduler knows")
             assert (now()["task"], now()["leader"]) == (moved["task"], True)
-            ctl(scheduler, tmp_path, "resume")
+            scheduler.ctl("resume")
             until(lambda: drained(here.master) == [moved["slaveID"]], "the agent is drained")
             assert len(healthy(scheduler)["members"]) == 3
             assert now() == {}
@@ -183,8 +181,7 @@ def test_a_member_serves_on_while_its_agent_is_drained(tmp_path: Path) -> None:
 def test_a_rollout_stops_by_itself(tmp_path: Path) -> None:
     """The first member gets an etcd that does not start, and then its own again; the others keep
     theirs."""
-    token = token_file(tmp_path)
-    given = (f"-admin-token-file={token}", f"-artifact-dir={tmp_path}/programs")
+    given = (token_flag(tmp_path), f"-artifact-dir={tmp_path}/programs")
     with stand(tmp_path, "-mesos=real") as here:
         first = here.scheduler(*given)
         before = healthy(first)["members"]
@@ -196,10 +193,10 @@ def test_a_rollout_stops_by_itself(tmp_path: Path) -> None:
             first.daemon.end(signal.SIGTERM)
             second = here.scheduler(*given, f"-etcd-bin={broken_etcd(tmp_path)}")
             healthy(second)
-            ctl(second, tmp_path, "rollout", "start")
+            second.ctl("rollout", "start")
             until(lambda: "rollout_stopped" in second.reasons(), "it stops")
             assert "out of order" in second.stats()["why"]
             assert [one["id"] for one in healthy(second)["members"]] == [m["id"] for m in before]
             assert [one["given"] for one in here.last_tasks()] == had
-            said = ctl(second, tmp_path, "rollout", "undo", "-wait")
+            said = last_line(second.ctl("rollout", "undo", "-wait"))
             assert said == "all members have been rolled back"

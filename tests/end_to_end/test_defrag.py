@@ -9,33 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.commands import attempt, run
+from tests.end_to_end.clusters import local_cluster
+from tests.end_to_end.commands import CTL, attempt
+from tests.end_to_end.credentials import CHEAP_LOGINS, ROOT, user_flag
 from tests.end_to_end.schedulers import healthy, names, stand
-from tests.end_to_end.stand import (
-    BIN,
-    etcd_binary,
-    etcd_process,
-    get,
-    local,
-    on_each_etcd,
-    stats,
-    until,
-)
+from tests.end_to_end.stand import etcd_process, get, on_each_etcd, until
 from tests.real_etcd import PATIENT, binary, enable_users, etcdctl
 
-ROOT = "root:a-password"
 SIZE = 3
 QUOTA = 4_000_000
-
-
-def ctl_command(folder: Path, admin: str) -> tuple[str, ...]:
-    token = f"-token-file={folder}/run/admin-token"
-    return str(BIN / "etcd-mesos-ctl"), f"-admin={admin}", token
-
-
-def ctl(folder: Path, admin: str, *words: str) -> str:
-    """What etcd-mesos-ctl prints; it must succeed."""
-    return run(*ctl_command(folder, admin), *words)
 
 
 def fill(version: str, endpoints: str, user: str) -> None:
@@ -64,19 +46,17 @@ def fill(version: str, endpoints: str, user: str) -> None:
 def test_writes_go_on_after_one_command(version: str, tmp_path: Path) -> None:
     """Also where etcd has users; every member gives space back, the leader last, and none is
     replaced.  Members compact by themselves."""
-    secret = tmp_path / "etcd-user"
-    secret.touch(0o600)
-    secret.write_text(ROOT)
-    with local(
+    with local_cluster(
         tmp_path,
         f"-agents={SIZE}",
-        f"-etcd-bin={etcd_binary(version)}",
         f"-etcd-option=quota-backend-bytes={QUOTA}",
-        f"-etcd-credentials-file={secret}",
+        user_flag(tmp_path),
+        CHEAP_LOGINS,
         "-probe-interval-seconds=0.2",
-    ) as daemon:
-        admin = daemon.wait_for("dashboard: http://").split("/")[0]
-        members = stats(admin)["members"]
+        version=version,
+    ) as here:
+        admin = here.scheduler.admin
+        members = here.stats()["members"]
         processes = [etcd_process(tmp_path, member["name"]) for member in members]
         for pid in processes:
             said = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
@@ -84,18 +64,18 @@ def test_writes_go_on_after_one_command(version: str, tmp_path: Path) -> None:
         endpoints = ",".join(member["clientURL"] for member in members)
         enable_users(version, endpoints, ROOT)
         fill(version, endpoints, ROOT)
-        until(lambda: "etcd-mesos-ctl defrag" in stats(admin)["why"], "it is said what to do")
+        until(lambda: "etcd-mesos-ctl defrag" in here.stats()["why"], "it is said what to do")
         assert get(admin, "/healthz")[0] == 500
 
         def last() -> str:
             """A busy machine may elect another leader at any time."""
-            leader: str = stats(admin)["leader"]
-            said = ctl(tmp_path, admin, "defrag", "-dry-run")
+            leader: str = here.stats()["leader"]
+            said = here.ctl("defrag", "-dry-run")
             return leader if f"{leader} (the leader, so it comes last)" in said else ""
 
         def defragmented() -> tuple[str, str] | None:
             leader = until(last, "the leader would be the last")
-            done = attempt(*ctl_command(tmp_path, admin), "defrag")
+            done = attempt(CTL, *here.scheduler.access, "defrag")
             return (leader, done.stdout) if done else None
 
         leader, said = until(defragmented, "defrag is accepted")
@@ -113,23 +93,23 @@ def test_reclaims_free_pages_before_the_quota(version: str, tmp_path: Path) -> N
     """The warning comes first.  Once a compaction leaves free pages, -auto-defrag reclaims them.
     No write is refused, and the remaining history can still be read."""
     quota = 16 * 1024 * 1024
-    with local(
+    with local_cluster(
         tmp_path,
         f"-agents={SIZE}",
-        f"-etcd-bin={etcd_binary(version)}",
         f"-etcd-option=quota-backend-bytes={quota}",
         "-auto-defrag",
         "-probe-interval-seconds=0.2",
-    ) as daemon:
-        admin = daemon.wait_for("dashboard: http://").split("/")[0]
-        endpoints = ",".join(member["clientURL"] for member in stats(admin)["members"])
+        version=version,
+    ) as here:
+        admin = here.scheduler.admin
+        endpoints = ",".join(member["clientURL"] for member in here.stats()["members"])
 
         def put(key: str, value: str) -> int:
             answer = etcdctl(version, endpoints, "put", key, value, "-w", "json")
             return int(json.loads(answer)["header"]["revision"])
 
         def warned() -> list[str]:
-            return [f["member"] for f in stats(admin)["findings"] if f["name"] == "near_quota"]
+            return [f["member"] for f in here.stats()["findings"] if f["name"] == "near_quota"]
 
         def smallest() -> int:
             answer = etcdctl(version, endpoints, "endpoint", "status", "-w", "json")
@@ -138,19 +118,19 @@ def test_reclaims_free_pages_before_the_quota(version: str, tmp_path: Path) -> N
         while smallest() < 0.82 * quota:
             put("large", "x" * 100_000)
         until(lambda: len(warned()) == SIZE, "every member is reported")
-        assert "% of its quota of 16.0 MiB" in ctl(tmp_path, admin, "status")
+        assert "% of its quota of 16.0 MiB" in here.ctl("status")
         metrics = get(admin, "/metrics")[1]
         assert f'etcd_mesos_findings{{name="near_quota"}} {SIZE}.0' in metrics
         assert metrics.count("etcd_mesos_member_db_quota_bytes{") == SIZE
-        assert stats(admin)["defrag"] is None
+        assert here.stats()["defrag"] is None
 
         old = put("key", "old")
         put("key", "new")
         etcdctl(version, endpoints, "compact", "--physical", str(old))
         # etcd counts pages as free only after later writes.
         until(lambda: put("other", "") and not warned(), "the space is reclaimed")
-        until(lambda: not stats(admin)["defrag"]["under_way"], "the run has finished")
-        run = stats(admin)["defrag"]
+        until(lambda: not here.stats()["defrag"]["under_way"], "the run has finished")
+        run = here.stats()["defrag"]
         assert (len(run["done"]), run["failed"]) == (SIZE, False)
         assert "old" in etcdctl(version, endpoints, "get", "key", f"--rev={old}")
 

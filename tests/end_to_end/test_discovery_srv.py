@@ -20,7 +20,7 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.mesos.tasks import task_info
 from tests.cluster import make
-from tests.end_to_end.stand import etcd_binary, get, local
+from tests.end_to_end.stand import get, local
 from tests.free_ports import free_port
 from tests.mesos_dns import DnsServer, srv_records, target
 from tests.real_etcd import PATIENCE, PATIENT, binary
@@ -137,8 +137,8 @@ def test_etcd_finds_its_peers_by_srv_records(
 def test_etcdctl_finds_a_cluster_with_tls(tmp_path: Path, resolver: Path) -> None:
     """And accepts the members' certificates, for the names by which it found them."""
     flags = ("-tls", "-cluster-size=1", "-agents=1", "-cluster-name=c")
-    flags += (f"-etcd-bin={etcd_binary('3.5.30')}",)
-    etcdctl = str(etcd_binary("3.5.30", "etcdctl"))
+    flags += (f"-etcd-bin={binary('3.5.30')}",)
+    etcdctl = str(binary("3.5.30", "etcdctl"))
     with local(tmp_path, *flags, "-certificate-domain=etcd-c.mesos") as daemon:
         master = daemon.wait_for("Mesos master: http://").partition(" ")[0]
         printed = shlex.split(daemon.wait_for_part("--endpoints="))

@@ -11,11 +11,20 @@ import pytest
 
 from tests.age_keys import Key, age, needs_age
 from tests.cli.ctl.operating import without_ages
-from tests.end_to_end.acknowledged import call, coded, keys, put
+from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.json_api import call, coded, keys, put
+from tests.end_to_end.restores import (
+    WRITTEN,
+    another,
+    cluster_with_keys,
+    holds_everything,
+    logged,
+    restored,
+)
 from tests.end_to_end.schedulers import VERSION, healthy, stand
-from tests.end_to_end.stand import destroy, etcd_binary, until
-from tests.end_to_end.test_released import RELEASED
-from tests.end_to_end.test_restore import Restores, another, restores
+from tests.end_to_end.stand import destroy, until
+from tests.fetching import released_executables
+from tests.real_etcd import binary
 
 KEY, SPARE, WRONG = Key.new(), Key.new(), Key.new()
 PUBLIC = (f"-backup-public-key={KEY.public}", f"-backup-public-key={SPARE.public}")
@@ -26,8 +35,8 @@ NEEDS_KEY = f"is encrypted and needs a private key for {KEY.public} or {SPARE.pu
 @needs_age
 def test_a_life_with_encrypted_backups(tmp_path: Path) -> None:
     """The scheduler starts with public keys alone, and gets a private one only for the restore."""
-    with restores(tmp_path, f"file://{tmp_path}/backups", 1, VERSION, *PUBLIC) as here:
-        name = here.backed_up()
+    with cluster_with_keys(tmp_path, *PUBLIC, size=1) as here:
+        name = here.back_up()
         stored = tmp_path / "backups" / "mycluster" / f"{name}.db"
         files = filter(Path.is_file, stored.parent.rglob("[!.]*"))
         assert not [one for one in files if PLAINTEXT in one.read_bytes()]
@@ -36,24 +45,23 @@ def test_a_life_with_encrypted_backups(tmp_path: Path) -> None:
         assert hashlib.sha256(snapshot).hexdigest() in stored.with_suffix(".json").read_text()
         _read_by_ctl(here, stored, snapshot)
 
-        before = here.scheduler.stats()
+        before = here.stats()
         refused = here.ctl("restore", "-over-living", "-older", "-wait", status=1)
         assert f"{name} {NEEDS_KEY}: start the scheduler with -backup-private-key-file" in refused
-        assert healthy(here.scheduler)["cluster_id"] == before["cluster_id"]
+        assert here.healthy()["cluster_id"] == before["cluster_id"]
 
-        here.scheduler.kill()
         given = f"-backup-private-key-file={WRONG.saved(tmp_path / 'key')}"
-        here.scheduler = here.stand.scheduler(*here.flags, given)
-        url = healthy(here.scheduler)["members"][0]["clientURL"]
+        here.restart_scheduler(given)
+        url = here.healthy()["members"][0]["clientURL"]
         last = int(call(url, "/v3/maintenance/status", {})["header"]["revision"])
-        until(lambda: here.logged() >= last, "the change log has the keys that were put back")
-        name = here.scheduler.stats()["backups"]["newest"]["name"]  # restore -prefix took it
+        until(lambda: logged(here) >= last, "the change log has the keys that were put back")
+        name = here.backups()["newest"]["name"]  # restore -prefix took it
         here.lose()
         refused = here.ctl("restore", "-older", "-wait", status=1)
         assert f"{name} {NEEDS_KEY}: add it to -backup-private-key-file" in refused
         KEY.saved(tmp_path / "key")
         here.ctl("restore", "-wait")
-        assert here.restored(before)["source"] == name
+        assert restored(here, before)["source"] == name
         shown = "\n".join((*here.scheduler.daemon.drain(), here.ctl("events")))
         assert not [one for one in (KEY.private, WRONG.private, "/backup/") if one in shown]
         assert "without TLS: run" not in shown
@@ -63,10 +71,10 @@ def test_a_life_with_encrypted_backups(tmp_path: Path) -> None:
         copy.write_bytes(stored.read_bytes())
         flags = (*here.flags, *another(tmp_path, 2), given, f"-restore-from=file://{copy}")
         said = healthy(here.stand.scheduler(*flags, artifact_port=0))
-        here.holds_everything(said["members"][0]["clientURL"], said["restores"][-1])
+        holds_everything(said["members"][0]["clientURL"], said["restores"][-1])
 
 
-def _read_by_ctl(here: Restores, stored: Path, snapshot: bytes) -> None:
+def _read_by_ctl(here: Cluster, stored: Path, snapshot: bytes) -> None:
     folder = here.stand.folder
     right = f"-backup-private-key-file={KEY.saved(folder / 'right')}"
     wrong = f"-backup-private-key-file={WRONG.saved(folder / 'wrong')}"
@@ -74,10 +82,10 @@ def _read_by_ctl(here: Restores, stored: Path, snapshot: bytes) -> None:
     assert [line.split()[-1] for line in listed.splitlines()][:2] == ["ENCRYPTED", "yes"]
     place = (f"-backup-url=file://{folder}/backups", "-cluster-name=mycluster")
     assert without_ages(here.ctl("backup", "list", *place)) == without_ages(listed)
-    url = here.scheduler.stats()["members"][0]["clientURL"]
+    url = here.stats()["members"][0]["clientURL"]
     for words, said in (
         (("backup", "verify"), "is complete and undamaged"),
-        (("backup", "verify", "-restore", f"-etcd-bin={etcd_binary(VERSION)}"), "is good: 20 keys"),
+        (("backup", "verify", "-restore", f"-etcd-bin={binary(VERSION)}"), "is good: 20 keys"),
         (("backup", "fetch", f"-to={folder}/fetched.db"), "fetched.db"),
         (("restore", "-prefix=key-7"), "put back: 1 keys"),
         (("restore", f"file://{stored}", "-prefix=key-7"), "put back: 1 keys"),
@@ -89,15 +97,15 @@ def _read_by_ctl(here: Restores, stored: Path, snapshot: bytes) -> None:
             assert "is encrypted and needs a private key" in error
         assert said in here.ctl(*words, right)
     assert (folder / "fetched.db").read_bytes() == snapshot
-    assert keys(url, "key-") == here.written
+    assert keys(url, "key-") == WRITTEN
 
 
 @pytest.mark.long
 def test_the_snapshot_of_a_survivor_is_encrypted(tmp_path: Path) -> None:
-    with restores(tmp_path, f"file://{tmp_path}/backups", 3, VERSION, *PUBLIC) as here:
-        here.backed_up()
+    with cluster_with_keys(tmp_path, *PUBLIC) as here:
+        here.back_up()
         # A snapshot that equals the last backup is not sent again.
-        urls = {one["name"]: one["clientURL"] for one in here.scheduler.stats()["members"]}
+        urls = {one["name"]: one["clientURL"] for one in here.stats()["members"]}
         put(urls["etcd-1"], "later", "write")
         destroy(tmp_path, "etcd-2", "etcd-3")
 
@@ -111,12 +119,11 @@ def test_the_snapshot_of_a_survivor_is_encrypted(tmp_path: Path) -> None:
         assert "undamaged" in here.ctl("backup", "verify", manifest.stem, given)
 
 
-@pytest.mark.skipif(not RELEASED.exists(), reason="`make released` builds the released version")
 def test_released_executors_give_encrypted_backups_that_a_released_ctl_ignores(tmp_path) -> None:
     folder = tmp_path / "backups" / "mycluster"
     flags = ("-cluster-size=1", f"-backup-url=file://{folder.parent}")
-    with stand(tmp_path) as here:
-        released = here.scheduler(*flags[:1], executables=RELEASED)
+    with stand(tmp_path, "-agents=1") as here:
+        released = here.scheduler(*flags[:1], executables=released_executables())
         healthy(released)
         released.kill()
         scheduler = here.scheduler(*flags, *PUBLIC)
@@ -124,5 +131,7 @@ def test_released_executors_give_encrypted_backups_that_a_released_ctl_ignores(t
         scheduler.daemon.wait_for_part("sends its snapshot without TLS")
     assert manifest.with_suffix(".db").read_bytes().startswith(b"age-encryption.org/v1\n")
     fetch = ("backup", "fetch", f"-to={tmp_path}/x.db", flags[1], "-cluster-name=mycluster")
-    done = subprocess.run([RELEASED / "etcd-mesos-ctl", *fetch], capture_output=True, text=True)
+    done = subprocess.run(
+        [released_executables() / "etcd-mesos-ctl", *fetch], capture_output=True, text=True
+    )
     assert (done.returncode, "there is no backup" in done.stderr) == (1, True), done.stderr

@@ -11,12 +11,13 @@ from etcdmesos.adapters.sandbox.own_data import find
 from etcdmesos.embedded import process_tree
 from etcdmesos.executor.commands import OwnData
 from tests import real_mesos
-from tests.end_to_end.acknowledged import Writer, keys, loss, put
-from tests.end_to_end.commands import run
+from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.images import IMAGE, mesos_with_image
+from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.schedulers import healthy, on
-from tests.end_to_end.stand import BIN, until
+from tests.end_to_end.stand import until
 from tests.end_to_end.test_power_cut import GANG, VOLUMES, move, reboot, rename
+from tests.end_to_end.writer import Writer, lost_revisions
 
 pytestmark = real_mesos.needed
 
@@ -82,14 +83,13 @@ def test_a_power_cut_loses_nothing(mesos, here, cuts, flags):
     files = databases(here)
     urls = [member["clientURL"] for member in before["members"]]
     for meanwhile in cuts:
-        with Writer(urls) as writer:
+        with Writer(urls, name=meanwhile.__name__) as writer:
             cut_power(mesos, here)
         meanwhile(mesos)
         after = healthy(restore_power(mesos, here, *flags))
         assert after["cluster_id"] == before["cluster_id"]
         assert databases(here) == files, "the data was moved, not copied"
-        found = loss([writer], urls[0])
-        assert (found.written > 0, found.missing) == (True, ())
+        assert lost_revisions([writer], urls[0]) == []
     if VOLUMES[0] in flags:
         return
     # A scheduler that knows only the first sandbox still leads the next task to the data.
@@ -114,13 +114,7 @@ def test_a_survivor_is_reseeded_when_the_other_sandboxes_are_deleted(mesos, here
 
 
 def operator_flags(here) -> tuple[str, ...]:
-    (here.folder / "token").write_text("a-token-for-the-admin-port-of-this-test")
-    return f"-admin-token-file={here.folder}/token", f"-backup-url=file://{here.folder}/backups"
-
-
-def ctl(here, *words: str) -> str:
-    access = (f"-admin={here.started[-1].admin}", f"-token-file={here.folder}/token")
-    return run(BIN / "etcd-mesos-ctl", *access, *words, seconds=180)
+    return token_flag(here.folder), f"-backup-url=file://{here.folder}/backups"
 
 
 def test_a_backup_in_a_folder_that_the_image_lacks_is_restored(mesos, here):
@@ -129,13 +123,13 @@ def test_a_backup_in_a_folder_that_the_image_lacks_is_restored(mesos, here):
     (member,) = healthy(scheduler)["members"]
     until(lambda: scheduler.stats()["backups"]["newest"], "the first backup is stored")
     put(member["clientURL"], "key", "kept")
-    ctl(here, "backup", "now", "-wait")
+    scheduler.ctl("backup", "now", "-wait")
     cut_power(mesos, here)
     reboot(mesos)
     shutil.rmtree(member["sandbox"])
     scheduler = restore_power(mesos, here, *flags)
     until(lambda: scheduler.stats()["phase"] == "lost", "the data is known to be gone")
-    ctl(here, "restore", "-wait")
+    scheduler.ctl("restore", "-wait")
     assert keys(healthy(scheduler)["members"][0]["clientURL"], "key") == {"key": "kept"}
 
 
@@ -148,9 +142,9 @@ def test_a_rollout_moves_members_into_the_image(here):
     healthy(scheduler)
     urls = [member["clientURL"] for member in before["members"]]
     with Writer(urls) as writer:
-        ctl(here, "rollout", "start", "-wait")
+        scheduler.ctl("rollout", "start", "-wait")
     assert sorted(databases(here)) == list(GANG)
-    assert loss([writer], urls[0]).missing == ()
+    assert lost_revisions([writer], urls[0]) == []
 
 
 def test_status_names_an_image_that_does_not_exist(here):

@@ -5,12 +5,10 @@ from __future__ import annotations
 import json
 import os
 import signal
-import subprocess
 
 from tests import real_mesos
 from tests.end_to_end.schedulers import healthy, names, on
-from tests.end_to_end.stand import BIN, Daemon, executor_process, until
-from tests.waiting import LIMIT
+from tests.end_to_end.stand import Daemon, executor_process, until
 
 pytestmark = real_mesos.needed
 
@@ -30,7 +28,7 @@ def test_what_an_executor_wrote_last_says_why_no_member_starts(tmp_path):
         scheduler = here.scheduler("-cluster-size=1")
         why = "and this machine is aarch64: build it on such a machine"
         until(lambda: why in scheduler.stats()["why"], "status says why")
-        assert why in logs(scheduler, "etcd-1")  # which is on no record any more
+        assert why in scheduler.ctl("logs", "etcd-1")  # which is on no record any more
         uname.unlink()
         healthy(scheduler)
         (name,) = names(scheduler)
@@ -42,7 +40,7 @@ def test_what_an_executor_wrote_last_says_why_no_member_starts(tmp_path):
         finally:
             following.end(signal.SIGTERM)
         healthy(scheduler)
-        assert f"task {name}-1 will run member {name}" in logs(scheduler, name, "-before")
+        assert f"task {name}-1 will run member {name}" in scheduler.ctl("logs", name, "-before")
 
 
 def test_an_executor_that_its_agent_does_not_understand(tmp_path):
@@ -66,10 +64,3 @@ def test_an_executor_that_its_agent_does_not_understand(tmp_path):
         why = until(advised, "status says what to do")
         assert "did not register" in why
         assert "its stderr ends with: not subscribed: could not connect to https://" in why
-
-
-def logs(scheduler, *words):
-    command = (str(BIN / "etcd-mesos-ctl"), f"-admin={scheduler.admin}", "logs", *words)
-    done = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT)
-    assert done.returncode == 0, done.stderr
-    return done.stdout

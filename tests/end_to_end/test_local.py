@@ -2,51 +2,32 @@
 
 from __future__ import annotations
 
-import http.client
 import json
 import os
 import signal
 import socket
 import subprocess
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests import real_mesos
-from tests.end_to_end.acknowledged import keys, put
+from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.stand import (
     BIN,
     BOTH,
-    Daemon,
-    etcd_binary,
+    control,
     etcd_process,
     executor_process,
     get,
     local,
+    mesos_of,
     processes_below,
     until,
 )
+from tests.real_etcd import binary
 from tests.real_zookeeper import shared
 from tests.waiting import LIMIT
-
-
-def mesos_of(daemon: Daemon) -> tuple[str, str]:
-    """host:port of the master and of the control API, from the lines it has always printed."""
-    master = daemon.wait_for("Mesos master: http://").split(" ")[0]
-    return master, daemon.wait_for("control of Mesos: http://")
-
-
-def control(address: str, what: str, **body: Any) -> tuple[int, Any]:
-    """(status, answer) of a control call."""
-    connection = http.client.HTTPConnection(address, timeout=60)
-    try:
-        connection.request("POST", f"/control/{what}", json.dumps(body))
-        answer = connection.getresponse()
-        said = answer.read()
-        return answer.status, json.loads(said) if answer.status == 200 else said.decode()
-    finally:
-        connection.close()
 
 
 def agents(address: str) -> dict[str, tuple[str, bool]]:
@@ -90,7 +71,7 @@ def test_agents_and_master_are_broken_and_mended(tmp_path: Path, mesos: str) -> 
 def test_a_member_goes_on_from_its_volume_on_the_embedded_mesos(tmp_path: Path) -> None:
     """That one has persistent volumes, too.  The member is all there is of its cluster."""
     flags = (
-        *("-agents=1", "-cluster-size=1", f"-etcd-bin={etcd_binary('3.5.30')}"),
+        *("-agents=1", "-cluster-size=1", f"-etcd-bin={binary('3.5.30')}"),
         *("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB"),
     )
     with local(tmp_path, *flags, mesos="embedded") as daemon:
@@ -132,7 +113,7 @@ def test_a_port_with_somebody_else_is_refused_at_once(tmp_path: Path) -> None:
 def test_the_scheduler_finds_the_master_in_zookeeper(tmp_path: Path, mesos: str) -> None:
     """It is registered there as Mesos' masters are, also after a fail-over."""
     flags = (
-        *("-agents=1", "-cluster-size=1", f"-etcd-bin={etcd_binary('3.5.30')}"),
+        *("-agents=1", "-cluster-size=1", f"-etcd-bin={binary('3.5.30')}"),
         f"-zk={shared(1).url(f'/local-{mesos}')}",
     )
     with local(tmp_path, *flags, mesos=mesos) as daemon:

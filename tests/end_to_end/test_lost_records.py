@@ -4,7 +4,6 @@ operator is told what can be done."""
 from __future__ import annotations
 
 import signal
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,8 +13,10 @@ from urllib.request import urlopen
 import pytest
 from kazoo.client import KazooClient
 
+from tests.end_to_end.commands import CTL, execute
+from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.schedulers import OF_SESSION, Scheduler, Stand, healthy, names, stand
-from tests.end_to_end.stand import BIN, until
+from tests.end_to_end.stand import until
 from tests.real_zookeeper import ZooKeeperServers, zookeeper
 
 GANG = ["etcd-1", "etcd-2", "etcd-3"]
@@ -104,13 +105,11 @@ def in_zookeeper(here: Stand, url: str, *flags: str) -> Scheduler:
 def test_a_framework_that_mesos_removed(tmp_path: Path) -> None:
     """It is said, nothing is begun, and only the operator's word puts the record aside; then there
     is a new cluster."""
-    token = tmp_path / "token"
-    token.write_text("a-token-of-some-length\n")
-    flags = (f"-admin-token-file={token}",)
+    flags = (token_flag(tmp_path),)
     with stand(tmp_path) as here:
         first = here.scheduler(*flags)
         healthy(first)
-        assert ctl(first, token, "forget", "mycluster").returncode == 1
+        first.ctl("forget", "mycluster", status=1)
         framework = here.record()["framework_id"]
         first.kill()
         # As the failover time-out would; that is never as short as a test.
@@ -121,9 +120,8 @@ def test_a_framework_that_mesos_removed(tmp_path: Path) -> None:
         until(lambda: "framework_removed" in second.reasons(), "it says so")
         assert framework in second.stats()["why"]
         assert here.frameworks() == []
-        wrong = ctl(second, token, "forget", "yourcluster")
-        assert (wrong.returncode, "manages cluster mycluster" in wrong.stderr) == (1, True)
-        right = ctl(second, token, "forget", "mycluster")
+        assert "manages cluster mycluster" in second.ctl("forget", "yourcluster", status=1)
+        right = execute(CTL, *second.access, "forget", "mycluster")
         assert (right.returncode, right.stderr) == (0, "")
         assert second.ended() == 0
         assert framework in here.file.with_name("record-1.json").read_text()
@@ -135,13 +133,11 @@ def test_a_framework_that_mesos_removed(tmp_path: Path) -> None:
 def test_a_cluster_is_uninstalled_without_a_restart(tmp_path: Path) -> None:
     """etcd-mesos-ctl asks for it: tasks and framework end, and whoever is started again begins
     nothing; one that is told to uninstall deletes the record."""
-    token = tmp_path / "token"
-    token.write_text("a-token-of-some-length\n")
     with stand(tmp_path) as here:
-        first = here.scheduler(f"-admin-token-file={token}")
+        first = here.scheduler(token_flag(tmp_path))
         healthy(first)
         framework = here.frameworks()
-        asked = ctl(first, token, "uninstall", "mycluster")
+        asked = execute(CTL, *first.access, "uninstall", "mycluster")
         assert (asked.returncode, asked.stderr) == (0, "")
         until(lambda: "uninstalled" in first.reasons(), "it is uninstalled")
         assert here.frameworks() == []
@@ -168,17 +164,3 @@ def test_nothing_is_left_in_zookeeper(tmp_path: Path) -> None:
         first.daemon.end(signal.SIGTERM)
         assert in_zookeeper(here, servers.url("/etcd"), "-uninstall=mycluster").ended() == 0
         assert by_hand.get_children("/etcd") == []
-
-
-def ctl(scheduler: Scheduler, token: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [
-            BIN / "etcd-mesos-ctl",
-            f"-admin={scheduler.admin}",
-            f"-token-file={token}",
-            *words,
-        ],
-        capture_output=True,
-        text=True,
-        timeout=90,
-    )

@@ -8,18 +8,17 @@ import time
 from pathlib import Path
 
 from etcdmesos.units import iso_ms
-from tests.end_to_end.acknowledged import call, coded, keys, put
-from tests.end_to_end.schedulers import VERSION, healthy
+from tests.end_to_end.json_api import call, coded, keys, put
+from tests.end_to_end.restores import another, cluster_with_keys
+from tests.end_to_end.schedulers import healthy
 from tests.end_to_end.stand import get, until
-from tests.end_to_end.test_restore import another, restores
 
 
 def test_a_mistake_is_found_and_undone(tmp_path: Path) -> None:
     """For some keys, and in a new cluster, whose scheduler restarts with the same flags."""
-    target = f"file://{tmp_path}/backups"
-    with restores(tmp_path, target, 1, VERSION, "-change-log-interval=2") as here:
-        admin, url = here.scheduler.admin, healthy(here.scheduler)["members"][0]["clientURL"]
-        until(lambda: here.scheduler.stats()["backups"]["change_log"]["windows"], "a window")
+    with cluster_with_keys(tmp_path, "-change-log-interval=2", size=1) as here:
+        admin, url = here.scheduler.admin, here.healthy()["members"][0]["clientURL"]
+        until(lambda: here.backups()["change_log"]["windows"], "a window")
         good = put(url, "key-1", "newer than any backup")
         wanted = keys(url, "key-")
         assert f"revision {good} as of" in here.ctl("backup", "verify", f"-at={good}")
@@ -39,7 +38,7 @@ def test_a_mistake_is_found_and_undone(tmp_path: Path) -> None:
         assert "'soon' is not a point in time" in json.loads(answer)["refused"]
         said = here.ctl("restore", "-over-living", f"-at={moment}", "-dry-run")
         assert f"revision {good} as of {moment}" in said
-        assert healthy(here.scheduler)["generation"] == 1
+        assert here.healthy()["generation"] == 1
 
         hint = here.ctl("changes", "-prefix=key-", "-since=1h").rpartition("etcd-mesos-ctl ")[2]
         here.ctl(*(word for word in shlex.split(hint) if word != "-dry-run"))

@@ -11,9 +11,8 @@ import pytest
 
 from tests import real_mesos
 from tests.end_to_end.movers import Mover, moving
-from tests.end_to_end.moving_client import MovingClient
-from tests.end_to_end.schedulers import healthy, names
 from tests.end_to_end.stand import until
+from tests.end_to_end.writer import Writer, lost_revisions
 
 PAUSE = 10.0
 """Seconds.  etcd elects another leader within three on a busy machine; a move by a snapshot takes
@@ -32,14 +31,14 @@ each_cluster = pytest.mark.parametrize(
 @contextmanager
 def coming_in(
     folder: Path, version: str, *, secure: bool
-) -> Iterator[tuple[Mover, MovingClient, set[str]]]:
+) -> Iterator[tuple[Mover, Writer, set[str]]]:
     """A cluster elsewhere, with its ids, that is being taken in under a writing client."""
     with moving(folder, version, secure=secure) as (elsewhere, adopting):
         urls = elsewhere.begin(*ELSEWHERE)
         ids = elsewhere.cluster_ids(urls)
         mover = adopting(urls)
-        with MovingClient(lambda: urls, elsewhere.user, elsewhere.who()) as client:
-            mover.start()
+        with Writer(lambda: urls, elsewhere.user, elsewhere.who(), rate=100, threads=4) as client:
+            mover.cluster.restart_scheduler()
             yield mover, client, ids
 
 
@@ -51,13 +50,13 @@ def test_in_and_out(tmp_path: Path, version: str, secure: bool) -> None:
     with coming_in(tmp_path, version, secure=secure) as (mover, client, ids):
         for left in (2, 1):
             until(lambda: 0 < mover.divided()[0] <= left, f"{left} are left outside")  # noqa: B023
-        said = healthy(mover.scheduler)["outside"]
+        said = mover.cluster.healthy()["outside"]
         gone = {one["name"] for one in said["may_be_stopped"]}
         assert gone == set(ELSEWHERE) - set(said["members"])
-        client.members = mover.client_urls
-        mover.ctl("move-in", "-wait")
-        healthy(mover.scheduler)
-        assert [name[:5] for name in names(mover.scheduler)] == ["etcd-"] * 3
+        client.urls = mover.client_urls
+        mover.cluster.ctl("move-in", "-wait")
+        mover.cluster.healthy()
+        assert [name[:5] for name in mover.cluster.members()] == ["etcd-"] * 3
         assert mover.elsewhere.cluster_ids(mover.client_urls()) == ids
         for outside, name in enumerate(ELSEWHERE_AGAIN, 1):
             mover.start_outside(name)
@@ -72,8 +71,8 @@ def test_in_and_out(tmp_path: Path, version: str, secure: bool) -> None:
 def test_schedulers_are_killed_at_each_step(tmp_path: Path, version: str, secure: bool) -> None:
     with coming_in(tmp_path, version, secure=secure) as (mover, client, ids):
         mover.killed_until(outside=1)
-        client.members = mover.client_urls
-        mover.ctl("move-in")
+        client.urls = mover.client_urls
+        mover.cluster.ctl("move-in")
         mover.killed_until(outside=0)
         for outside, name in enumerate(ELSEWHERE_AGAIN, 1):
             mover.start_outside(name)
@@ -81,15 +80,17 @@ def test_schedulers_are_killed_at_each_step(tmp_path: Path, version: str, secure
         assert_it_has_left(mover, client, ids)
 
 
-def assert_it_has_left(mover: Mover, client: MovingClient, ids: set[str]) -> None:
+def assert_it_has_left(mover: Mover, client: Writer, ids: set[str]) -> None:
     """Plain members are all there is, and they have every write."""
     urls = mover.client_urls()
+    client.urls = lambda: urls
     assert mover.elsewhere.running(*ELSEWHERE_AGAIN) == list(ELSEWHERE_AGAIN)
-    until(lambda: mover.here.frameworks() == [], "the framework has ended")
-    mover.scheduler.daemon.end(signal.SIGTERM)
-    assert mover.uninstall() == 0
-    assert not mover.here.file.exists()
-    client.members = lambda: urls
-    assert client.stop() < PAUSE
-    assert client.lost(urls) == set()
+    until(lambda: mover.cluster.stand.frameworks() == [], "the framework has ended")
+    mover.cluster.scheduler.daemon.end(signal.SIGTERM)
+    mover.cluster.restart_scheduler("-uninstall=mycluster")
+    assert mover.cluster.scheduler.ended() == 0
+    assert not mover.cluster.stand.file.exists()
+    client.stop()
+    assert client.longest_pause() < PAUSE
+    assert lost_revisions([client], *urls) == []
     assert mover.elsewhere.cluster_ids(urls) == ids

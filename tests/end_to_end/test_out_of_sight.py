@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import signal
-import subprocess
 import time
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from etcdmesos.apache_mesos import ApacheMesos
+from tests.end_to_end.commands import CTL, execute
+from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.schedulers import Scheduler, Stand, healthy, on
-from tests.end_to_end.stand import BIN, until
+from tests.end_to_end.stand import until
 from tests.real_mesos import mesos, needed
 
 pytestmark = needed
@@ -34,24 +34,15 @@ def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApacheMesos]:
 
 
 @pytest.fixture(scope="module")
-def token(real: ApacheMesos) -> Path:
-    file = real.master.folder / "token"
-    file.write_text("correct-horse-battery-staple\n")
-    file.chmod(0o600)
-    return file
-
-
-@pytest.fixture(scope="module")
-def here(real: ApacheMesos, token: Path) -> Iterator[Stand]:
+def here(real: ApacheMesos) -> Iterator[Stand]:
     """With one scheduler, whose cluster is healthy; there is no agent for a fourth member."""
     with on(real.master.folder.parent, real.master.address) as made:
-        healthy(made.scheduler(f"-member-timeout={TIMEOUT}", f"-admin-token-file={token}"))
+        healthy(made.scheduler(f"-member-timeout={TIMEOUT}", token_flag(made.folder)))
         yield made
 
 
 def out_of_sight(scheduler: Scheduler) -> list[str]:
-    found = [f["member"] for f in scheduler.stats()["findings"] if f["name"] == "out_of_reach"]
-    return sorted(found)
+    return scheduler.members_with("out_of_reach")
 
 
 def all_serve(scheduler: Scheduler) -> None:
@@ -97,16 +88,13 @@ def test_the_master_is_restarted(real: ApacheMesos, here: Stand) -> None:
     assert (healthy(scheduler)["failed_servers"], here.etcds(*GANG)) == (0, etcds)
 
 
-def test_agents_unregister(real: ApacheMesos, here: Stand, token: Path) -> None:
+def test_agents_unregister(real: ApacheMesos, here: Stand) -> None:
     """Then they end their executors, and tell nobody: somebody has to say that the members are
     dead.  This comes last, as it ends the cluster."""
     (scheduler,) = here.started
 
     def declare_dead(*names: str) -> str:
-        command = [BIN / "etcd-mesos-ctl", f"-admin={scheduler.admin}", f"-token-file={token}"]
-        done = subprocess.run(
-            [*command, "declare-dead", *names], capture_output=True, text=True, timeout=90
-        )
+        done = execute(CTL, *scheduler.access, "declare-dead", *names)
         return done.stdout + done.stderr
 
     assert "etcd-1 is running, according to its agent" in declare_dead("etcd-1")

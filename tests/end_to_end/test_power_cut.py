@@ -17,9 +17,9 @@ from kazoo.client import KazooClient
 
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.apache_mesos import ApacheMesos
-from tests.end_to_end.acknowledged import Writer, loss
 from tests.end_to_end.schedulers import Stand, healthy, on
 from tests.end_to_end.stand import executor_process, get, until
+from tests.end_to_end.writer import Writer, lost_revisions
 from tests.real_mesos import mesos, needed
 from tests.real_zookeeper import line, zookeeper
 from tests.waiting import LIMIT
@@ -115,8 +115,7 @@ def test_all_come_back(
         assert after["cluster_id"] == before["cluster_id"]
         assert [m["id"] for m in after["members"]] == [m["id"] for m in before["members"]]
         assert (after["cluster_reseeds"], after["generation"]) == (0, before["generation"])
-        found = loss([writer], after["members"][0]["clientURL"])
-        assert (found.written > 0, found.missing) == (True, ())
+        assert lost_revisions([writer], after["members"][0]["clientURL"]) == []
         print(f"served {took:.1f} s after the last agent was back")
 
 
@@ -142,7 +141,7 @@ def test_one_agent_never_returns(tmp_path: Path, flags: tuple[str, ...]) -> None
             "etcd-4",
         ]
         assert (after["cluster_id"], after["cluster_reseeds"]) == (before["cluster_id"], 0)
-        assert loss([writer], after["members"][0]["clientURL"]).missing == ()
+        assert lost_revisions([writer], after["members"][0]["clientURL"]) == []
 
 
 def tasks(real: ApacheMesos) -> list[Any]:
@@ -176,4 +175,4 @@ def test_a_start_that_is_not_on_record(tmp_path: Path) -> None:
         for agent in real.agents:
             agent.start()
         after = healthy(second)
-        assert loss([writer], after["members"][0]["clientURL"]).missing == ()
+        assert lost_revisions([writer], after["members"][0]["clientURL"]) == []

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import http.client
 import json
 import os
 import signal
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
-from typing import Any
 
 import pytest
 
@@ -17,19 +15,12 @@ from etcdmesos import discovery
 from etcdmesos.adapters.etcd.gateway import Gateway
 from tests.adapters.finding.servers import Server, master, scheduler, url_of
 from tests.embedded.scheduler import Scheduler as BareScheduler
-from tests.end_to_end.commands import run
-from tests.end_to_end.proxies import Proxy, Writer, proxy, watching
-from tests.end_to_end.schedulers import Stand, healthy, stand
-from tests.end_to_end.stand import (
-    BIN,
-    destroy,
-    etcd_binary,
-    get,
-    local,
-    processes_below,
-    stats,
-    until,
-)
+from tests.end_to_end.clusters import local_cluster
+from tests.end_to_end.commands import ctl
+from tests.end_to_end.proxies import Proxy, proxy, watching
+from tests.end_to_end.schedulers import VERSION, Stand, healthy, stand
+from tests.end_to_end.stand import destroy, get, processes_below, stats, until
+from tests.end_to_end.writer import PREFIX, Writer
 from tests.mesos_dns import srv_records
 from tests.real_etcd import PATIENCE, EtcdCluster, etcd_cluster
 
@@ -52,46 +43,31 @@ def test_all_members_are_replaced_one_after_the_other(
     tmp_path: Path, version: str, front: str
 ) -> None:
     """No request, tried again by its client, takes longer than 5 s; a watch misses nothing."""
+    flags = (f"-front={front}", f"-data-dir={tmp_path}/proxy")
     with (
-        local(
-            tmp_path,
-            "-cluster-size=3",
-            "-agents=5",
-            f"-etcd-bin={etcd_binary(version)}",
-            "-probe-interval-seconds=0.5",
-        ) as mesos,
-        proxy(
-            master := mesos.wait_for("Mesos master: http://").split(" ")[0],
-            version,
-            f"-front={front}",
-            f"-data-dir={tmp_path}/proxy",
-        ) as through,
+        local_cluster(tmp_path, "-probe-interval-seconds=0.5", version=version) as here,
+        proxy(here.stand.master, version, *flags) as through,
     ):
-        admin = mesos.wait_for("dashboard: http://").split("/")[0]
-        through.put("key", "first")
-        with watching(through, tmp_path / "watch") as seen:
+        through.put(f"{PREFIX}first", "first")
+        members, usual = list(here.members()), []
+        with watching(through, tmp_path / "watch", "--prefix", PREFIX, "--rev=1") as seen:
             until(lambda: b"first" in seen.read_bytes(), "the watch has begun")
-            writer = Writer(through)
-            members = [member["name"] for member in stats(admin)["members"]]
-            for name in members:
-                destroy(tmp_path, name)
-                until(lambda name=name: _healthy_without(admin, name), f"{name} is replaced")
-            writer.stop()
-            last = writer.written[-1].encode() + b"\n"
-            until(lambda: seen.read_bytes().endswith(last), "the watch has seen the last write")
+            with Writer([through.url], timeout=1.0, writes_per_connection=1) as writer:
+                for name in members:
+                    here.destroy(name)
+                    here.healthy(without=[name])
+                    usual.append(through.put("key", "timed"))
+                writer.wait_for(1)
+            last = f"{writer.acknowledged[-1].key}\n"
+            until(lambda: last in seen.read_text(), "the watch has seen the last write")
             shown = seen.read_text().splitlines()
-        assert [value for value in writer.written if value not in shown] == []
-        allowed = LONGEST * max(1.0, median(writer.took) / USUAL)
-        assert max(writer.took) < allowed, f"{writer.took}\n{through.said()}"
-        assert not set(members) & {member["name"] for member in stats(admin)["members"]}
-        _is_in_dns(master, admin)
+        assert [write for write in writer.acknowledged if write.key not in shown] == []
+        allowed = LONGEST * max(1.0, median(usual) / USUAL)
+        assert writer.longest_pause() < allowed, f"{writer.failures}\n{through.said()}"
+        assert not set(members) & here.members().keys()
+        _is_in_dns(here.stand.master, here.scheduler.admin)
         assert through.end() == 0
         assert processes_below(tmp_path / "proxy") == []
-
-
-def _healthy_without(admin: str, name: str) -> bool:
-    now = stats(admin)
-    return now["phase"] == "healthy" and name not in {m["name"] for m in now["members"]}
 
 
 def _is_in_dns(master: str, admin: str) -> None:
@@ -107,13 +83,6 @@ def _is_in_dns(master: str, admin: str) -> None:
         "_etcd-server._client.etcd-default.mesos": clients,
         "_client._etcd-server._client.etcd-default.mesos": clients,
     }
-
-
-def _tell(here: Stand, path: str, **body: Any) -> None:
-    connection = http.client.HTTPConnection(here.control, timeout=30)
-    connection.request("POST", f"/control/{path}", json.dumps(body))
-    assert connection.getresponse().status == 200
-    connection.close()
 
 
 def _completed_framework(here: Stand) -> None:
@@ -142,14 +111,14 @@ def test_two_clusters_on_one_master_each_with_its_proxy(tmp_path: Path) -> None:
             ):
                 healthy(scheduler)
                 through.put("who", name)
-            listed = run(str(BIN / "etcd-mesos-ctl"), f"-master={here.master}", "clusters")
+            listed = ctl(f"-master={here.master}", "clusters")
             assert [line.split()[:2] for line in listed.splitlines()[1:]] == [
                 ["mycluster", "healthy"],
                 ["other", "healthy"],
             ]
             assert (ours.value("who"), theirs.value("who")) == ("mycluster", "other")
 
-            _tell(here, "master/failover")
+            here.inject("master/failover")
             ours.put("after", "failover")
             until(lambda: len(here.frameworks()) == 2, "both schedulers are back")
             with proxy(here.master, version, "-cluster-name=mycluster") as late:
@@ -170,18 +139,11 @@ def test_two_clusters_on_one_master_each_with_its_proxy(tmp_path: Path) -> None:
 def test_a_reseed_is_followed(tmp_path: Path) -> None:
     """A majority dies at once, and another cluster is made of the survivor: clients find there what
     they wrote.  (How quick the reseed is decides whether the proxy is seen to wait for it.)"""
-    version = "3.5.30"
     with (
-        local(
-            tmp_path,
-            "-cluster-size=3",
-            "-agents=3",
-            f"-etcd-bin={etcd_binary(version)}",
-            "-probe-interval-seconds=0.5",
-        ) as mesos,
-        proxy(mesos.wait_for("Mesos master: http://").split(" ")[0], version) as through,
+        local_cluster(tmp_path, "-agents=3", "-probe-interval-seconds=0.5") as here,
+        proxy(here.stand.master, VERSION) as through,
     ):
-        admin = mesos.wait_for("dashboard: http://").split("/")[0]
+        admin = here.scheduler.admin
         through.put("key", "kept")
         before = stats(admin)["cluster_id"]
         destroy(tmp_path, "etcd-1", "etcd-2")

@@ -15,13 +15,14 @@ from typing import Any, TextIO
 
 import pytest
 
+from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.reseeds import (
-    Cluster,
+    QUICK_RESEED,
     Gate,
-    cluster,
-    etcd_of,
-    executor_of,
+    kept_what_it_promised,
     lead,
+    reseed_stage,
+    reseeded,
     status,
     stopped,
 )
@@ -33,11 +34,11 @@ from tests.end_to_end.stand import on_each_etcd, until
 def test_the_scheduler_is_killed_after_every_step(tmp_path: Path, version: str) -> None:
     """Each time the next one goes on where the last one ended: one new cluster, of the one
     snapshot."""
-    with cluster(tmp_path, 3, version) as here:
+    with cluster(tmp_path, QUICK_RESEED, version=version) as here:
         gate = Gate(here.sandbox("etcd-3"))
-        with stopped(executor_of(here, "etcd-3")):
+        with stopped(here.executor("etcd-3")):
             with here.writing():
-                here.kill("etcd-1", "etcd-2")
+                here.destroy("etcd-1", "etcd-2")
             killed_while(here, "measuring")
             # Nobody answers any more, so its data have to be copied, too.
             here.kill_etcds("etcd-3")
@@ -46,22 +47,22 @@ def test_the_scheduler_is_killed_after_every_step(tmp_path: Path, version: str) 
         gate.let_one_through()
         killed_while(here, "seeding")
         gate.let_one_through()
-        told = here.reseeded()
+        told = reseeded(here)
         here.restart_scheduler()
-        assert here.reseeded() == told
+        assert reseeded(here) == told
         assert len(here.stats()["reseeds"]) == 1
         assert told["member"] == "etcd-3"
-        here.kept_what_it_promised(told)
+        kept_what_it_promised(here, told)
 
 
 def killed_while(here: Cluster, stage: str) -> None:
     """The scheduler is, in that stage, and the next one takes over in it."""
-    until(lambda: here.stage() == stage, stage, 0.02)
+    until(lambda: reseed_stage(here) == stage, stage, 0.02)
     epoch = here.stand.record()["epoch"]
     here.restart_scheduler()
     until(lambda: here.stats()["epoch"] > epoch, "taken over", 0.02)
     until(lambda: here.stats()["phase"] == "reseeding", "goes on", 0.02)
-    assert here.stage() == stage
+    assert reseed_stage(here) == stage
 
 
 class HeldWrites:
@@ -94,21 +95,21 @@ class HeldWrites:
 def test_quorum_goes_while_a_dead_member_is_removed(tmp_path: Path) -> None:
     """The removal is proposed and cannot be committed: the survivor has it in its log, and nobody
     knows what became of it.  That one is no quorum either way."""
-    with cluster(tmp_path) as here:
+    with cluster(tmp_path, QUICK_RESEED) as here:
         lead(here, "etcd-3")
         with here.writing("etcd-3"), open(here.stand.file.with_name("record.lock")) as lock:
             writes = HeldWrites(here, lock)
-            here.kill("etcd-1")
+            here.destroy("etcd-1")
             while not removing(here.stand.record()):
                 writes.await_one()
                 # etcd is asked as soon as that is on record.
-                with stopped(etcd_of(here, "etcd-2")):
+                with stopped(here.etcd("etcd-2")):
                     writes.let_one_through()
                     if removing(here.stand.record()):
-                        here.kill("etcd-2")
-        told = here.reseeded()
+                        here.destroy("etcd-2")
+        told = reseeded(here)
         assert (told["member"], told["proven"]) == ("etcd-3", True)
-        here.kept_what_it_promised(told)
+        kept_what_it_promised(here, told)
 
 
 def removing(record: Mapping[str, Any]) -> bool:
@@ -120,22 +121,22 @@ def removing(record: Mapping[str, Any]) -> bool:
 def test_quorum_goes_while_a_learner_learns(tmp_path: Path, version: str) -> None:
     """It has all that the leader has, and names that one for ever, though it stepped down: it is
     held like the others, and the survivor that votes is the seed."""
-    with cluster(tmp_path, 3, version) as here:
+    with cluster(tmp_path, QUICK_RESEED, version=version) as here:
         lead(here, "etcd-3")
         with here.writing("etcd-3"), open(here.stand.file.with_name("record.lock")) as lock:
             writes = HeldWrites(here, lock)
-            here.kill("etcd-1")
+            here.destroy("etcd-1")
             while learner(here) == ("", ""):
                 writes.await_one()
                 writes.let_one_through()
             with stopped(here.scheduler.daemon.process.pid):
                 name, url = learner(here)
                 until(lambda: learns(url), "it learns", 0.05)
-                here.kill("etcd-2")
-        told = here.reseeded()
+                here.destroy("etcd-2")
+        told = reseeded(here)
         assert told["member"] == "etcd-3"
         assert name not in here.members()
-        here.kept_what_it_promised(told)
+        kept_what_it_promised(here, told)
 
 
 def learner(here: Cluster) -> tuple[str, str]:

@@ -15,12 +15,12 @@ import pytest
 
 from etcdmesos.backups.manifest import MANIFEST
 from tests.age_keys import Key
+from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.load import load
 from tests.end_to_end.reseeds import stopped
-from tests.end_to_end.schedulers import stand
-from tests.end_to_end.stand import destroy, etcd_process, executor_process, get, until
-from tests.end_to_end.test_change_log import ONLY_ROOT, ROOT, Cluster, State, check_leases, state_of
-from tests.end_to_end.writers import Writers, connected
-from tests.real_etcd import PATIENCE
+from tests.end_to_end.stand import get, until
+from tests.end_to_end.test_change_log import State, check_leases, logged_cluster, state_of, stored
+from tests.end_to_end.writer import Writer
 
 LAG = 1000
 """Writes while the survivor is frozen.  It still gets the 512 messages that were on their way."""
@@ -31,53 +31,50 @@ class Accident:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        cluster.backup_with(ONLY_ROOT)
-        members = cluster.scheduler.stats()["members"]
+        members = cluster.stats()["members"]
         self.survivor = next(one for one in members if not one["leader"])
-        self.doomed = [one for one in members if one is not self.survivor]
-        self.urls = [one["clientURL"] for one in self.doomed]
+        self.doomed = [one["name"] for one in members if one is not self.survivor]
 
-    def writers(self) -> Writers:
-        return Writers(self.urls, user=ROOT, who=self.cluster.operator.shop)
+    def writer(self) -> Writer:
+        return load(self.cluster, *self.doomed)
 
     def frozen(self) -> AbstractContextManager[None]:
-        return stopped(etcd_process(self.cluster.folder, self.survivor["name"]))
+        return stopped(self.cluster.etcd(self.survivor["name"]))
 
     def state_at(self, revision: int) -> State:
-        with connected(self.urls, ROOT, self.cluster.operator.shop, PATIENCE) as client:
+        with self.cluster.client(*self.doomed) as client:
             return state_of(client, revision)
 
     def log(self) -> dict[str, Any]:
-        return dict(self.cluster.scheduler.stats()["backups"]["change_log"])
+        return dict(self.cluster.stats()["backups"]["change_log"])
 
     def lose_the_majority(self) -> None:
-        destroy(self.cluster.folder, *(one["name"] for one in self.doomed))
+        self.cluster.destroy(*self.doomed)
 
     def _reseeded(self) -> tuple[dict[str, Any], int]:
         """What is told of the reseed, and the newest revision that the follower reported before."""
         followed = [0]
 
         def reseeds() -> list[dict[str, Any]]:
-            said = self.cluster.scheduler.stats()
+            said = self.cluster.stats()
             if said and not said["reseeds"]:
                 followed.append(said["backups"]["change_log"]["seen_revision"])
             return list(said.get("reseeds", ()))
 
         return until(reseeds, "the reseed")[0], max(followed)
 
-    def check(self, writers: Writers, seen: State, backup: str = "") -> None:
+    def check(self, writer: Writer, seen: State, backup: str = "") -> None:
         """`seen` is the lost cluster at a revision that the follower had seen."""
         scheduler = self.cluster.scheduler
         told, followed = self._reseeded()
-        who = self.cluster.operator.shop
-        with connected([self.survivor["clientURL"]], ROOT, who, PATIENCE) as client:
-            missing, found = writers.missing(client), state_of(client, 0)
-            check_leases(client, found, writers)
+        with self.cluster.client(self.survivor["name"]) as client:
+            missing, found = writer.missing(client), state_of(client, 0)
+            check_leases(client, found, writer)
             if not told["bump"]:  # which compacts the history
                 assert state_of(client, seen.revision) == seen
-        print(f"lost {len(missing)} of {len(writers.acknowledged)} writes; {told['text']}")
+        print(f"lost {len(missing)} of {len(writer.acknowledged)} writes; {told['text']}")
         assert [one for one in missing if one.revision <= max(followed, seen.revision)] == []
-        assert missing == sorted(w for w in writers.acknowledged if w.revision > told["revision"])
+        assert missing == sorted(w for w in writer.acknowledged if w.revision > told["revision"])
         assert all(
             one in seen.entries for one in found.entries if one.mod_revision <= seen.revision
         )
@@ -96,19 +93,19 @@ class Accident:
 @pytest.mark.parametrize("version", ["3.4.23", pytest.param("3.5.30", marks=pytest.mark.long)])
 def test_writes_that_were_never_stored_are_recovered(tmp_path: Path, version: str) -> None:
     """The backup target fails before the survivor freezes, and stays down."""
-    with stand(tmp_path) as here:
-        accident = Accident(Cluster(here, version, None))
-        with accident.writers() as writers:
-            writers.wait_for(50)
+    with logged_cluster(tmp_path, version, None) as cluster:
+        accident = Accident(cluster)
+        with accident.writer() as writer:
+            writer.wait_for(50)
             (tmp_path / "backups").rename(tmp_path / "unmounted")
             (tmp_path / "backups").touch()
             with accident.frozen():
-                last = writers.wait_for(LAG).revision
+                last = writer.wait_for(LAG).revision
                 until(lambda: accident.log()["seen_revision"] >= last, "the log")
                 until(lambda: accident.log()["failure"], "the target fails")
                 seen = accident.state_at(accident.log()["seen_revision"])
                 accident.lose_the_majority()
-        accident.check(writers, seen)
+        accident.check(writer, seen)
 
 
 @pytest.mark.timeout(600)
@@ -116,17 +113,17 @@ def test_writes_that_were_never_stored_are_recovered(tmp_path: Path, version: st
 def test_the_next_scheduler_recovers_the_stored_writes(tmp_path: Path, version: str) -> None:
     """The scheduler is lost with the majority.  The segments are encrypted, and the extended
     snapshot becomes the last backup of the lost cluster."""
-    with stand(tmp_path) as here:
-        accident = Accident(cluster := Cluster(here, version, Key.new()))
-        with accident.writers() as writers, accident.frozen():
-            last = writers.wait_for(LAG).revision
-            cluster.stored(last)
+    with logged_cluster(tmp_path, version, Key.new()) as cluster:
+        accident = Accident(cluster)
+        with accident.writer() as writer, accident.frozen():
+            last = writer.wait_for(LAG).revision
+            stored(cluster, last)
             seen = accident.state_at(last)
             cluster.scheduler.kill()
             accident.lose_the_majority()
-        cluster.scheduler = here.scheduler(*cluster.operator.always)
-        accident.check(writers, seen)
-        revision = cluster.scheduler.stats()["reseeds"][0]["revision"]
+        cluster.restart_scheduler()
+        accident.check(writer, seen)
+        revision = cluster.stats()["reseeds"][0]["revision"]
         until(lambda: revision in _survivors_in(tmp_path / "backups"), "the survivor's backup")
 
 
@@ -134,16 +131,16 @@ def test_the_next_scheduler_recovers_the_stored_writes(tmp_path: Path, version: 
 @pytest.mark.timeout(600)
 def test_a_backup_with_the_log_replaces_a_failed_extension(tmp_path: Path) -> None:
     """A folder is in the place of the extended snapshot."""
-    with stand(tmp_path) as here:
-        accident = Accident(cluster := Cluster(here, "3.5.30", None))
-        sandbox = Path(f"/proc/{executor_process(tmp_path, accident.survivor['name'])}/cwd")
+    with logged_cluster(tmp_path, "3.5.30", None) as cluster:
+        accident = Accident(cluster)
+        sandbox = cluster.sandbox(accident.survivor["name"])
         (sandbox / "reseed/2/extended.db").mkdir(parents=True)
-        with accident.writers() as writers, accident.frozen():
-            last = writers.wait_for(LAG).revision
-            backup = cluster.stored(last)
+        with accident.writer() as writer, accident.frozen():
+            last = writer.wait_for(LAG).revision
+            backup = stored(cluster, last)
             seen = accident.state_at(accident.log()["seen_revision"])
             accident.lose_the_majority()
-        accident.check(writers, seen, backup)
+        accident.check(writer, seen, backup)
 
 
 def _survivors_in(folder: Path) -> list[int]:

@@ -5,27 +5,25 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from tests.end_to_end.acknowledged import keys, put
-from tests.end_to_end.schedulers import VERSION, healthy
+from tests.end_to_end.json_api import keys, put
+from tests.end_to_end.restores import WRITTEN, cluster_with_keys
 from tests.end_to_end.stand import until
-from tests.end_to_end.test_restore import restores
 
 
 def test_a_restore_of_keys_can_be_repeated_and_undone(tmp_path: Path) -> None:
-    target = f"file://{tmp_path}/backups"
     # Without a change log, as a gap in it would cause another backup.
-    with restores(tmp_path, target, 1, VERSION, "-change-log-interval=0") as here:
-        url = healthy(here.scheduler)["members"][0]["clientURL"]
-        good = here.backed_up()
+    with cluster_with_keys(tmp_path, "-change-log-interval=0", size=1) as here:
+        url = here.healthy()["members"][0]["clientURL"]
+        good = here.back_up()
         put(url, "key-3", "wrong")
         put(url, "key-4", "wrong")
 
         here.ctl("restore", "-prefix=key-3", "-dry-run")
-        assert here.scheduler.stats()["backups"]["newest"]["name"] == good
+        assert here.backups()["newest"]["name"] == good
         assert "restore-keys" not in here.ctl("events")
 
         said = here.ctl("restore", "-prefix=key-3")
-        before = here.scheduler.stats()["backups"]["newest"]["name"]
+        before = here.backups()["newest"]["name"]
         assert f"backup {before} has the keys" in said
         until(lambda: "1 keys put back, 0 deleted" in here.ctl("events"), "the history has it")
         assert "requested restore-keys (prefix key-3, source latest" in here.ctl("events")
@@ -34,8 +32,8 @@ def test_a_restore_of_keys_can_be_repeated_and_undone(tmp_path: Path) -> None:
         dry_run = json.loads(here.ctl("restore", "-over-living", "-dry-run", "-o=json"))
         assert dry_run["backup"] == good
         here.ctl("restore", "-prefix=key-4", "-without-backup")
-        assert keys(url, "key-") == here.written
-        assert here.scheduler.stats()["backups"]["newest"]["name"] == before
+        assert keys(url, "key-") == WRITTEN
+        assert here.backups()["newest"]["name"] == before
 
         here.ctl("restore", before, "-prefix=key-3")
         assert keys(url, "key-3") == {"key-3": "wrong"}
@@ -47,4 +45,4 @@ def test_a_restore_of_keys_can_be_repeated_and_undone(tmp_path: Path) -> None:
         assert "add -without-backup" in here.ctl(*words, status=1)
         assert keys(url, "key-3") == {"key-3": "wrong"}
         here.ctl(*words, "-without-backup")
-        assert keys(url, "key-") == here.written
+        assert keys(url, "key-") == WRITTEN

@@ -133,16 +133,3 @@ def test_uninstalled(tmp_path: Path) -> None:
         assert get(here.master, "/state")[0] == 200
         nothing = here.scheduler("-uninstall=mycluster")
         assert nothing.ended() == 2
-
-
-def test_a_scheduler_says_where_it_is(tmp_path: Path) -> None:
-    """`kill -USR1` ends nothing, and has the lines that a report of a stuck one needs."""
-    with stand(tmp_path) as here:
-        scheduler = here.scheduler()
-        healthy(scheduler)
-        # Again and again, as its threads must not be read while they run.
-        for _ in range(200):
-            scheduler.signal(signal.SIGUSR1)
-            scheduler.daemon.wait_for_part("(most recent call first)")
-            scheduler.daemon.wait_for_part("runtime.py")
-        assert healthy(scheduler)["role"] == "leader"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -12,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.commands import run
-from tests.end_to_end.stand import etcd_binary, etcd_process, get, local, stats, until
-from tests.end_to_end.test_defrag import ctl
-from tests.real_etcd import PATIENT, VERSIONS
+from tests.end_to_end.clusters import local_cluster
+from tests.end_to_end.credentials import user_flag
+from tests.end_to_end.stand import etcd_process, get, until
+from tests.real_etcd import VERSIONS
 
 DELAY_MS = 200
 
@@ -41,25 +40,17 @@ def slow_disk(pid: int) -> Iterator[None]:
 @pytest.mark.parametrize("version", VERSIONS)
 def test_leadership_moves_away_from_a_slow_disk(version: str, tmp_path: Path) -> None:
     """The finding names the member and its latency, and clears when the disk recovers."""
-    secret = tmp_path / "etcd-user"
-    secret.touch(0o600)
-    secret.write_text("root:secret")
-    flags = (f"-etcd-bin={etcd_binary(version)}", f"-etcd-credentials-file={secret}")
-    with local(tmp_path, "-agents=3", "-tls", *flags) as daemon:
-        admin = daemon.wait_for("dashboard: http://").split("/")[0]
-        etcdctl = shlex.split(daemon.wait_for_part("--endpoints="))[:-2]
-        for words in ("user add root:secret", "role add root", "user grant-role root root"):
-            run(*etcdctl, *PATIENT, *words.split())
-        run(*etcdctl, *PATIENT, "auth", "enable")
-        leader = until(lambda: stats(admin)["leader"], "there is a leader")
+    with local_cluster(tmp_path, "-agents=3", "-tls", user_flag(tmp_path), version=version) as here:
+        here.enable_users()
+        leader = until(lambda: here.stats()["leader"], "there is a leader")
 
         def found() -> dict[str, str]:
-            findings = stats(admin)["findings"]
+            findings = here.stats()["findings"]
             return {one["member"]: one["text"] for one in findings if one["name"] == "slow_disk"}
 
         def latency(member: str) -> float:
             series = rf'^etcd_mesos_member_fsync_seconds{{.*member="{member}"}} (\S+)$'
-            values = re.findall(series, get(admin, "/metrics")[1], re.MULTILINE)
+            values = re.findall(series, get(here.scheduler.admin, "/metrics")[1], re.MULTILINE)
             return float(values[0]) if values else 0.0
 
         with slow_disk(etcd_process(tmp_path, leader)):
@@ -67,8 +58,8 @@ def test_leadership_moves_away_from_a_slow_disk(version: str, tmp_path: Path) ->
             texts = until(found, "the disk is reported")
             assert list(texts) == [leader]
             assert re.fullmatch(rf"the disk of {leader} on .* takes \d+ ms", texts[leader])
-            until(lambda: stats(admin)["leader"] not in ("", leader), "another member leads")
-            assert "because the leader's disk is slow" in ctl(tmp_path, admin, "events")
-            ctl(tmp_path, admin, "wait", "healthy")
+            until(lambda: here.stats()["leader"] not in ("", leader), "another member leads")
+            assert "because the leader's disk is slow" in here.ctl("events")
+            here.ctl("wait", "healthy")
         until(lambda: not found(), "the finding clears")
-        assert stats(admin)["launched_servers"] == 3
+        assert here.stats()["launched_servers"] == 3

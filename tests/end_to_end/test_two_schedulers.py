@@ -12,17 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.commands import run
-from tests.end_to_end.schedulers import (
-    SESSION,
-    Scheduler,
-    Stand,
-    healthy,
-    listed,
-    names,
-    stand,
-)
-from tests.end_to_end.stand import BIN, get, until
+from tests.end_to_end.schedulers import SESSION, Scheduler, Stand, healthy, listed, names, stand
+from tests.end_to_end.stand import get, until
 from tests.free_ports import free_port
 from tests.real_zookeeper import Line, line, shared, zookeeper
 
@@ -206,5 +197,4 @@ def test_a_scheduler_behind_published_ports(tmp_path: Path) -> None:
         assert [one["webui_url"] for one in state["frameworks"]] == [f"http://{inside.admin}"]
         other = here.scheduler(record, "-cluster-size=1", artifact_port=0)
         until(lambda: inside.admin in other.stats()["why"], "it stands by for that one")
-        ctl = run(str(BIN / "etcd-mesos-ctl"), f"-admin={other.admin}", "clusters")
-        assert f"http://{inside.admin}/" in ctl
+        assert f"http://{inside.admin}/" in other.ctl("clusters")

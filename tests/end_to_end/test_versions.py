@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import os
 import signal
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.schedulers import Scheduler, healthy, listed, names, stand
-from tests.end_to_end.stand import BIN, etcd_binary, executor_process, until
+from tests.end_to_end.schedulers import VERSION, healthy, listed, names, stand
+from tests.end_to_end.stand import executor_process, until
+from tests.real_etcd import binary
 
 SAYS = (
     "no member can be launched: etcd 3.4.23 (-etcd-bin) is too old for a cluster of version 3.5; "
@@ -26,9 +26,9 @@ def test_an_older_etcd_is_launched_for_nobody(tmp_path: Path) -> None:
         first = here.scheduler()
         cluster = healthy(first)["cluster_id"]
         first.daemon.end(signal.SIGTERM)
-        second = here.scheduler(f"-etcd-bin={etcd_binary('3.4.23')}")
+        second = here.scheduler(f"-etcd-bin={binary('3.4.23')}")
         assert SAYS in healthy(second)["why"]
-        assert SAYS in status(second)
+        assert SAYS in " ".join(second.ctl("status").split())
         here.end_member("etcd-2")
         until(lambda: names(second) == ["etcd-1", "etcd-3"], "the dead one is removed")
         until(lambda: "waiting_for_other_etcd" in second.reasons(), "it says so")
@@ -41,13 +41,6 @@ def test_an_older_etcd_is_launched_for_nobody(tmp_path: Path) -> None:
         assert second.stats()["launched_servers"] == 0
         second.daemon.end(signal.SIGTERM)
         third = here.scheduler()
-        assert [one["version"] for one in healthy(third)["members"]] == ["3.5.30"] * 3
+        assert [one["version"] for one in healthy(third)["members"]] == [VERSION] * 3
         assert third.stats()["cluster_id"] == cluster
         assert third.stats()["findings"] == []
-
-
-def status(scheduler: Scheduler) -> str:
-    """What `etcd-mesos-ctl status` prints, in one line."""
-    command = [BIN / "etcd-mesos-ctl", f"-admin={scheduler.admin}", "status"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=90, check=True)
-    return " ".join(done.stdout.split())

@@ -15,7 +15,8 @@ import pytest
 from etcdmesos.apache_mesos import ApacheMesos
 from tests.end_to_end.operators import drain, post
 from tests.end_to_end.schedulers import Stand, healthy, names, on
-from tests.end_to_end.stand import BIN, PROJECT, executor_process, get, until
+from tests.end_to_end.stand import executor_process, get, until
+from tests.fetching import PROJECT
 from tests.free_ports import block_of_ports
 from tests.real_mesos import mesos, needed
 from tests.waiting import LIMIT
@@ -34,8 +35,7 @@ def reserved(real: ApacheMesos) -> dict[str, float]:
 
 def volumes(here: Stand) -> dict[str, str]:
     """By member, what etcd-mesos-ctl says of its volume."""
-    ctl = [str(BIN / "etcd-mesos-ctl"), f"-admin={here.started[-1].admin}", "volumes", "-o=json"]
-    said = subprocess.run(ctl, capture_output=True, text=True, timeout=LIMIT, check=True).stdout
+    said = here.started[-1].ctl("volumes", "-o=json")
     return {one["member"]: one["state"] for one in json.loads(said)["volumes"]}
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import http.client
 import json
 import signal
 from functools import partial
@@ -15,17 +14,11 @@ from kazoo.exceptions import NoAuthError
 from etcdmesos.adapters.mesos.framework import ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from tests import real_zookeeper
+from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.schedulers import OF_SESSION
-from tests.end_to_end.stand import (
-    Daemon,
-    etcd_binary,
-    etcd_process,
-    get,
-    local,
-    stats,
-    until,
-)
+from tests.end_to_end.stand import Daemon, etcd_process, get, local, stats, until
 from tests.free_ports import free_port
+from tests.real_etcd import binary
 from tests.waiting import LIMIT
 
 
@@ -44,7 +37,7 @@ def test_a_scheduler_finds_master_and_record_in_zookeeper(tmp_path: Path) -> Non
             f"-zk-framework-persist={servers.url('/etcd-mesos')}",
             f"-admin-port={admin}",
             f"-artifact-port={artifacts}",
-            f"-etcd-bin={etcd_binary('3.5.30')}",
+            f"-etcd-bin={binary('3.5.30')}",
             OF_SESSION,
             "-address=127.0.0.1",
         ]
@@ -103,27 +96,16 @@ def test_a_cluster_outlives_the_leading_mesos_master(tmp_path: Path) -> None:
     framework is subscribed at the other, under its old id, and every etcd is the process it was."""
     with real_zookeeper.zookeeper(1, tmp_path / "zk") as servers:
         url = servers.url("/mesos")
-        etcd = etcd_binary("3.5.30")
-        flags = (f"-zk={url}", "-masters=2", f"-etcd-bin={etcd}")
-        with local(tmp_path, *flags, mesos="embedded") as mesos:
-            first = mesos.wait_for("Mesos master: http://").split()[0]
-            control = mesos.wait_for("control of Mesos: http://")
-            admin = mesos.wait_for("dashboard: http://").split("/")[0]
+        with local_cluster(tmp_path, f"-zk={url}", "-masters=2", mesos="embedded") as here:
+            first = here.stand.master
             before = [etcd_process(tmp_path, f"etcd-{n}") for n in (1, 2, 3)]
             ids = framework_ids(first)
             assert len(ids) == 1
-            failover(control)
+            here.stand.inject("master/failover", session=1.5)
             second = until(lambda: leading(url, other_than=first), "another master leads")
             until(lambda: framework_ids(second) == ids, "subscribed at the other master")
-            until(lambda: stats(admin)["phase"] == "healthy", "healthy again")
+            here.healthy()
             assert [etcd_process(tmp_path, f"etcd-{n}") for n in (1, 2, 3)] == before
-
-
-def failover(control: str) -> None:
-    connection = http.client.HTTPConnection(control, timeout=30)
-    connection.request("POST", "/control/master/failover", '{"session": 1.5}')
-    assert connection.getresponse().status == 200
-    connection.close()
 
 
 def framework_ids(master: str) -> list[str]:

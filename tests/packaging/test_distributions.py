@@ -19,8 +19,9 @@ import pytest
 from tests import real_mesos
 from tests.charts.test_refusals import GOOD
 from tests.end_to_end import diagnosis
-from tests.end_to_end.stand import Daemon, etcd_binary, processes_below, stats, until
+from tests.end_to_end.stand import Daemon, processes_below, stats, until
 from tests.free_ports import free_port
+from tests.real_etcd import binary
 
 ROOT = Path(__file__).parents[2]
 OLDEST_PROTOBUF = "protobuf==3.20.3"
@@ -193,7 +194,7 @@ def test_a_cluster_runs_on_agents_that_see_nothing_of_the_installation(
                 f"-master={mesos.master.address}",
                 "-cluster-name=mycluster",
                 "-cluster-size=3",
-                f"-etcd-bin={etcd_binary('3.5.30')}",
+                f"-etcd-bin={binary('3.5.30')}",
                 f"-zk-framework-persist=file://{tmp_path}/record",
                 f"-admin-port={admin}",
                 "-artifact-port=0",

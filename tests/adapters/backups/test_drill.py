@@ -20,7 +20,7 @@ from etcdmesos.cluster.state.events import CommandFailed
 from tests.adapters.etcd.test_hashing import hashed
 from tests.cluster import backed_up
 from tests.damage import break_entry, overwrite
-from tests.end_to_end.acknowledged import call, put
+from tests.end_to_end.json_api import call, put
 from tests.real_etcd import PATIENCE, VERSIONS, binary, enable_users, etcd_cluster, etcdctl
 from tests.waiting import until
 

@@ -12,7 +12,7 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.cluster.state.commands import HashData, HashMembers
 from etcdmesos.etcd.hashes import compare
 from tests.damage import overwrite
-from tests.end_to_end.acknowledged import call, coded, put
+from tests.end_to_end.json_api import call, coded, put
 from tests.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster
 from tests.waiting import until
 

@@ -25,7 +25,7 @@ from etcdmesos.backups.changes import Extent, Revision, Segment
 from etcdmesos.backups.manifest import Encryption, Manifest, encrypted, name_of, origin_of
 from etcdmesos.units import iso, iso_ms
 from tests.adapters.backups.places import CLUSTER
-from tests.end_to_end.acknowledged import call
+from tests.end_to_end.json_api import call
 from tests.real_etcd import PATIENCE, etcd_cluster, etcdctl
 from tests.waiting import until
 

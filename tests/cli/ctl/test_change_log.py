@@ -24,7 +24,7 @@ from tests.adapters.restore.lending import scheduler
 from tests.age_keys import Key
 from tests.cli.ctl import logged
 from tests.cli.ctl.logged import Stored, at, damage, keys_in, when
-from tests.end_to_end.acknowledged import keys, put
+from tests.end_to_end.json_api import keys, put
 from tests.real_etcd import binary, etcd_cluster
 from tests.waiting import LIMIT
 

@@ -1,0 +1,62 @@
+"""A cluster with keys to back up, and what must be true after a restore."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from tests.end_to_end.clusters import Cluster, cluster
+from tests.end_to_end.json_api import call, coded, keys, put
+
+WRITTEN = {f"key-{n}": f"value-{n}" for n in range(20)}
+LAST_REVISION = 1 + len(WRITTEN)
+LEASE = "4242"
+"""The ID of the lease of key-0."""
+
+
+@contextmanager
+def cluster_with_keys(folder: Path, *flags: str, **options: Any) -> Iterator[Cluster]:
+    """It has WRITTEN, which may be in no backup yet.  Backups go to `folder`/backups, unless
+    `flags` name another target."""
+    with cluster(folder, f"-backup-url=file://{folder}/backups", *flags, **options) as here:
+        url = here.endpoints()[0]
+        call(url, "/v3/lease/grant", {"TTL": 3600, "ID": LEASE})
+        call(url, "/v3/kv/put", {"key": coded("key-0"), "value": coded("value-0"), "lease": LEASE})
+        last = max(put(url, key, value) for key, value in WRITTEN.items() if key != "key-0")
+        assert last == LAST_REVISION
+        # A follower may be behind, and so may its snapshot.
+        assert all(keys(url, "key-") == WRITTEN for url in here.urls.values())
+        yield here
+
+
+def logged(here: Cluster) -> int:
+    """The newest revision that the change log can restore."""
+    windows = here.backups()["change_log"]["windows"]
+    return max((window["last_revision"] for window in windows), default=0)
+
+
+def restored(here: Cluster, before: dict[str, Any]) -> dict[str, Any]:
+    """Wait until the cluster is healthy, check it, and return the report of the restore."""
+    after = here.healthy()
+    report = after["restores"][-1]
+    assert after["cluster_id"] not in ("", before["cluster_id"])
+    assert report["generation"] == after["generation"] > before["generation"]
+    assert not {m["name"] for m in after["members"]} & {m["name"] for m in before["members"]}
+    holds_everything(after["members"][0]["clientURL"], report)
+    return report
+
+
+def holds_everything(url: str, report: dict[str, Any]) -> None:
+    assert keys(url, "key-") == WRITTEN
+    lease = call(url, "/v3/lease/timetolive", {"ID": LEASE, "keys": True})
+    assert int(lease["TTL"]) > 0
+    assert lease["keys"] == [coded("key-0")]
+    first = put(url, "first", "write")
+    assert first > (LAST_REVISION if report["bump"] else report["revision"])
+
+
+def another(folder: Path, number: int) -> tuple[str, ...]:
+    """The flags for another framework, whose cluster has the same name."""
+    return (f"-framework-name=f-{number}", f"-zk-framework-persist=file://{folder}/record-{number}")

@@ -1,0 +1,55 @@
+"""Tests that leave a cluster as it is, and so share one."""
+
+import signal
+
+import pytest
+
+from tests.browser import browser, needs_browser
+from tests.end_to_end.clusters import cluster
+from tests.end_to_end.reseeds import stopped
+from tests.end_to_end.test_dashboard import SHOWN
+from tests.end_to_end.test_placement import THREE_ZONES
+from tests.real_mesos import needed
+
+pytestmark = needed
+
+
+@pytest.fixture(scope="module")
+def here(tmp_path_factory):
+    agents = (*THREE_ZONES, "-agent-attributes=node:n%n;disk:ssd;city:M\udcfcnchen")
+    constraints = "-constraints=node:UNLIKE:n1|n2,disk:CLUSTER:ssd,city:LIKE:M.nchen"
+    with cluster(tmp_path_factory.mktemp("shared"), constraints, mesos=agents) as started:
+        yield started
+
+
+def test_constraints_decide(here):
+    """Only agents that match get a member.  One attribute has a byte in Latin-1, which Mesos
+    passes on as it is."""
+    hosts = {member["hostname"] for member in here.members().values()}
+    assert hosts == {"127.0.0.13", "127.0.0.14", "127.0.0.15"}
+
+
+def test_a_scheduler_says_where_it_is(here):
+    """`kill -USR1` ends nothing, and has the lines that a report of a stuck one needs."""
+    # Again and again, as its threads must not be read while they run.
+    for _ in range(200):
+        here.scheduler.signal(signal.SIGUSR1)
+        here.scheduler.daemon.wait_for_part("(most recent call first)")
+        here.scheduler.daemon.wait_for_part("runtime.py")
+    assert here.healthy()["role"] == "leader"
+
+
+@needs_browser
+def test_a_scheduler_that_stands_still_is_not_taken_for_healthy(here, tmp_path):
+    """Its connections stay open, as those of a machine without power do."""
+    with browser(tmp_path / "profile") as window:
+        scheduler = here.scheduler
+        window.open(f"http://{scheduler.admin}/")
+        window.wait("document.documentElement.dataset.state === 'good'")
+        window.run("document.querySelector('#members button').click()")
+        window.wait("document.querySelector('.lines .info')")
+        window.press("Close")
+        with stopped(scheduler.daemon.process.pid):
+            window.wait(SHOWN.format("connection"), "No answer from the scheduler")
+            assert window.run("return document.documentElement.dataset.state") == "unknown"
+        window.wait("document.documentElement.dataset.state === 'good'")

@@ -1,0 +1,170 @@
+"""A client that writes in the background, and remembers what etcd acknowledged.
+
+    with Writer(client_urls) as writer:
+        ...
+    assert writer.missing(client) == []
+
+Every write creates a key that is never changed again, so each lost write shows.
+"""
+
+from __future__ import annotations
+
+import itertools
+import threading
+import time
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, NamedTuple, Self
+
+from attrs import define, field
+
+from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.etcd.client import client_of, etcd3, grpc
+from tests.end_to_end.stand import until
+from tests.real_etcd import PATIENCE
+from tests.waiting import LIMIT
+
+PREFIX = "written/"
+FAILURES = (grpc.RpcError, etcd3.exceptions.Etcd3Exception)
+FAILURES_PER_SECOND = 20
+"""The most for all threads together, because etcd logs every write that it rejects."""
+
+
+class Write(NamedTuple):
+    revision: int
+    at: float
+    """When it was acknowledged, in Unix time."""
+    key: str
+
+
+class Failure(NamedTuple):
+    error: str
+    seconds: float
+    """From the start of the write to the next attempt."""
+
+
+def connected(
+    urls: Sequence[str], user: str = "", identity: Who | None = None, timeout: float = PATIENCE
+) -> Any:
+    """A python-etcd3 client, for a `with`; `user` is name:password."""
+    name, _, password = user.partition(":")
+    return client_of(urls, timeout, name, password, identity)
+
+
+@define(eq=False)
+class Writer:
+    """Writes inside its `with`, which starts when the first write is acknowledged."""
+
+    urls: Sequence[str] | Callable[[], Sequence[str]]
+    """A function is called for each connection, and a failed write then ends the connection."""
+    user: str = ""
+    identity: Who | None = None
+    name: str = "writer"
+    """Writers of one cluster need different names."""
+    rate: float = 20.0
+    """Writes a second, if the machine keeps up."""
+    threads: int = 1
+    timeout: float = 2.0
+    """Seconds after which a write counts as failed."""
+    writes_per_connection: int | None = None
+    """Each new connection logs in again, and prefers the next member."""
+    workload: Any = None
+    """Its `operations(client, prefix, number)` join each write in one transaction."""
+
+    acknowledged: list[Write] = field(factory=list, init=False)
+    failures: list[Failure] = field(factory=list, init=False)
+    _stopped: threading.Event = field(factory=threading.Event, init=False)
+    _running: list[Any] = field(factory=list, init=False)
+
+    @property
+    def prefix(self) -> str:
+        return f"{PREFIX}{self.name}/"
+
+    def __enter__(self) -> Self:
+        pool = ThreadPoolExecutor(self.threads, self.name)
+        self._running = [pool.submit(self._run, thread) for thread in range(self.threads)]
+        pool.shutdown(wait=False)
+        try:
+            until(lambda: self.acknowledged, "the first write", 0.01)
+        except BaseException:
+            self.stop()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+        print(
+            f"{self.name}: {len(self.acknowledged)} writes, longest pause "
+            f"{self.longest_pause():.2f} s, {len(self.failures)} failures {self.failures[-1:]}"
+        )
+
+    def stop(self) -> None:
+        """Returns when no write is in progress."""
+        self._stopped.set()
+        for thread in self._running:
+            thread.result(LIMIT)
+
+    def wait_for(self, more: int) -> Write:
+        """The newest write, once so many more have been acknowledged."""
+        count = len(self.acknowledged) + more
+        until(lambda: len(self.acknowledged) >= count, f"{more} more writes", 0.02)
+        return max(self.acknowledged)
+
+    def longest_pause(self) -> float:
+        """The most seconds between two acknowledgements."""
+        times = sorted(write.at for write in self.acknowledged)
+        return max((after - before for before, after in itertools.pairwise(times)), default=0.0)
+
+    def missing(self, client: Any) -> list[Write]:
+        """The acknowledged writes that the client's cluster lacks, oldest first.  The keys that it
+        has must have the values that were written."""
+        found = {entry.key: value for value, entry in client.get_prefix(self.prefix)}
+        assert all(key == value for key, value in found.items())
+        return sorted(write for write in self.acknowledged if write.key.encode() not in found)
+
+    def _run(self, thread: int) -> None:
+        numbers = self._paced()
+        for connection in itertools.count():
+            if self._stopped.is_set():
+                return
+            urls = until(self.urls, "client URLs") if callable(self.urls) else self.urls
+            first = connection % len(urls)
+            urls = [*urls[first:], *urls[:first]]
+            with connected(urls, self.user, self.identity, self.timeout) as client:
+                for number in itertools.islice(numbers, self.writes_per_connection):
+                    if not self._write(client, thread, number) and callable(self.urls):
+                        break
+
+    def _paced(self) -> Iterable[int]:
+        """Yields each write's number when it is due.  It catches up on at most a second."""
+        due = time.monotonic()
+        for number in itertools.count():
+            if self._stopped.wait(max(0.0, due - time.monotonic())):
+                return
+            due = max(due, time.monotonic() - 1.0) + self.threads / self.rate
+            yield number
+
+    def _write(self, client: Any, thread: int, number: int) -> bool:
+        key, started = f"{self.prefix}{thread}-{number}", time.monotonic()
+        try:
+            if self.workload is None:
+                answer = client.put(key, key)
+            else:
+                more = self.workload.operations(client, f"{self.name}/{thread}/", number)
+                requests = client._ops_to_requests([client.transactions.put(key, key), *more])
+                answer = client.kvstub.Txn(etcd3.etcdrpc.TxnRequest(success=requests), self.timeout)
+        except FAILURES as error:
+            self._stopped.wait(self.threads / FAILURES_PER_SECOND)
+            # python-etcd3's own exceptions lose etcd's message.
+            cause = error if isinstance(error, grpc.RpcError) else error.__context__
+            self.failures.append(Failure(repr(cause), time.monotonic() - started))
+            return False
+        self.acknowledged.append(Write(answer.header.revision, time.time(), key))
+        return True
+
+
+def lost_revisions(writers: Sequence[Writer], *urls: str) -> list[int]:
+    """The revisions of the acknowledged writes that the cluster at `urls` lacks."""
+    assert any(writer.acknowledged for writer in writers)
+    with connected(urls, writers[0].user, writers[0].identity) as client:
+        return sorted(write.revision for writer in writers for write in writer.missing(client))
