@@ -17,27 +17,36 @@ from etcdmesos.statemachine.triggers import OUTCOMES, event_name, outcome_name, 
 
 AnyController = Controller[Any, Any, Any]
 
-_record_text = lru_cache(RecordText)
-
 
 class Broken(AssertionError):
     """The controller did something that must not happen."""
 
 
+@lru_cache
+def _record_text(model: Any, commands: tuple[type[Command], ...]) -> RecordText | None:
+    """The codec for a model class, or None if its store must have a format of its own."""
+    if not issubclass(model, Durable) or model.custom_format:
+        return None
+    try:
+        return RecordText(model, commands)
+    except TypeError:
+        return None
+
+
 def stored(controller: AnyController, model: Any, record: Any) -> Any:
     """The record as the next process would load it from a RecordFile.  Raises Broken."""
-    if not (isinstance(model, Durable) and isinstance(record, Saved)) or model.custom_format:
+    text = _record_text(model.__class__, controller.commands)
+    if text is None or not isinstance(record, Saved):
         return record
     try:
-        text = _record_text(type(model), controller.commands)  # type: ignore[arg-type]
         return text.read(text.write(record))
-    except (StoreError, TypeError) as error:
+    except StoreError as error:
         raise Broken(str(error)) from None
 
 
 def pure_step(controller: AnyController, model: Any, event: Event, now: float) -> Step[Any, Any]:
     """Take a step.  Raises Broken if it changes a saved field in place, which is never saved."""
-    names = model.on_record if isinstance(model, Durable) and not model.custom_format else ()
+    names = model.on_record if _record_text(model.__class__, controller.commands) else ()
     before = {name: deepcopy(getattr(model, name, None)) for name in names}
     step = controller.step(model, event, now)
     for name, value in before.items():

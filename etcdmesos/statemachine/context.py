@@ -53,7 +53,7 @@ class Durable(Stateful):
 
     on_record: ClassVar[tuple[str, ...]] = ()
     custom_format: ClassVar[bool] = False
-    """True if the store does not use RecordText.  The saved fields may then have any type."""
+    """True if the store does not use RecordText.  The testers then do not use it either."""
 
     @property
     def record(self) -> Saved:

@@ -71,7 +71,7 @@ class Controller(Generic[C, M, R]):
         functions: Mapping[str, Any] | None = None,
         model: type[M] | None = None,
     ) -> None:
-        """Raises BadChart if the chart is invalid, and TypeError if the model cannot be saved.
+        """Raises BadChart if the chart is invalid, and TypeError if `model` cannot be saved.
 
         Conditions and actions are looked up in `functions`, such as `globals()`.  You can instead
         pass two separate tables, and the chart must then use every entry.
@@ -80,7 +80,7 @@ class Controller(Generic[C, M, R]):
         request.  Both default to the classes in `functions`.  If event classes are known, the chart
         must name each of them.  It may also name only the events in `step.py` and command outcomes.
 
-        `model` is the model's class, if `functions` does not have it.
+        Pass the model's class as `model` to check now that RecordText can store it.
         """
         if functions is not None:
             if events is None:
@@ -96,9 +96,8 @@ class Controller(Generic[C, M, R]):
         self.events = tuple(events or ())
         if events is not None:
             check_events(definition, self.events, self.commands)
-        for kind in (model,) if model else _of_kind(Durable, functions or {}):
-            if issubclass(kind, Durable) and not kind.custom_format:
-                saved_types(kind, self.commands)
+        if model and issubclass(model, Durable) and not model.custom_format:
+            saved_types(model, self.commands)
         self._invariants = tuple(invariants)
         if any(map(iscoroutinefunction, self._invariants)):
             raise TypeError("an invariant is never awaited: define it with `def`, not `async def`")

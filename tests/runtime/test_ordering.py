@@ -172,7 +172,11 @@ def test_an_ordered_command_must_be_known_to_the_next_process():
         source: object
 
     with pytest.raises(TypeError, match=r"Upload\.source cannot be saved"):
-        Controller(CONTROLLER.chart.definition, functions=globals() | {"Upload": Upload})
+        Controller(
+            CONTROLLER.chart.definition, functions=globals() | {"Upload": Upload}, model=Writer
+        )
+    with pytest.raises(TypeError, match=r"Upload\.source cannot be saved"):
+        RecordText(Writer, [Upload])
     with pytest.raises(StoreUnavailable, match="Put has an order_key"):
         RecordText(Writer).write(CONTROLLER.step(Writer(), Told(emit=(A,)), 0.0).save)
 

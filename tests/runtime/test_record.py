@@ -340,7 +340,7 @@ def test_what_no_file_can_hold_is_told_at_the_start(kind, tmp_path):
         book_of(kind, tmp_path / "book")
     chart, model = CONTROLLER.chart.definition, model_with(kind)
     with pytest.raises(TypeError, match=r"Book\.value cannot be saved"):
-        Controller(chart, functions=globals() | {"Book": model})
+        RecordText(model)
     with pytest.raises(TypeError, match=r"Book\.value cannot be saved"):
         Controller(chart, functions=globals(), model=model)
 

@@ -39,21 +39,23 @@ def canary(tmp_path, monkeypatch):
 def finding(request, defaults):
     """Runs one tester, and returns the error that it reports, or ""."""
 
-    def run(controller, start, environment, **bounds):
+    def run(controller, start, environment, runs=None, **bounds):
         if request.param == "explore":
             result = explore(controller, start, environment=environment, **bounds)
             return "" if result else str(result)
         try:
             if request.param == "faulty_world":
                 world = faulty_world(controller, start, environment=environment)
-                run_state_machine_as_test(world, settings=settings(defaults, max_examples=300))
+                run_state_machine_as_test(
+                    world, settings=settings(defaults, max_examples=runs or 300)
+                )
             else:
 
                 class Simulated(Trial):
                     machines, make_environment = ("db-1", "db-2"), environment
 
                 Simulated.controller, Simulated.start = controller, staticmethod(start)
-                simulate(Simulated, range(100))
+                simulate(Simulated, range(runs or 100))
         except (AssertionError, Violation) as error:
             return str(error)
         return ""
