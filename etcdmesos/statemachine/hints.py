@@ -21,6 +21,17 @@ def parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:
         return []
 
 
+def accepts(function: Callable[..., Any], count: int) -> bool:
+    """Whether the function's outermost decorator, or else the function, takes `count` arguments."""
+    try:
+        inspect.signature(function, follow_wrapped=False, **_UNEVALUATED).bind(*range(count))
+    except TypeError:
+        return False
+    except ValueError:
+        pass  # a built-in function without a signature
+    return True
+
+
 def resolved(annotation: Any, scope: dict[str, Any], names: Mapping[str, Any]) -> Any:
     """The type that an annotation names.  Raises NameError."""
     alone = types.SimpleNamespace(__annotations__={"it": annotation})

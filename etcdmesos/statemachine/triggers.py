@@ -11,7 +11,7 @@ from typing import Any
 
 from etcdmesos.errors import BadChart
 from etcdmesos.statemachine.definition import Definition
-from etcdmesos.statemachine.hints import alternatives, parameters, resolved
+from etcdmesos.statemachine.hints import accepts, alternatives, parameters, resolved
 from etcdmesos.statemachine.step import (
     Command,
     CommandDone,
@@ -78,34 +78,57 @@ def bound(
 ) -> dict[str, Callable[[Any], Any]]:
     """Make conditions or actions callable with the context alone.
 
-    A function with a second parameter also gets the event.  Raises BadChart if the chart uses it
-    for an event that the parameter's annotation excludes.  Annotations may name `kinds`.
+    A function with a second parameter also gets the event, unless a decorator supplies that
+    argument.  Raises BadChart if the chart uses the function for an event that the parameter's
+    annotation excludes.  Annotations may name `kinds`.
     """
     names = {kind.__name__: kind for kind in kinds}
-    found = dict(functions)
-    for name, function in functions.items():
-        try:
-            declared = _declared_event(function, names)
-        except NameError as error:
-            said = f"the event type of {name} cannot be resolved: {error}"
-            raise BadChart(f"{definition.origin}: {said}; import it at run time") from error
-        if declared is not None:
-            _check_uses(definition, name, declared)
-            found[name] = _with_event(function)
-    return found
+    return {name: _bound(definition, name, function, names) for name, function in functions.items()}
 
 
-def _declared_event(function: Callable[..., Any], names: Mapping[str, type]) -> Any:
-    """The type of the function's second parameter, or None if it requires only one."""
+def _bound(
+    definition: Definition, name: str, function: Callable[..., Any], names: Mapping[str, type]
+) -> Callable[[Any], Any]:
+    parameter = _second_parameter(function)
+    may_be_supplied = parameter is not None and accepts(function, 1)
+    if parameter is None or (may_be_supplied and not accepts(function, 2)):
+        return function
+    try:
+        declared = _declared_type(function, parameter, names)
+    except NameError as error:
+        if may_be_supplied:
+            return _with_event_if_needed(function, likely=False)
+        said = f"the event type of {name} cannot be resolved: {error}"
+        raise BadChart(f"{definition.origin}: {said}; import it at run time") from error
+    if may_be_supplied and not _includes_events(declared):
+        return _with_event_if_needed(function, likely=parameter.name.endswith("event"))
+    _check_uses(definition, name, declared)
+    if may_be_supplied:
+        return _with_event_if_needed(function, likely=True)
+    return _with_event(function)
+
+
+def _second_parameter(function: Callable[..., Any]) -> inspect.Parameter | None:
+    """The second parameter of the undecorated function, or None if it requires only one."""
     if len(found := parameters(function)) < 2:
         return None
-    event = found[1]
-    if event.default is not event.empty or event.kind > event.POSITIONAL_OR_KEYWORD:
-        return None
-    if event.annotation is event.empty:
-        return Event
+    second = found[1]
+    required = second.default is second.empty and second.kind <= second.POSITIONAL_OR_KEYWORD
+    return second if required else None
+
+
+def _declared_type(
+    function: Callable[..., Any], parameter: inspect.Parameter, names: Mapping[str, type]
+) -> Any:
+    if parameter.annotation is parameter.empty:
+        return Any
     scope = getattr(inspect.unwrap(function), "__globals__", {})
-    return resolved(event.annotation, scope, names)
+    return resolved(parameter.annotation, scope, names)
+
+
+def _includes_events(declared: Any) -> bool:
+    kinds = (typing.get_origin(kind) or kind for kind in alternatives(declared))
+    return any(isinstance(kind, type) and issubclass(kind, Event) for kind in kinds)
 
 
 def _check_uses(definition: Definition, name: str, declared: Any) -> None:
@@ -142,5 +165,27 @@ def _with_event(function: Callable[..., Any]) -> Callable[[Any], Any]:
     @wraps(function)
     def call(context: Any) -> Any:
         return function(context, context.event)
+
+    return call
+
+
+def _with_event_if_needed(function: Callable[..., Any], *, likely: bool) -> Callable[[Any], Any]:
+    """Bind a function whose decorator takes `*args`, and so may or may not need the event.
+
+    No signature tells which.  If Python rejects the arguments of the more likely call, the
+    function's body has not run, and the other call is made.
+    """
+    with_event = _with_event(function)
+    first, second = (with_event, function) if likely else (function, with_event)
+    name = getattr(getattr(function, "func", function), "__qualname__", "")  # `func` of a partial
+
+    @wraps(function)
+    def call(context: Any) -> Any:
+        try:
+            return first(context)
+        except TypeError as error:
+            if not str(error).startswith(f"{name}() "):
+                raise
+            return second(context)
 
     return call
