@@ -29,6 +29,10 @@ class Violation(EtcdMesosError):
         self.oracle = oracle
         self.detail = detail
 
+    def add_line(self, line: str) -> None:
+        """Extend the message.  Unlike a note, the line is part of `str(violation)`."""
+        self.args = (f"{self}\n  {line}",)
+
 
 class ImpossibleWorld(EtcdMesosError):
     """The simulated world is in a state that the real one can't be in, or was asked to be."""

@@ -159,6 +159,10 @@ class Trial(VirtualWorld):
 
     def go(self) -> None:
         """Put this world through its faults, then let it settle.  Raises Violation."""
+        with self.program.tolerating_variant():
+            self._run_faults_and_settle()
+
+    def _run_faults_and_settle(self) -> None:
         kinds = {kind.name: kind for kind in self.faults}
         self.program.slowest = self.apart("slowest").choice(SLOWEST_COMMANDS)
         self.program.start()
@@ -215,23 +219,35 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> tuple[int, ...]:
     """Run the trial once for each seed.  Raises Violation, with the call that replays the run.
 
     Returns the seeds of the runs that did nothing, and warns with IdleRuns if there are any.
+
+    If a variant only breaks its own invariant, the other seeds still run, because an oracle may
+    find the bug in one of them.
     """
     idle, runs, dropped = [], 0, 0
+    postponed: Violation | None = None
     for seed in seeds:
+        world, replay = None, f"replay: {trial.__name__}({seed}, print).go()"
         try:
             world = trial(seed)
             world.go()
         except Violation as broken:
-            replay = f"\n  replay: {trial.__name__}({seed}, print).go()"
-            broken.args = (f"{broken}{replay}",)
+            broken.add_line(replay)
+            noted = world.program.broken_invariant if world else None
+            if broken is noted:
+                postponed = postponed or broken
+                continue
+            if postponed and not noted:
+                broken.add_line(f"in an earlier run, {postponed}")
             raise
         except Exception as error:
-            error.add_note(f"replay: {trial.__name__}({seed}, print).go()")
+            error.add_note(replay)
             raise
         runs += 1
         if world.program.idle:
             idle.append(seed)
             dropped += world.program.lost_events
+    if postponed:
+        raise postponed
     if idle:
         first = f"{trial.__name__}({idle[0]}, print).go()"
         said = f"{len(idle)} of {runs} runs did nothing, such as {first}"

@@ -17,7 +17,14 @@ from etcdmesos.simulation.hosts import Host, Supervised
 from etcdmesos.simulation.judging import Fact, ImpossibleWorld, Violation
 from etcdmesos.simulation.network import CallFailure, Exchange
 from etcdmesos.statemachine.asking import ended_by
-from etcdmesos.statemachine.checks import check_outcome, pure_step, requested_in, stored
+from etcdmesos.statemachine.checks import (
+    AnyController,
+    check_outcome,
+    pure_step,
+    requested_in,
+    stored,
+)
+from etcdmesos.statemachine.controller import tolerant_if_variant
 from etcdmesos.statemachine.environment import Environment, check, listed
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import (
@@ -77,6 +84,9 @@ class Program(Supervised[Any, Any]):
         self.slowest = 0.0
         """The longest delay in seconds before a command starts, until faults stop."""
         self.last_request_at = 0.0
+        self.broken_invariant: Violation | None = None
+        """The first invariant that a variant broke while that was tolerated."""
+        self._tolerant = False
         self._delays = world.apart("delays")
         self._quiet_at = 0.0
         """When the last delayed command has arrived or expired."""
@@ -144,6 +154,29 @@ class Program(Supervised[Any, Any]):
             for event in self._requests:
                 super().post(event)
 
+    @contextmanager
+    def tolerating_variant(self) -> Iterator[None]:
+        """Let a variant continue after a broken invariant, and raise Violation at the end."""
+        self._tolerant = True
+        try:
+            yield
+        except Violation as violation:
+            if self.broken_invariant is not None:
+                violation.add_line(f"earlier, {self.broken_invariant}")
+            raise
+        except Exception as error:
+            if self.broken_invariant is None:
+                raise
+            self.broken_invariant.add_line(f"the run then failed: {error!r}")
+        finally:
+            self._tolerant = False
+        if self.broken_invariant is not None:
+            raise self.broken_invariant
+
+    def _note_broken_invariant(self, model: Any, event: Event, error: Exception) -> None:
+        self._say(f"breaks an invariant, and continues: {error!r}")
+        self.broken_invariant = self.broken_invariant or _failed_step(model, event, error)
+
     def _make(self, clock: ProcessClock) -> CoreHost[Any, Any]:
         world = self._world
         self._unsaved, self._sent_in = [], []
@@ -156,14 +189,15 @@ class Program(Supervised[Any, Any]):
     def _step(self, model: Any, event: Event, now: float) -> Step[Any, Any]:
         world = self._world
         self._count(now)
+        controller = world.controller
+        if self._tolerant:
+            note = partial(self._note_broken_invariant, model, event)
+            controller = tolerant_if_variant(controller, note)
         try:
-            self._check_outcome(model, event, now)
-            step = pure_step(world.controller, model, event, now)
+            self._check_outcome(controller, model, event, now)
+            step = pure_step(controller, model, event, now)
         except Exception as error:
-            said = f"while {model.phase}, {event}: {error!r}"
-            raise Violation(
-                "Every step succeeds and passes its checks.", "it_raises", said
-            ) from error
+            raise _failed_step(model, event, error) from error
         if world.trace.on and step.model.phase != model.phase:
             self._say(f"{model.phase} -> {step.model.phase}, after {event}")
         world.see(Stepped(event=event, before=model, step=step))
@@ -176,13 +210,15 @@ class Program(Supervised[Any, Any]):
         self._has_moved |= self.model is not None and self.model.phase != before.phase
         self._check_environment()
 
-    def _check_outcome(self, model: Any, event: Event, now: float) -> None:
+    def _check_outcome(
+        self, controller: AnyController, model: Any, event: Event, now: float
+    ) -> None:
         asked = ended_by(getattr(model, "commands_asked", ()), event)
         ended = asked.command if asked else getattr(event, "command", None)
         for command, state in self._sent_in:
             if command == ended:
                 self._sent_in.remove((command, state))
-                check_outcome(self._world.controller, model, event, now, command, state)
+                check_outcome(controller, model, event, now, command, state)
                 return
 
     def _check_environment(self) -> None:
@@ -221,6 +257,13 @@ class Program(Supervised[Any, Any]):
         self._world.see(CarriedOut(command=command))
         self._check_environment()
         return events
+
+
+def _failed_step(model: Any, event: Event, error: Exception) -> Violation:
+    detail = f"while {model.phase}, {event}: {error!r}"
+    violation = Violation("Every step succeeds and passes its checks.", "it_raises", detail)
+    violation.__cause__ = error
+    return violation
 
 
 @contextmanager

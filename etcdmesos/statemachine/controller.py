@@ -59,6 +59,7 @@ class Controller(Generic[C, M, R]):
 
     context: Callable[..., C] = StepContext  # type: ignore[assignment]
     """Creates the context of a step: StepContext, or your own subclass."""
+    _is_variant = False
 
     def __init__(
         self,
@@ -131,6 +132,7 @@ class Controller(Generic[C, M, R]):
             raise TypeError(f"the chart has no {', '.join(sorted(unknown))}")
         tables = ({k: functions.get(k, one) for k, one in table.items()} for table in self._tables)
         made._bind(definition or chart.definition, *tables)
+        made._is_variant = True
         return made
 
     def without_invariants(self) -> Self:
@@ -167,6 +169,28 @@ class Controller(Generic[C, M, R]):
         return Step(
             model=context.model, save=save, commands=context.commands, wake_at=context.wake_at
         )
+
+
+def tolerant_if_variant(
+    controller: Controller[C, M, R], note: Callable[[Exception], None]
+) -> Controller[C, M, R]:
+    """Copy a variant so that its invariants call `note` instead of rejecting the step.
+
+    Any other controller is returned unchanged.
+    """
+    if not controller._is_variant:
+        return controller
+
+    def check(before: M, step: Step[M, R]) -> None:
+        try:
+            for invariant in controller._invariants:
+                invariant(before, step)
+        except Exception as error:
+            note(error)
+
+    tolerant = copy(controller)
+    tolerant._invariants = (check,)
+    return tolerant
 
 
 def defined_in(*modules: ModuleType) -> dict[str, Any]:
