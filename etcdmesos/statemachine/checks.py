@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Any
 
 from etcdmesos.errors import StoreError
-from etcdmesos.statemachine.context import Durable, Saved
+from etcdmesos.statemachine.context import Durable, Saved, queue_of
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.definition import Transition
 from etcdmesos.statemachine.ordering import Stage
@@ -57,7 +57,7 @@ def pure_step(controller: AnyController, model: Any, event: Event, now: float) -
 
 def requested_in(model: Any, command: Command) -> str:
     """The state that requested a command that is being sent.  It may have waited for its key."""
-    queue = getattr(model, "command_queue", ())
+    queue = queue_of(model)
     states = (q.requested_in for q in queue if q.stage is Stage.SENT and q.command == command)
     return str(next(states, model.phase))
 

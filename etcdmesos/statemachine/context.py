@@ -7,7 +7,7 @@ from functools import cache
 from inspect import ismemberdescriptor
 from typing import Any, ClassVar, Generic, Self, TypeVar
 
-from attrs import fields, frozen
+from attrs import field, fields, frozen
 
 from etcdmesos.statemachine.asking import Asked, begun, find, interrupted, under_way
 from etcdmesos.statemachine.ordering import Queue, blocks, holders, in_doubt
@@ -18,6 +18,8 @@ Cmd = TypeVar("Cmd", bound=Command)
 SOON = 0.001
 """Seconds until the next step after a save.  A step must not set a timer with no delay."""
 
+_HOLDS_QUEUE = "etcdmesos.holds_queue"
+
 
 @frozen(kw_only=True, slots=False)
 class Stateful:
@@ -26,8 +28,10 @@ class Stateful:
     phase: str
     commands_asked: tuple[Asked, ...] = ()
     """The commands that `StepContext.ask` has requested and that have not succeeded yet."""
-    command_queue: Queue = ()
-    """The commands that hold an `order_key`, or wait for one."""
+    command_queue: Queue = field(default=(), metadata={_HOLDS_QUEUE: True})
+    """The commands that hold an `order_key`, or wait for one.  Read it with `queue_of`."""
+    _spare_command_queue: Queue = field(default=(), repr=False)
+    """Holds these commands instead if a subclass declares its own `command_queue`."""
     save_at: float | None = None
     """When to save the record again at the latest; None unless the last save failed."""
 
@@ -66,7 +70,7 @@ class Durable(Stateful):
                     f"on_record of {kind} names {name!r}, which is not one of its fields"
                 )
         commands = under_way(self.commands_asked)
-        for command in holders(self.command_queue):
+        for command in holders(queue_of(self)):
             if command not in commands:
                 commands = (*commands, command)
         return Saved(
@@ -81,7 +85,7 @@ class Durable(Stateful):
             return self
         commands = {
             "commands_asked": interrupted(record.under_way),
-            "command_queue": in_doubt(record.under_way),
+            queue_field(self): in_doubt(record.under_way),
         }
         return changed(self, {**record.fields, "phase": record.state, **commands})
 
@@ -119,6 +123,23 @@ def _slots(kind: Any) -> tuple[str, ...]:
     """The fields of an attrs class that are not in the `__dict__` of its instances."""
     names = (one.name for one in getattr(kind, "__attrs_attrs__", ()))
     return tuple(name for name in names if ismemberdescriptor(getattr(kind, name, None)))
+
+
+def queue_of(model: object) -> Queue:
+    """The model's commands that hold an `order_key`, or wait for one."""
+    return getattr(model, queue_field(model), ())
+
+
+def queue_field(model: Any) -> str:
+    """The name of the field in which the library keeps the model's queue."""
+    return _queue_field(model.__class__)
+
+
+@cache
+def _queue_field(kind: Any) -> str:
+    declared = getattr(getattr(kind, "__attrs_attrs__", None), "command_queue", None)
+    ours = declared is not None and _HOLDS_QUEUE in declared.metadata
+    return "command_queue" if ours else "_spare_command_queue"
 
 
 def _check_command(given: object) -> None:
@@ -185,7 +206,7 @@ class StepContext(Generic[M]):
         if key is None or self.deferred is None:
             return False
         earlier = any(one.order_key == key for one in (*self.commands, *self.deferred))
-        return earlier or blocks(self.model.command_queue, command)
+        return earlier or blocks(queue_of(self.model), command)
 
     def _defer(self, command: Command) -> Self:
         if command.order_key is None or self.deferred is None:

@@ -16,9 +16,16 @@ from typing import Any, Generic, Self, TypeVar
 from etcdmesos.errors import IllegalEvent, InvariantBroken
 from etcdmesos.statemachine.asking import ended, ended_by, find
 from etcdmesos.statemachine.chart import Chart
-from etcdmesos.statemachine.context import Durable, Stateful, StepContext, changed
+from etcdmesos.statemachine.context import (
+    Durable,
+    Stateful,
+    StepContext,
+    changed,
+    queue_field,
+    queue_of,
+)
 from etcdmesos.statemachine.definition import AUTOMATIC, RECONCILE, Definition
-from etcdmesos.statemachine.ordering import advanced, dispatched
+from etcdmesos.statemachine.ordering import Queue, advanced, dispatched
 from etcdmesos.statemachine.record_types import saved_types
 from etcdmesos.statemachine.step import (
     Command,
@@ -144,7 +151,7 @@ class Controller(Generic[C, M, R]):
     def wanted(self, model: M, now: float) -> tuple[Command, ...]:
         """The commands that the model's state requests, whether or not they are in progress."""
         if isinstance(model, Stateful):
-            model = changed(model, {"commands_asked": (), "command_queue": ()})
+            model = changed(model, {"commands_asked": (), queue_field(model): ()})
         return _fire(self.chart, RECONCILE, self._begin(model, TimerFired(), now)).commands
 
     def _begin(self, model: M, event: Event, now: float) -> C:
@@ -225,8 +232,8 @@ def react(chart: Chart[C], context: C) -> C:
     Raises IllegalEvent if the chart declares the event impossible in the model's state, and
     InvariantBroken if the state does not settle.
     """
-    if queue := getattr(context.model, "command_queue", ()):
-        context = context.update(command_queue=advanced(queue, context.event, context.now))
+    if queue := queue_of(context.model):
+        context = _with_queue(context, advanced(queue, context.event, context.now))
     context = _take(chart, context)
     for _ in range(MOST_AUTOMATIC + 1):
         state = context.model.phase
@@ -241,13 +248,17 @@ def react(chart: Chart[C], context: C) -> C:
 
 def _in_order(context: C) -> C:
     """Hold back the commands whose key is in use, and send those whose key has become free."""
-    queue = getattr(context.model, "command_queue", ())
+    queue = queue_of(context.model)
     if not queue and all(one.order_key is None for one in context.commands):
         return context
     queue, commands = dispatched(queue, context.commands, context.model.phase)
-    context = changed(context.update(command_queue=queue), {"commands": commands})
+    context = changed(_with_queue(context, queue), {"commands": commands})
     released_at = min(one.until for one in queue)
     return context if released_at == math.inf else context.wake_by(released_at)
+
+
+def _with_queue(context: C, queue: Queue) -> C:
+    return context.update(**{queue_field(context.model): queue})
 
 
 def _take(chart: Chart[C], context: C) -> C:

@@ -22,7 +22,7 @@ from etcdmesos.errors import (
     StoreForbidden,
 )
 from etcdmesos.statemachine.asking import ended, ended_by
-from etcdmesos.statemachine.context import changed
+from etcdmesos.statemachine.context import changed, queue_field, queue_of
 from etcdmesos.statemachine.ordering import advanced
 from etcdmesos.statemachine.ports import CommandPort
 from etcdmesos.statemachine.step import (
@@ -132,8 +132,8 @@ class Loop(Generic[M, R]):
 
 def _without_outcome(model: M, event: Event, now: float) -> M:
     """Return `model` with an unknown outcome for the command that `event` completed."""
-    if queue := getattr(model, "command_queue", ()):
-        model = changed(model, {"command_queue": advanced(queue, event, now)})
+    if queue := queue_of(model):
+        model = changed(model, {queue_field(model): advanced(queue, event, now)})
     asked = getattr(model, "commands_asked", ())
     if (known := ended_by(asked, event)) is None:
         return model

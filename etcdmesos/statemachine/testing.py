@@ -13,6 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 
 from etcdmesos.statemachine.checks import AnyController, Broken, check_outcome
 from etcdmesos.statemachine.environment import Environment
+from etcdmesos.statemachine.hints import accepts
 from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.virtual_process import Answers, VirtualProcess
 
@@ -183,9 +184,16 @@ class World(VirtualProcess, RuleBasedStateMachine):
     def faults_stop(self) -> None:
         """Every command succeeds, and the controller must settle."""
         self.dies_after_save = self.save_fails = False
-        self.recover()
+        if self._can_recover():
+            self.recover()
         self._settle()
         self._may_settle_at = len(self._transcript) + FEWEST_STEPS
 
     def recover(self) -> None:
         """Called when faults stop.  Override it to `hear` what the controller needs to settle."""
+
+    def _can_recover(self) -> bool:
+        """A subclass may use the name `recover` for a helper or a rule of its own."""
+        own_rule = getattr(self.recover, "hypothesis_stateful_rule", None)
+        conditions = own_rule.preconditions if own_rule else ()
+        return accepts(self.recover, 0) and all(holds(self) for holds in conditions)
