@@ -62,7 +62,7 @@ KINDS = tuple(kind.value for kind in HistoryKind)
 
 WAIT = f.Flag("wait", f.boolean, False, "show progress, and wait until the operation finishes")
 DRY_RUN = f.Flag("dry-run", f.boolean, False, "print what would happen, and change nothing")
-YES = f.Flag("yes", f.boolean, False, "do not ask for confirmation on a terminal")
+YES = f.Flag("yes", f.boolean, False, "do not ask for confirmation at an interactive shell")
 RETRY_FOR = f.Flag(
     "retry-for", f.duration, 30.0, "exit with an error once a step has failed for this long"
 )

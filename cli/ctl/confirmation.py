@@ -5,6 +5,7 @@ The question goes to stderr, so that it is still seen when the output is piped.
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterable
 
@@ -19,9 +20,17 @@ class Cancelled(EtcdMesosError):
 
 
 def must_confirm(values: Values) -> bool:
-    """Whether the command runs on a terminal, without -yes or -dry-run."""
+    """Whether the command was typed at an interactive shell, without -yes or -dry-run."""
     on_terminal = all(stream and stream.isatty() for stream in (sys.stdin, sys.stderr))
-    return on_terminal and not (values["yes"] or values.get("dry_run"))
+    return on_terminal and _leads_foreground_job() and not (values["yes"] or values.get("dry_run"))
+
+
+def _leads_foreground_job() -> bool:
+    """An interactive shell gives each command its own process group.  A script does not."""
+    try:
+        return os.tcgetpgrp(sys.stdin.fileno()) == os.getpid()
+    except OSError:  # stdin is not the controlling terminal
+        return False
 
 
 def confirm(loss: str, details: Iterable[str] = ()) -> None:

@@ -370,7 +370,7 @@ def dry_run(client: AdminClient, operation: str, told: Mapping[str, Any]) -> dic
 def _confirm(
     client: AdminClient, values: Values, operation: str, told: Mapping[str, Any], loss: str
 ) -> None:
-    """On a terminal, show the dry run and ask.  Raises Cancelled and Refused."""
+    """At an interactive shell, show the dry run and ask.  Raises Cancelled and Refused."""
     if not must_confirm(values):
         return
     client.require_token()

@@ -7,7 +7,7 @@ import pty
 import re
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 
 from etcdmesos.adapters.admin.event_log import EventLog
@@ -54,12 +54,22 @@ def cluster(story: str) -> Iterator[Cluster]:
 
 
 def on_a_terminal(
-    environment: dict[str, str], command: str, answer: bytes = b"n\n", **streams: int
+    environment: dict[str, str],
+    command: str,
+    answer: bytes = b"n\n",
+    shell: Sequence[str] = (),
+    **streams: int,
 ) -> tuple[int, str]:
-    """The exit status and the screen.  `answer` is typed when the question appears."""
+    """The exit status and the screen.  `answer` is typed when the question appears.
+
+    The command leads the terminal's foreground process group, unless a `shell` starts it.
+    """
     ours, theirs = pty.openpty()
     streams = {"stdin": theirs, "stdout": theirs, "stderr": theirs, **streams}
-    with subprocess.Popen([*CTL, *command.split()], env=environment, **streams) as process:
+    # The first terminal that a new session opens becomes its controlling terminal.
+    login = ("/bin/sh", "-c", ': <"$0"; exec "$@"', os.ttyname(theirs))
+    arguments = [*login, *shell, *CTL, *command.split()]
+    with subprocess.Popen(arguments, env=environment, start_new_session=True, **streams) as process:
         os.close(theirs)
         screen = b""
         try:

@@ -72,6 +72,23 @@ def test_scripts_and_dry_runs_are_not_asked(command, streams, phase):
     assert (status, running.model.phase) == (0, phase)
 
 
+@pytest.mark.parametrize(
+    ("mode", "line", "asked"),
+    [
+        pytest.param("-ic", '"$@"', True, id="interactive"),
+        pytest.param("-ic", '"$@" | cat', True, id="interactive pipeline"),
+        pytest.param("-c", '"$@"', False, id="script"),
+        pytest.param("-c", 'setsid -w "$@"', False, id="no controlling terminal"),
+    ],
+)
+def test_only_a_command_of_an_interactive_shell_asks(mode, line, asked):
+    shell = ("bash", "--norc", "+o", "history", mode, f"{line}; exit", "bash")
+    with cluster(LOST) as running:
+        _, screen = on_a_terminal(running.environment, "restore", shell=shell)
+    assert (QUESTION in screen) == asked
+    assert running.model.phase == ("lost" if asked else "restoring")
+
+
 def test_a_command_that_cannot_run_fails_without_a_question():
     with cluster(BACKED_UP) as running:
         refused = on_a_terminal(running.environment, "restore")
