@@ -1,0 +1,28 @@
+"""Clients compare with the values of the API's enums, so no value may disappear unannounced."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.adapters.admin.operations import document
+from tests.cluster import make
+from tests.released.api_enums import enums
+
+HERE = Path(__file__).parent
+
+
+@pytest.mark.parametrize("release", ["87afa97", "31c2569", "8a2d5d6"])  # 4a3379c has no /v1
+def test_every_released_value_exists_or_has_an_upgrade_step(release):
+    current = dict(enums(document(tuple(make.CONTROLLER.chart.definition.states))))
+    _, _, steps = (HERE.parents[1] / "docs/http-api.md").read_text().partition("Upgrade a client")
+    rows = re.findall(r"^\| `(.+?)` \| `(.+?)` \| `(.+?)` \|", steps, re.MULTILINE)
+    renamed = {(path, old): new for path, old, new in rows}
+    missing = [
+        (path, value)
+        for path, values in json.loads((HERE / f"enums-{release}.json").read_text()).items()
+        for value in values
+        if renamed.get((path, value), value) not in current.get(path, ())
+    ]
+    assert not missing
