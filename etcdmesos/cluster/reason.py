@@ -80,6 +80,10 @@ class Code(enum.Enum):
         "{members} can be restarted without data loss: free resources on the agents, or accept "
         "losing data with etcd-mesos-ctl {command}"
     )
+    RESTART_FAILS = (
+        "{members} could not restart with the existing data[ ({said})]: fix the cause, or accept "
+        "losing data with etcd-mesos-ctl {command}"
+    )
     DISKS_FULL = "{members} ran out of disk space, but lost no data: free disk space on {hosts}"
     ETCD_CRASHES = (
         "etcd keeps failing on {members}, whose data may be intact: fix the cause (see "

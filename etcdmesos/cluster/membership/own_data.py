@@ -259,3 +259,14 @@ def lacks_room(model: Model, member: Member) -> bool:
     """Whether the agent of `member` is reachable with its data, but offers too little to run it."""
     lacking = model.short_of.get(member.name, "")
     return bool(lacking) and NO_VOLUME not in lacking and has_data(model, member)
+
+
+def start_blocked_until(model: Model, member: Member) -> float:
+    """If the last restart reached the member's agent, but the executor could not start etcd there:
+    until when the data counts as reachable.  Each further such restart extends that.  Else 0.0."""
+    restart = model.restarts.get(member.name)
+    if restart is None or not has_data(model, member):
+        return 0.0
+    last = model.tasks[member.tasks[-1].id]
+    blocked = last.state is TaskState.FAILED and last.source == "SOURCE_EXECUTOR"
+    return restart.again_at + model.settings.reseed_timeout if blocked else 0.0

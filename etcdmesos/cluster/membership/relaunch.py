@@ -18,6 +18,7 @@ from etcdmesos.cluster.health.assessment import (
 from etcdmesos.cluster.membership.own_data import (
     Restartable,
     next_restart,
+    start_blocked_until,
     to_restart,
 )
 from etcdmesos.cluster.membership.restart_terms import amounts_for, image_for
@@ -98,6 +99,8 @@ def plan_restarts(context: Context) -> Context:
         known = context.model.restarts.get(member.name)
         if known is not None and context.now < known.again_at:
             context = context.wake_by(known.again_at)
+        if context.now < (until := start_blocked_until(context.model, member)):
+            context = context.wake_by(until)
     while (found := next_restart(context.model, context.now)) is not None:
         context = _launch(context, found)
     return _note_shortages(context)

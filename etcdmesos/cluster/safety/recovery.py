@@ -23,6 +23,7 @@ from etcdmesos.cluster.membership.own_data import (
     lacks_room,
     members_awaited,
     out_of_use,
+    start_blocked_until,
     wait_for,
 )
 from etcdmesos.cluster.moving.members import outsiders
@@ -173,8 +174,12 @@ def _stranded(model: Model, now: float, command: str) -> Reason | None:
     """That voters have their data on reachable agents, and only lack what is needed to start."""
     if (lacking := out_of_use(model, now)) is not None:
         return lacking
-    names = tuple(m.name for m in voters(model.record) if lacks_room(model, m))
-    return Reason(Code.DATA_NEEDS_ROOM, members=names, command=command) if names else None
+    if names := tuple(m.name for m in voters(model.record) if lacks_room(model, m)):
+        return Reason(Code.DATA_NEEDS_ROOM, members=names, command=command)
+    if blocked := [m for m in voters(model.record) if now < start_blocked_until(model, m)]:
+        names, cause = tuple(m.name for m in blocked), model.tasks[blocked[0].tasks[-1].id].cause
+        return Reason(Code.RESTART_FAILS, members=names, said=cause, command=command)
+    return None
 
 
 def _down_with_data(model: Model) -> Reason | None:

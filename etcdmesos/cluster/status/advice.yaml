@@ -29,6 +29,9 @@ reasons:
   data_needs_room, disks_full: >-
     No data is lost yet, so the scheduler does not reseed.  Free resources or disk space on these agents.  `etcd-mesos-ctl
     reseed` accepts the loss instead
+  restart_fails: >-
+    The agent is reachable, but the executor cannot start etcd, for example because another program uses the member's
+    port.  The scheduler keeps retrying, and does not reseed or restore
   etcd_crashes: >-
     `etcd-mesos-ctl logs` shows why.  If a flag is the cause, restart the scheduler without it.  If the data is damaged,
     `etcd-mesos-ctl reseed` starts a new cluster from the newest usable copy

@@ -1,0 +1,44 @@
+"""Members have their data on reachable agents, but another program has taken their ports."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.cluster.status.why import why
+from etcdmesos.simulation.faults import registered
+from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.world import World
+from tests.simulation.worst_moments import durable, healthy, reach
+
+
+def ports_are_taken(count: int) -> World:
+    """That many of three members have failed to restart for several times -reseed-timeout."""
+    recovery = {"reseed_timeout": 20.0, "backup_interval": 1800.0, "restore_automatic": True}
+    world = healthy(None, 4, cluster_size=3, keeps_sandboxes=True, probe_interval=5.0, **recovery)
+    world.run(20.0)
+    for executor in world.executors.running[:count]:
+        executor.kill()
+        agent = world.mesos.agents.index(executor.container.host.name)
+        world.inject(registered()["PortTaken"](pick=agent, seconds=1000.0))
+    world.run(150.0)
+    return world
+
+
+@pytest.mark.parametrize(("count", "command"), [(2, "reseed"), (3, "restore")])
+def test_the_scheduler_waits_until_the_members_can_restart(count: int, command: str) -> None:
+    world = ports_are_taken(count)
+    assert world.scheduler.model is not None
+    status = why(world.scheduler.model, world.scheduler.now)
+    assert "cannot listen on" in status
+    assert f"accept losing data with etcd-mesos-ctl {command}" in status
+    settle(world, 300.0)
+    assert durable(world).generation == 1
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_the_wait_ends_when_their_agents_are_lost(count: int) -> None:
+    world = ports_are_taken(count)
+    for member in durable(world).members:
+        if member.tasks[-1].ended:
+            world.hosts[member.host].power_off()
+    reach(world, lambda: durable(world).generation > 1)
