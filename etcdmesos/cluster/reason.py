@@ -585,8 +585,8 @@ class Code(enum.Enum):
         "still be serving"
     )
     BACKUPS_UNREADABLE = (
-        "waiting for the backup target, which may have newer data: run etcd-mesos-ctl reseed to "
-        "continue without it"
+        "waiting for the backup target, which may have newer data[ ({said})]: run etcd-mesos-ctl "
+        "reseed to continue without it"
     )
     MESOS_STILL_VOUCHES = "waiting for Mesos to report {members} as lost"
     RESEED_BACKOFF = "waiting to reseed again after {said} ({left:.0f} s left)"

@@ -60,10 +60,20 @@ def search_log(context: Context) -> Context:
     return context.ask(c.FindStoredChanges(cluster_id=cluster_id, after=best.own_revision))
 
 
+def retry_failed_search(context: Context) -> Context:
+    """Between attempts, find out when the stored log can be read again."""
+    search, cluster_id = change_log.failed_search(context.model), context.model.record.cluster_id
+    if search is None:
+        return context
+    return context.ask(c.FindStoredChanges(cluster_id=cluster_id, after=search.found.after))
+
+
 def take_changes_found(context: Context) -> Context:
     """Note how far the change log extends the best candidate.  During an extension the answer is
     dropped, and asked for again afterwards."""
     event, model = event_of(context, e.ChangesFound), context.model
+    if event.found.stored and change_log.failed_search(model) is not None:
+        return context.update(log_search=None)
     best, record = _best(model), model.record
     if best is None or (event.cluster_id, event.after) != (record.cluster_id, best.own_revision):
         return context
@@ -74,7 +84,7 @@ def take_changes_found(context: Context) -> Context:
 
 def take_search_failure(context: Context, _command: c.Command) -> Context:
     """Note why the change log at the backup target was not read."""
-    search = change_log.last_search(context.model)
+    search = change_log.last_search(context.model) or change_log.failed_search(context.model)
     if search is None:
         return context
     return context.update(log_search=evolve(search, failure=getattr(context.event, "reason", "")))

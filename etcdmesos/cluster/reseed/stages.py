@@ -36,7 +36,12 @@ from etcdmesos.cluster.reseed.members import (
     stands,
     unmeasured,
 )
-from etcdmesos.cluster.reseed.newer import check_backup, publish_changes, search_log
+from etcdmesos.cluster.reseed.newer import (
+    check_backup,
+    publish_changes,
+    retry_failed_search,
+    search_log,
+)
 from etcdmesos.cluster.reseed.orders import send_orders, unanswered, was_sent
 from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
 from etcdmesos.cluster.reseed.safety import majority_reachable, quorum_gone, watch
@@ -333,6 +338,7 @@ def watch_quorum(context: Context) -> Context:
         return context
     verdict = gate.permit(model, BeginReseed(), context.now)
     if isinstance(verdict, Wait):
+        context = retry_failed_search(context)
         return context if verdict.until is None else context.wake_by(verdict.until)
     return begin(context, str(verdict.reason), unproven=verdict.unproven)
 

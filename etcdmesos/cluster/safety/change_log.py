@@ -10,6 +10,7 @@ from __future__ import annotations
 from etcdmesos.backups.changes import SEGMENT
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.reseed.members import candidate_of
+from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.safety import copies
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
@@ -41,6 +42,16 @@ def last_search(model: Model) -> LogSearch | None:
     if search is None or reseed is None:
         return None
     return search if search.attempt == (model.record.epoch, reseed.generation) else None
+
+
+def failed_search(model: Model) -> LogSearch | None:
+    """The search of the attempt that was abandoned last, while the stored log stays unreadable."""
+    search, record = model.log_search, model.record
+    abandoned = record.reseed is None or record.reseed.stage is ReseedStage.RELEASING
+    if search is None or not (search.failure and abandoned and record.reseed_failures):
+        return None
+    # Releasing the members has used one more generation.
+    return search if search.attempt == (record.epoch, record.attempted_generation - 1) else None
 
 
 def search_for(model: Model, member: Member) -> LogSearch | None:

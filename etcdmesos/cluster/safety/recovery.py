@@ -93,9 +93,10 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if (intact := _stranded(model, now, "reseed") or _down_with_data(model)) is not None:
         return Wait(intact)
-    may_be_newer = _backups_unreadable(model) and not change_log.followed(model)
+    search = change_log.failed_search(model)
+    may_be_newer = search or (_backups_unreadable(model) and not change_log.followed(model))
     if may_be_newer and settings.reseed_policy is not ReseedPolicy.TIMEOUT:
-        return Wait(Reason(Code.BACKUPS_UNREADABLE))
+        return Wait(Reason(Code.BACKUPS_UNREADABLE, said=search.failure if search else ""))
     setback = model.record.reseed_setback
     if learners := only_learners(model):
         names = tuple(m.name for m in learners)
