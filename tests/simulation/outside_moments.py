@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from etcdmesos.cluster.moving.members import outsiders
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
 from tests.simulation.worst_moments import RESEEDS_WITHIN, by_name, durable, healthy, phase, reach
 
 
-def a_cluster_is_taken_in(cores: Cores | None = None, cluster_size: int = 3) -> World:
+def a_cluster_is_taken_in(
+    cores: Cores | None = None, cluster_size: int = 3, **options: Any
+) -> World:
     """All but the last member outside are replaced, and nobody says more."""
     world = healthy(
-        cores, agents=cluster_size + 1, cluster_size=cluster_size, outsiders=cluster_size
+        cores, agents=cluster_size + 1, cluster_size=cluster_size, outsiders=cluster_size, **options
     )
     reach(world, lambda: len(outsiders(durable(world))) == 1 and phase(world) == "healthy")
     world.run(60.0)
@@ -43,9 +47,9 @@ def a_majority_is_lost_beside_one_outside(cores: Cores | None = None) -> World:
     return world
 
 
-def a_cluster_is_let_go(cores: Cores | None = None) -> World:
+def a_cluster_is_let_go(cores: Cores | None = None, **options: Any) -> World:
     """People start a member outside for each that is left here."""
-    world = a_cluster_is_taken_in(cores)
+    world = a_cluster_is_taken_in(cores, **options)
     assert world.outsiders is not None
     for count in (2, 3):
         world.outsiders.move_out()

@@ -7,12 +7,14 @@ from typing import Any
 
 import pytest
 
+from etcdmesos.cluster.health.availability import availability
 from etcdmesos.simulation.etcd.state import CORRUPT
 from etcdmesos.simulation.schedule import settle, uninstall
 from etcdmesos.simulation.world import World
 from tests.simulation import corruption_moments as moments
 from tests.simulation.corruption_moments import DAMAGED, compared, damage, etcd_of
-from tests.simulation.worst_moments import durable, reach
+from tests.simulation.outside_moments import a_cluster_is_let_go
+from tests.simulation.worst_moments import by_name, durable, phase, reach
 
 
 def with_wrong_values(world: World) -> set[str]:
@@ -21,6 +23,15 @@ def with_wrong_values(world: World) -> set[str]:
 
 def kept(world: World) -> list[str]:
     return [one.name for one in durable(world).leftovers if one.removed_as_corrupt]
+
+
+def leads(world: World, name: str) -> bool:
+    return etcd_of(world, name).raft.leadership is not None
+
+
+def reported_writable(world: World) -> bool | None:
+    assert world.scheduler.model is not None
+    return availability(world.scheduler.model, world.scheduler.now).writable
 
 
 @pytest.mark.parametrize(
@@ -76,3 +87,52 @@ def test_no_member_is_added_until_the_operator_has_ended_a_disagreement() -> Non
 def test_without_comparisons_a_new_member_gets_the_wrong_value_of_the_leader() -> None:
     world = moments.a_follower_dies_beside_a_damaged_leader(compare_interval=0.0)
     assert len(with_wrong_values(world)) == 2
+
+
+@pytest.mark.parametrize("removing", [True, False])
+def test_a_reseed_keeps_the_data_of_a_corrupt_member(removing: bool) -> None:
+    """Quorum is lost after the member is marked, and before its removal is finished."""
+    world = compared(None, cluster_size=5, agents=6, reseed_timeout=10.0)
+    if not removing:
+        world.operator.pause(60)
+    damaged, _, *lost = sorted(by_name(world), key=lambda name: leads(world, name))
+    damage(etcd_of(world, damaged))
+    moments.until_marked(world)
+    for name in lost:
+        by_name(world)[name].kill()
+    reach(world, lambda: durable(world).generation > 1 and phase(world) == "healthy")
+    assert kept(world) == [damaged]
+    assert not with_wrong_values(world)
+    settle(world, 300.0)
+
+
+def test_no_intact_member_leaves_while_the_alarm_names_another() -> None:
+    """The cluster is to shrink before a comparison has confirmed the alarm."""
+    world = compared(None, cluster_size=4)
+    damage(etcd_of(world, DAMAGED))
+    etcd_of(world, DAMAGED).server.raise_alarm(CORRUPT)
+    reach(world, lambda: not reported_writable(world))
+    world.operator.resize(3)
+    world.run(30.0)
+    assert [member.name for member in durable(world).members] == ["etcd-2", "etcd-3", "etcd-4"]
+
+
+def test_the_headline_stays_down_when_quorum_is_lost_during_an_alarm() -> None:
+    world = compared(None)
+    etcd_of(world, "etcd-1").server.raise_alarm(CORRUPT, 0)
+    reach(world, lambda: not reported_writable(world))
+    world.run(1.0)
+    for name in ("etcd-1", "etcd-2"):
+        for other in world.mesos.agents:
+            world.network.cut(etcd_of(world, name).host.name, other)
+    for _ in range(40):
+        world.run(0.5)
+        assert not reported_writable(world)
+
+
+def test_the_scheduler_is_not_blamed_for_damage_after_a_move_out() -> None:
+    world = a_cluster_is_let_go(compare_interval=20.0)
+    reach(world, lambda: phase(world) == "uninstalling")
+    damage(world.observer.damage.voters()[0])
+    settle(world, 60.0)
+    assert world.observer.damage.outvoted()

@@ -60,6 +60,8 @@ def _commits(model: Model, now: float) -> bool:
         return False
     if _replacing_cluster(model, now):
         return seed_serves(model, now)
+    if model.availability.writable is False and not assess(model, now).agreeing:
+        return False  # only a voter that serves can show that an alarm was disarmed
     return progressing(model, now) or _retrying(model, now)
 
 

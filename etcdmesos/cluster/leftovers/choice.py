@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from attrs import evolve
 
 from etcdmesos.backups.manifest import origin_of, parts_of
+from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.leftovers.known import returned
 from etcdmesos.cluster.reseed.members import candidate_of
 from etcdmesos.cluster.reseed.record import Reseed
@@ -25,13 +26,17 @@ after which Mesos deletes a sandbox by default."""
 def after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ...]:
     """The record's leftovers once the seed is the cluster."""
     assert reseed.chosen is not None
-    if reseed.living:
-        return model.record.leftovers  # a backup has everything
-    others = (member for member in model.record.members if member.name != reseed.seed)
-    newer = (member for member in others if _may_be_newer(model, reseed, member))
+    others = [member for member in model.record.members if member.name != reseed.seed]
+    # A restore over a living cluster has an undo backup instead.
+    newer = [] if reseed.living else [m for m in others if _may_be_newer(model, reseed, m)]
+    corrupt = (m for m in others if m.corrupt and m not in newer and candidate_of(model, m))
     # Clients may have written to an abandoned seed, whose data has another member ID.
     members = (evolve(m, id="") if m.name in reseed.failed_seeds else m for m in newer)
-    return _with(model, members, reseed.chosen.revision, now)
+    return _with(
+        model,
+        *_corrupt(model, corrupt, now),
+        *_awaited(model, members, reseed.chosen.revision, now),
+    )
 
 
 def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
@@ -47,18 +52,29 @@ def after_restore(model: Model, point: Point, now: float) -> tuple[Leftover, ...
     """The record's leftovers once the member that restored `point` is the cluster."""
     record, name = model.record, parts_of(point.name)
     related = (name.origin, name.generation) == (origin_of(record.framework_id), record.generation)
-    return _with(model, record.lost_members, point.revision if related else 0, now)
+    return _with(
+        model, *_awaited(model, record.lost_members, point.revision if related else 0, now)
+    )
 
 
 def after_corruption(model: Model, member: Member, now: float) -> tuple[Leftover, ...]:
     """The record's leftovers once the corrupt `member` is removed."""
-    every = _with(model, [member], 0, now)
-    return tuple(returned(model, one, now) if one.name == member.name else one for one in every)
+    return _with(model, *_corrupt(model, [member], now))
 
 
-def _with(model: Model, members: Iterable[Member], base: int, now: float) -> tuple[Leftover, ...]:
+def _with(model: Model, *new: Leftover) -> tuple[Leftover, ...]:
+    return (*model.record.leftovers, *new)[-MOST:]
+
+
+def _corrupt(model: Model, members: Iterable[Member], now: float) -> Iterator[Leftover]:
+    """These are not awaited: the time for which they are kept begins now."""
+    removed = (advance(member, "removal_begun") for member in members)
+    return (returned(model, leftover, now) for leftover in _awaited(model, removed, 0, now))
+
+
+def _awaited(model: Model, members: Iterable[Member], base: int, now: float) -> Iterator[Leftover]:
     record, unix = model.record, model.unix_time(now)
-    new = (
+    return (
         Leftover(
             member=evolve(member, tasks=member.tasks[-1:]),
             cluster_id=record.cluster_id,
@@ -70,4 +86,3 @@ def _with(model: Model, members: Iterable[Member], base: int, now: float) -> tup
         for member in members
         if member.tasks and (member.sandbox or member.volume) and not member.data_gone
     )
-    return (*record.leftovers, *new)[-MOST:]

@@ -5,11 +5,13 @@ from __future__ import annotations
 from attrs import frozen
 
 from etcdmesos.cluster.health.assessment import (
+    CORRUPT,
     assess,
     corrupt,
     defragmenting,
     down,
     has_quorum,
+    kinds_of,
     voters,
 )
 from etcdmesos.cluster.reason import Code, Reason
@@ -51,7 +53,9 @@ def exhausted(model: Model, now: float) -> Reason | None:
     spent = budget(model, now)
     if spent.busy:
         return Reason(Code.DEFRAGMENTING, member=spent.busy[0])
-    if spent.down or spent.stopping:
+    # The voter that etcd's alarm names may be replaced as soon as the members have been compared.
+    suspected = any(CORRUPT in kinds_of(model, member, now) for member in voters(model.record))
+    if spent.down or spent.stopping or suspected:
         return Reason(Code.NOT_ALL_HEALTHY, size=len(voters(model.record)))
     return None
 

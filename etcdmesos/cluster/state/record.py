@@ -315,7 +315,7 @@ class Leftover:
 
     @property
     def removed_as_corrupt(self) -> bool:
-        """Whether a serving cluster removed it, so that it has no writes that the cluster lacks."""
+        """Whether it is kept only as a corrupt member, and has no writes that the cluster lacks."""
         return self.member.corrupt and self.member.step is Step.REMOVING
 
 
