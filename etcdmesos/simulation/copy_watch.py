@@ -214,7 +214,7 @@ class CopyWatch:
         needed = in_use and not self._others_are_a_quorum(content)
         if not needed and not volume:
             return
-        copy, others = self._copy(stored), tuple(one for one in self._copies() if not one.destroyed)
+        copy, others = self._copy(stored), tuple(self._durable_copies())
         self._destroyed += [stored] if needed else []
         self._world.see(
             f.CopyDestroyed(
@@ -293,6 +293,16 @@ class CopyWatch:
             if taken_at(name) - UNIX_START < self._forgotten_since:
                 keys = frozenset(snapshot.state.keys)
                 yield self._at(BACKUPS, f"the backup {name}", keys), snapshot.cluster_id
+
+    def _durable_copies(self) -> Iterator[f.Copy]:
+        """The copies that still exist, each as far as the stored change log continues it."""
+        log = self._world.observer.log
+        for copy, cluster in self._copies_by_cluster():
+            keys = copy.keys
+            if self._world.options.change_log_interval:
+                keys = log.extended(keys, hexadecimal(cluster), stored=True, in_memory=False)
+            if not copy.destroyed:
+                yield evolve(copy, keys=keys)
 
     def _with_the_log(self) -> Iterator[f.Copy]:
         """Each copy as far as the change log continues it.  The stored log needs the target."""

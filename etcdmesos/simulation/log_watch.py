@@ -159,10 +159,12 @@ class LogWatch:
         folders = {one.name + LOG for one in self._storage.sound_ones()}
         return [one.segment for one in self._storage.segments.sound() if one.folder in folders]
 
-    def extended(self, keys: frozenset[str], cluster: str, *, stored: bool) -> frozenset[str]:
-        """The keys of a copy of that cluster's data, and those that continue them in the acting
-        scheduler's memory; if `stored`, also at the target."""
-        port = self._world.scheduler.change_log
+    def extended(
+        self, keys: frozenset[str], cluster: str, *, stored: bool, in_memory: bool = True
+    ) -> frozenset[str]:
+        """The keys of a copy of that cluster's data, and those that continue them: if `stored`,
+        at the target, and if `in_memory`, in the acting scheduler's memory."""
+        port = self._world.scheduler.change_log if in_memory else None
         recent = port.following.recent() if port is not None else None
         segments = [*(self._readable() if stored else ()), *([recent] if recent else ())]
         revision = max((at for at, key in self._history[cluster].items() if key in keys), default=0)

@@ -6,11 +6,12 @@ from collections.abc import Callable
 
 import pytest
 
+from etcdmesos.cluster.state.commands import DestroyVolumes
 from etcdmesos.cluster.state.events import BackupChecked
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
 from tests.simulation import log_moments
-from tests.simulation.worst_moments import durable
+from tests.simulation.worst_moments import durable, phase, reach
 
 
 @pytest.mark.parametrize("story", log_moments.ALL, ids=lambda story: story.__name__)
@@ -46,3 +47,13 @@ def test_the_target_has_every_write_within_the_interval() -> None:
         fetched = world.operator.fetch()
         assert isinstance(fetched, BackupChecked)
         assert fetched.point.revision >= newest
+
+
+def test_a_volume_may_be_destroyed_if_the_stored_log_has_its_last_writes() -> None:
+    """Clients write after the undo backup of a restore.  A crash delays the destruction of the old
+    volumes until the new cluster is in use."""
+    world = log_moments.followed(volume_size=1024.0, write_pause=0.3)
+    world.operator.restore(over_living=True)
+    world.scheduler.crash_before(lambda command: isinstance(command, DestroyVolumes))
+    reach(world, lambda: durable(world).generation > 1 and phase(world) == "healthy")
+    assert world.books.checks["volumes_of_members_stay"] == 2
