@@ -71,7 +71,10 @@ def reseeds_only_when_quorum_is_gone(books: Books, fact: Stored) -> Iterator[str
     age = None if told.progress_at is None else told.now - told.progress_at
     # Where members are probed less often than that, the time-out was watched all the same.
     lately = min(books.settings.probe_interval, books.settings.reseed_timeout)
-    if not none_left and age is not None and age < lately:
+    # An operator need not wait for the timeout, only until later proposals have failed.
+    failing_for = 0.0 if told.progress_failed_at is None else told.now - told.progress_failed_at
+    outdated = reseed.by_operator and failing_for > books.settings.probe_patience
+    if not (none_left or outdated) and age is not None and age < lately:
         yield f"a reseed is {reseed.stage.value}, but a proposal was committed {age:.1f} s ago"
     well = {m.name for m in record.members if any(task.id in told.well for task in m.tasks)}
     begins = before is None or before.stage is ReseedStage.RELEASING

@@ -111,6 +111,8 @@ class Told:
     progress_at: float | None = None
     progress_of: str = ""
     """Through which member."""
+    progress_failed_at: float | None = None
+    """When a proposal first failed after the last one that was committed."""
     listing: MemberList | None = None
     """etcd's member list as last read."""
     listing_stands: bool = False
@@ -153,7 +155,7 @@ def hear(told: Told, fact: f.Stepped, settings: Settings) -> None:
         _probed(told, event, before, settings)
     elif isinstance(event, e.ProgressMade):
         told.progress_at = told.signs_until = told.now
-        told.progress_of = event.member
+        told.progress_of, told.progress_failed_at = event.member, None
     elif isinstance(event, e.DeclareDeadAsked):
         # People only say so of members that they have ended.
         ended = {status.task_id for status in ends_of(before.record, event.members)}
@@ -321,6 +323,8 @@ def _failed(told: Told, event: CommandFailed) -> None:
         if lacks_access(event.reason):
             told.refuse.add(event.command.member)
             told.signs_until = told.now
+    if isinstance(event.command, c.ProbeProgress) and told.progress_failed_at is None:
+        told.progress_failed_at = told.now
     if isinstance(event.command, c.Launch):
         never = {task.id for task in event.command.tasks}
         told.dead |= never

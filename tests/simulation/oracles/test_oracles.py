@@ -482,6 +482,27 @@ def test_a_commit_forbids_a_reseed_no_longer_than_quorum_has_to_be_gone(
     assert says or not said
 
 
+@pytest.mark.parametrize(
+    ("by_operator", "failed_at", "accepted"),
+    [(True, 20.0, True), (True, 48.0, False), (True, 5.0, False), (False, 20.0, False)],
+)
+def test_an_operator_may_reseed_once_writes_have_failed_since_the_last_commit(
+    by_operator: bool, failed_at: float, accepted: bool
+) -> None:
+    probe = c.ProbeProgress(member="etcd-3", client_url="")
+    failure = make.stepped(e.CommandFailed(command=probe, reason="refused"), now=failed_at)
+    verdict = make.verdict(
+        "reseeds_only_when_quorum_is_gone",
+        *reseedings.LINKS,
+        make.stored(reseedings.SERVED),
+        *sorted([make.progressed(at=10.0), failure], key=lambda fact: fact.now),
+        make.stepped(now=49.0),
+        reseedings.having(evolve(reseedings.MEASURING, by_operator=by_operator)),
+        settings=evolve(make.SETTINGS, probe_interval=60.0),
+    )
+    assert not verdict if accepted else "was committed 39.0 s ago" in verdict
+
+
 NOT_COMMITTING = "reported healthy, but no quorum was seen committing"
 
 
