@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from etcdmesos.cluster.health.assessment import has_quorum, statuses, voters
 from etcdmesos.cluster.health.availability import availability
 from etcdmesos.cluster.reseed.members import seed_of
+from etcdmesos.cluster.safety.copies import newer_than_record
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.simulation.etcd import EtcdProcess
@@ -53,7 +54,13 @@ class ClientWatch:
         if writable is not None:
             said, lasted = availability(model, scheduler.now), world.clock.now - self._since
             world.see(
-                HeadlineRead(said=said, writable=writable, lasted=lasted, can_probe=can_probe)
+                HeadlineRead(
+                    said=said,
+                    writable=writable,
+                    lasted=lasted,
+                    can_probe=can_probe,
+                    record_outdated=bool(newer_than_record(model)),
+                )
             )
 
     def _writable(self, leaders: list[EtcdProcess]) -> bool | None:

@@ -550,6 +550,8 @@ class HeadlineRead(Fact):
     """For how many seconds that has been so while this scheduler ran."""
     can_probe: bool
     """The scheduler is active, knows the members, and has access to etcd."""
+    record_outdated: bool = False
+    """The scheduler has found tasks, volumes or backups that are newer than its record."""
 
 
 @frozen(kw_only=True)

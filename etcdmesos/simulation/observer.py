@@ -51,8 +51,9 @@ REMOVED = "permanently removed"
 
 @define
 class _ExecutorView:
-    """What was seen of one executor; it is known by its task."""
+    """What was seen of one executor."""
 
+    task_id: str
     model: Model
     served: bool = False
     started: bool = False
@@ -82,6 +83,7 @@ class Observer:
         self.executor_steps = 0
         self._world = world
         self._executors: dict[str, _ExecutorView] = {}
+        """By sandbox, because task IDs are used again after the record is lost."""
         self._members = MemberWatch(world)
         self.copies = CopyWatch(world, self._members)
         self.damage = DamageWatch(world, self._members)
@@ -137,9 +139,9 @@ class Observer:
     def _watch(
         self, task_id: str, event: Event, before: Model, step: Step[Model, ExecutorRecord]
     ) -> None:
-        view = self._executors.get(task_id)
+        view = self._executors.get(before.settings.sandbox)
         if view is None:
-            view = self._executors[task_id] = _ExecutorView(step.model)
+            view = self._executors[before.settings.sandbox] = _ExecutorView(task_id, step.model)
         view.model = step.model
         if isinstance(event, MessageReceived):
             self._order_heard(task_id, event, before, step.model)
@@ -234,10 +236,8 @@ class Observer:
             self._etcd_ended(process)
 
     def _etcd_started(self, process: EtcdProcess) -> None:
-        task_id = self._task_of(process)
-        view = self._executors.get(task_id)
-        spec = view.model.spec if view is not None else None
-        assert view is not None
+        view = self._executor_of(process)
+        spec = view.model.spec
         assert spec is not None, "an etcd was started by an executor without a member"
         found = process.host.disk.read(process.options.data_directory)
         data = found if isinstance(found, DataDirectory) and not found.empty else None
@@ -249,7 +249,7 @@ class Observer:
         self._generations[process.options.token] = spec.generation
         self._world.see(
             f.EtcdStarted(
-                executor=task_id,
+                executor=view.task_id,
                 member=process.options.name,
                 token=process.options.token,
                 generation=spec.generation,
@@ -337,18 +337,15 @@ class Observer:
         self._world.see(f.ClusterForced(path=f"{host.name}:{path}", own=own))
 
     def _etcd_ended(self, process: EtcdProcess) -> None:
-        task_id = self._task_of(process)
+        view = self._executor_of(process)
         removed = REMOVED in process.log[-1]
-        if removed and task_id in self._executors:
-            self._executors[task_id].removed = True
-        self._world.see(f.EtcdEnded(executor=task_id, removed=removed))
+        view.removed |= removed
+        self._world.see(f.EtcdEnded(executor=view.task_id, removed=removed))
 
-    def _task_of(self, process: EtcdProcess) -> str:
-        # A member's name is in its data directory's path and in its executor's model alike.
-        for task_id, view in self._executors.items():
-            sandbox = view.model.settings.sandbox
+    def _executor_of(self, process: EtcdProcess) -> _ExecutorView:
+        for sandbox, view in self._executors.items():
             if process.options.data_directory.startswith(sandbox + "/"):
-                return task_id
+                return view
         raise AssertionError(f"{process!r} has no known owner")
 
     def _elected(self, process: EtcdProcess) -> None:
@@ -450,11 +447,10 @@ class Observer:
         members = record.members if record is not None else ()
         tasks = [t.id for m in members for t in m.tasks if t.id in alive]
         for task_id in tasks:
-            view = self._executors.get(task_id)
             executor = self._world.executors.with_task(task_id)
-            if view is None or executor is None or view.model.spec is None:
+            if executor is None or (model := executor.core.model).spec is None:
                 continue
-            path = f"{view.model.settings.sandbox}/{view.model.data_directory}"
+            path = f"{model.settings.sandbox}/{model.data_directory}"
             found = executor.container.host.disk.read(path)
             if isinstance(found, DataDirectory) and _can_be_forced(found):
                 return True
@@ -478,8 +474,8 @@ class Observer:
         found = []
         for executor in self._world.mesos.executors():
             for task_id, task in executor.launched.items():
-                view = self._executors.get(task_id)
-                said = view.model.said[0] if view is not None else ""
+                running = self._world.executors.with_task(task_id)
+                said = running.core.model.said[0] if running is not None else ""
                 if said and task.state.value != said:
                     found.append(f"{task_id} ({said}, the agent has {task.state.value})")
         return tuple(found)

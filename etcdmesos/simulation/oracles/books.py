@@ -76,6 +76,8 @@ class Books:
     settings: Settings
     told: dict[int, Told] = field(factory=dict)
     durable: Record | None = None
+    record_replaced: bool = False
+    """A fault has lost the record, or rolled it back."""
     most_members: int = 0
     """The most that any record allowed: what is asked of etcd may come late."""
     writer: int = 0
@@ -258,7 +260,7 @@ def _erased(books: Books, _: f.Erased) -> None:
 
 
 def _record_replaced(books: Books, fact: f.RecordReplaced) -> None:
-    books.durable = fact.record
+    books.durable, books.record_replaced = fact.record, True
 
 
 def _etcd_started(books: Books, fact: f.EtcdStarted) -> None:

@@ -536,3 +536,13 @@ def test_an_external_member_is_a_survivor_only_if_it_received_data(
         never_joined=frozenset() if joined else frozenset({invited.name}),
     )
     assert make.verdict("it_ends_well", rest).partition(";")[0] == says
+
+
+@pytest.mark.parametrize("replaced", [True, False])
+@pytest.mark.parametrize("outdated", [True, False])
+def test_the_headline_may_be_unknown_only_if_a_fault_has_made_the_record_outdated(
+    replaced: bool, outdated: bool
+) -> None:
+    fault = [f.RecordReplaced(record=make.SERVED)] if replaced else []
+    unknown = evolve(CAN_WRITE, said=Availability(), record_outdated=outdated)
+    assert (not make.verdict("the_headline_is_true", *fault, unknown)) is (replaced and outdated)

@@ -1,0 +1,33 @@
+"""The oracles do not blame the scheduler for a record that a fault has lost or rolled back."""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.state.availability import State
+from etcdmesos.simulation.schedule import settle
+from tests.simulation.corruption_moments import a_value_changes
+from tests.simulation.worst_moments import by_name, durable, healthy, phase, reach
+
+
+def test_a_new_framework_may_reuse_the_task_id_of_a_removed_member() -> None:
+    world = a_value_changes()
+    [removed] = durable(world).leftovers
+    for executor in list(world.executors.running):
+        executor.kill()
+    world.run(30.0)
+    world.records.restore(None)
+    settle(world, 300.0)
+    assert durable(world).owner(removed.task.id) is not None
+
+
+def test_the_headline_may_be_unknown_while_the_record_is_outdated() -> None:
+    """Clients cannot write, but members that the record does not list might be serving."""
+    world = healthy(None, agents=4, cluster_size=3)
+    earlier = world.records.history[-1]
+    by_name(world)["etcd-1"].kill()
+    reach(world, lambda: "etcd-4" in by_name(world) and phase(world) == "healthy")
+    world.records.restore(earlier)
+    for process in world.etcd.processes:
+        process.pause()
+    world.run(60.0)
+    assert world.scheduler.model is not None
+    assert world.scheduler.model.availability.state is State.UNKNOWN
