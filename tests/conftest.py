@@ -17,6 +17,7 @@ from collections.abc import Generator, Iterator
 
 import pytest
 from hypothesis import HealthCheck, Phase, settings
+from hypothesis.internal.conjecture import providers
 
 from tests import parallel
 
@@ -54,6 +55,9 @@ settings.register_profile(
     phases=[Phase.explicit, Phase.generate],
 )
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "dev"))
+# hypothesis also draws constants from the project's modules that are imported, so a partial run
+# would get other examples than a full one.  It has no setting for that.
+providers.is_local_module_file = lambda _path: False
 
 
 @pytest.hookimpl(trylast=True)
