@@ -515,6 +515,14 @@ NAMES: Mapping[str, Mapping[str, str]] = {
         "event_name": "etcdmesos.statemachine.controller:event_name",
         "react": "etcdmesos.statemachine.controller:react",
     },
+    "etcdmesos.statemachine.controller": {
+        "OF_THE_LIBRARY": "etcdmesos.statemachine.triggers:OF_THE_LIBRARY",
+        "outcome_name": "etcdmesos.statemachine.triggers:outcome_name",
+    },
+    "etcdmesos.statemachine.testing": {
+        "MOST_AT_ONCE": "etcdmesos.statemachine.virtual_process:MOST_AT_ONCE",
+        "MOST_STEPS": "etcdmesos.statemachine.virtual_process:MOST_STEPS",
+    },
     "etcdmesos.statemachine.definition": {"Row": "Transition", "Verdict": "NoTransition"},
     "etcdmesos.cluster.health.assessment": {"remembering": "memoised"},
     "etcdmesos.statemachine.runtime": {

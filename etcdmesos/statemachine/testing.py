@@ -15,6 +15,7 @@ from etcdmesos.statemachine.checks import AnyController, Broken, check_outcome
 from etcdmesos.statemachine.environment import Environment
 from etcdmesos.statemachine.hints import accepts
 from etcdmesos.statemachine.step import Command, Event
+from etcdmesos.statemachine.triggers import OUTCOMES
 from etcdmesos.statemachine.virtual_process import Answers, VirtualProcess
 
 __all__ = ["Broken", "World", "faulty_world"]
@@ -89,6 +90,13 @@ class World(VirtualProcess, RuleBasedStateMachine):
             for how in ("failed", "lost"):
                 if self._would_mistake(self._failure(command, how), command, state):
                     self.end(command, how)
+
+    def end_in(self, event: Event, asked_while: str) -> None:
+        """Deliver the outcome of a command after `forget`, which returns `asked_while`."""
+        if isinstance(event, OUTCOMES):
+            self._deliver(event, event.command, asked_while)
+        else:
+            self.take(event)
 
     def _would_mistake(self, outcome: Event, command: Command, requested_in: str) -> bool:
         try:

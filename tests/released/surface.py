@@ -13,12 +13,13 @@ import json
 import pkgutil
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import attrs
 
 LEFT_OUT = ("etcdmesos.cli", "etcdmesos.simulation", "etcdmesos.statecharts")
-"""Commands are used by their flags; of the simulation, what docs/simulation.md names is used."""
+"""Commands are used by their flags; of the simulation, what the docs name is used."""
 DOCUMENTED = re.compile(
     r"etcdmesos\.(discovery|errors|version|backoff|chart\w*|draft|ports|runtime|step|statemachine\..*"
     r"|cluster\.(state\.)?(controller|events|commands|settings|record))"
@@ -42,17 +43,38 @@ def surface_of(module: Any) -> dict[str, Any]:
             continue
         if getattr(value, "__module__", module.__name__) != module.__name__:
             continue  # defined elsewhere, and found there
-        if inspect.isclass(value):
-            surface[name] = {"takes": takes(value), "has": has(value)}
-        elif inspect.isfunction(value):
-            surface[name] = {"takes": takes(value)}
+        if description := described(value):
+            surface[name] = description
         elif name.isupper() and re.search(rf"^{name}\b", inspect.getsource(module), re.MULTILINE):
             surface[name] = {}  # a constant does not know where it comes from; the source does
     return surface
 
 
+def simulation_surface() -> dict[str, dict[str, Any]]:
+    """The simulation's names that the release's docs list in a table or import in an example."""
+    docs = Path(importlib.import_module("etcdmesos").__path__[0]).with_name("docs")
+    text = "\n".join(page.read_text() for page in sorted(docs.glob("*.md")))
+    listed = r"^(?:from |\| `)(etcdmesos\.simulation\.[\w.]+)(?: import|` \|) ([\w`, ]+)"
+    surface: dict[str, dict[str, Any]] = {}
+    for module, names in re.findall(listed, text, re.MULTILINE):
+        for name in re.findall(r"\w+", names):
+            value = getattr(importlib.import_module(module), name)
+            surface.setdefault(module, {})[name] = described(value)
+    return surface
+
+
+def described(value: Any) -> dict[str, Any]:
+    """The arguments and members of a class or a function.  Empty for other values."""
+    if inspect.isclass(value):
+        return {"takes": takes(value), "has": has(value)}
+    return {"takes": takes(value)} if inspect.isfunction(value) else {}
+
+
 def takes(value: Any) -> list[str]:
-    """The names of a callable's arguments; one that may be left out ends in `=`."""
+    """The names of a callable's arguments; one that may be left out ends in `=`.
+
+    A positional-only argument is listed by its position, because no caller can use its name.
+    """
     try:
         parameters = inspect.signature(value).parameters.values()
     except (ValueError, TypeError):
@@ -60,10 +82,14 @@ def takes(value: Any) -> list[str]:
     old = getattr(getattr(value, "__init__", None), "old_arguments", {})
     old |= getattr(value, "old_arguments", {})
     renamed = [f"{name}=" for name in old]
+    names = [
+        str(position) if p.kind is p.POSITIONAL_ONLY and p.name != "self" else p.name
+        for position, p in enumerate(parameters)
+    ]
     return renamed + [
-        p.name + ("=" if p.default is not p.empty or p.name in old.values() else "")
-        for p in parameters
-        if p.kind not in (p.VAR_KEYWORD, p.VAR_POSITIONAL) and not p.name.startswith("_")
+        name + ("=" if p.default is not p.empty or p.name in old.values() else "")
+        for name, p in zip(names, parameters, strict=True)
+        if p.kind not in (p.VAR_KEYWORD, p.VAR_POSITIONAL) and not name.startswith("_")
     ]
 
 
@@ -84,7 +110,7 @@ def main() -> None:
     surface = {
         name: surface_of(importlib.import_module(name)) if DOCUMENTED.fullmatch(name) else {}
         for name in sorted(modules())
-    }
+    } | simulation_surface()
     lines = [f"{json.dumps(name)}: {json.dumps(has)}" for name, has in surface.items()]
     print("{", ",\n".join(lines), "}", sep="\n")
 

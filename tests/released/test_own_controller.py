@@ -8,8 +8,10 @@ from attrs import frozen
 
 from etcdmesos.statemachine.context import Durable, Saved
 from etcdmesos.statemachine.record_file import RecordFile
-from etcdmesos.statemachine.step import Command
+from etcdmesos.statemachine.step import Command, CommandDone
+from etcdmesos.statemachine.testing import faulty_world
 from tests import pages
+from tests.testers import bell
 
 PAGE = Path(__file__).parent / "statemachine-87afa97.md"
 
@@ -38,6 +40,13 @@ def test_the_examples_of_31c2569_pass_their_own_tests(tmp_path, monkeypatch):
     scope["TestFailover"]().runTest()
     scope["test_no_failure_makes_two_primaries"]()
     scope["test_the_wrong_one_is_noticed"]()
+
+
+def test_a_rule_of_31c2569_completes_a_command_itself():
+    world = faulty_world(bell.controller, bell.start)()
+    world.hear(bell.Pressed())
+    world.end_in(CommandDone(command=bell.Ring()), world.forget(bell.Ring()))
+    assert world.state == "rung"
 
 
 class Role(enum.Enum):
