@@ -30,7 +30,7 @@ class Stateful:
     """The commands that `StepContext.ask` has requested and that have not succeeded yet."""
     command_queue: Queue = field(default=(), metadata={_HOLDS_QUEUE: True})
     """The commands that hold an `order_key`, or wait for one.  Read it with `queue_of`."""
-    _spare_command_queue: Queue = field(default=(), repr=False)
+    _spare_command_queue: Queue = field(default=(), repr=False, alias="_spare_command_queue")
     """Holds these commands instead if a subclass declares its own `command_queue`."""
     save_at: float | None = None
     """When to save the record again at the latest; None unless the last save failed."""
