@@ -208,7 +208,8 @@ def _asked(address: str, path: str) -> Json | None:
     try:
         connection.request("GET", path)
         answer = connection.getresponse()
-        found: Json | None = json.load(answer) if answer.status == 200 else None
+        text = answer.read().decode(errors="replace")  # Mesos passes on any bytes in attributes
+        found: Json | None = json.loads(text) if answer.status == 200 else None
         return found
     except (OSError, http.client.HTTPException, ValueError):
         return None
