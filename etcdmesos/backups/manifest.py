@@ -11,7 +11,7 @@ import hashlib
 import json
 import re
 from collections.abc import Iterable, Mapping
-from functools import partial
+from functools import lru_cache, partial
 
 import cattrs
 from attrs import evolve, field, frozen, validators
@@ -61,6 +61,7 @@ def is_name(text: str) -> bool:
     return _NAME.fullmatch(text) is not None
 
 
+@lru_cache(maxsize=4096)
 def parts_of(name: str) -> NameParts:
     """What the name says; of another text that it is of nobody, and of no time."""
     match = _NAME.fullmatch(name)

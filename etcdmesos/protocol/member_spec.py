@@ -12,6 +12,7 @@ import enum
 import json
 import re
 from collections.abc import Iterable, Mapping
+from functools import lru_cache
 from typing import Any
 
 from attrs import asdict, field, frozen, validators
@@ -157,6 +158,7 @@ class Down(enum.StrEnum):
     there.  etcd is not restarted."""
 
 
+@lru_cache(maxsize=64)  # every step reads each member's last update
 def said_with(update: str) -> Mapping[str, str]:
     """The texts an executor attached to a status update, as Mesos has them; whatever else it may
     hold is not ours to trust."""
