@@ -18,6 +18,7 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.errors import refuses
 from etcdmesos.etcd.members import Alarm, MemberHealth
 from tests.adapters.etcd.peers import answering, peer, post
+from tests.end_to_end.json_api import put
 from tests.free_ports import free_port
 from tests.real_etcd import PATIENCE, PATIENT, VERSIONS, EtcdCluster, binary, etcd_cluster
 from tests.waiting import until
@@ -90,14 +91,22 @@ def test_a_learner_is_added_refused_promoted_removed(version: str, tmp_path: Pat
     """The way of a member through etcd's list, with etcd's own words where it refuses."""
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
         gateway = Gateway(cluster.members[0].client_url, PATIENCE)
+
+        def finish_change() -> None:
+            """raft drops a membership change, without an answer, if it follows the last one too
+            closely.  A write in between prevents that."""
+            put(cluster.members[0].client_url, "key", "value")
+
         unstarted = gateway.add_learner([f"http://127.0.0.1:{free_port()}"])
         assert unstarted.learner
         assert unstarted.name == ""
         refused = refusal(lambda: gateway.promote(unstarted.id))
         assert refused.outcome is Outcome.REFUSED
         assert "in sync" in str(refused)
+        finish_change()
         refused = refusal(lambda: gateway.add_learner(list(unstarted.peer_urls)))
         assert (refused.outcome, refused.code) == (Outcome.REFUSED, 9)
+        finish_change()
         gateway.remove_member(unstarted.id)
 
         def gone() -> bool:
@@ -105,8 +114,10 @@ def test_a_learner_is_added_refused_promoted_removed(version: str, tmp_path: Pat
             refused = refusal(lambda: gateway.remove_member(unstarted.id))
             return (refused.outcome, refused.code) == (Outcome.REFUSED, 5)
 
+        finish_change()
         until(gone, "it is not found any more")
 
+        finish_change()
         learner = cluster.add_learner()
         health = Gateway(learner.client_url, PATIENCE).status()
         assert health.learner
