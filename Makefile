@@ -22,7 +22,7 @@ SEED ?=
 # `no`: no byte is flipped, so every report of corruption is a violation.
 FLIP ?= yes
 
-# For `make test`, such as PYTEST_FLAGS="-k reseed -x".
+# For the tests, such as PYTEST_FLAGS="-k reseed -x".  A name or a path selects from all tests.
 PYTEST_FLAGS ?=
 # Tests that run at once; `auto` follows from the cores and the memory.
 TEST_JOBS ?= auto
@@ -86,20 +86,35 @@ run: ## run Mesos and an etcd cluster on this machine (CLUSTER_SIZE= AGENTS= ETC
 run-executables: $(VENV_RUNTIME)
 	@$(BUILD) $(addprefix etcd-mesos-,executor scheduler local ctl)
 
-# Names the folder that has this version of etcd, or its substitute.
+# Names the folder that has this version of etcd, or its substitute.  `make test` uses the link.
 RUN_ETCD := .cache/etcd-$(ETCD_VERSION).folder
 run-etcd: $(VENV_PIP)
 	@mkdir -p .cache
 	@$(PYTHON) packaging/fetch_etcd.py $(ETCD_VERSION) >$(RUN_ETCD)
+	@ln -sfn "$$(cat $(RUN_ETCD))" .cache/etcd/default
 
 # Without Apache Mesos, the cluster runs on the embedded one.
 run-mesos: $(VENV_PIP)
 	@.venv/bin/python packaging/fetch_mesos.py >/dev/null || true
 
 .PHONY: test
-# `all` comes after the steps that may upgrade a system library.
-test: programs etcd mesos released roots swift zookeeper all $(COMPILED) ## run the tests (PYTEST_FLAGS= selects some)
+test: all run-etcd run-mesos ## run the core tests and one real cluster, in about five minutes (PYTEST_FLAGS=)
+	@.venv/bin/pytest -n $(TEST_JOBS) --suite=core $(PYTEST_FLAGS)
+
+.PHONY: test-all
+test-all: test-setup ## run the tests of `make test` and `make test-rest`
 	@.venv/bin/pytest -n $(TEST_JOBS) $(PYTEST_FLAGS)
+
+.PHONY: test-rest
+test-rest: test-setup ## run the tests that `make test` leaves out; installs Debian packages for them
+	@.venv/bin/pytest -n $(TEST_JOBS) --suite=rest $(PYTEST_FLAGS)
+
+# A download that fails stops nothing here: the tests that need it report the reason.
+# `all` comes after the steps that may upgrade a system library.
+.PHONY: test-setup
+test-setup: programs $(VENV)
+	@$(MAKE) --no-print-directory --keep-going run-etcd etcd mesos released roots swift zookeeper || true
+	@$(MAKE) --no-print-directory --silent all $(COMPILED)
 
 # Compile once, instead of in every worker at the same time.
 $(COMPILED): $(shell find tests -name '*.py') $(SOURCES) $(VENV)
@@ -107,7 +122,7 @@ $(COMPILED): $(shell find tests -name '*.py') $(SOURCES) $(VENV)
 	@touch $@
 
 .PHONY: quick
-quick: all etcd mesos ## run `make check` and one test of each kind; use it before a commit
+quick: all run-etcd run-mesos ## run `make check` and one test of each kind; use it before a commit
 	@$(MAKE) --silent check
 	@.venv/bin/pytest -n $(TEST_JOBS) $(QUICK) $(PYTEST_FLAGS)
 
@@ -124,7 +139,7 @@ sim-planted: $(VENV) ## check that the simulation finds every planted bug
 	@.venv/bin/pytest -n $(TEST_JOBS) -m '' tests/simulation/test_planted_bugs.py $(PYTEST_FLAGS)
 
 .PHONY: test-long
-test-long: all etcd mesos zookeeper ## run the slow tests that `make test` skips
+test-long: all run-mesos ## run the slow tests that `make test-all` skips
 	@.venv/bin/pytest -n $(TEST_JOBS) -m long $(PYTEST_FLAGS)
 
 .PHONY: chaos
@@ -147,7 +162,7 @@ statecharts: $(VENV) ## regenerate the pages for the charts, invariants and comm
 	@.venv/bin/python -m etcdmesos.cli.statecharts
 
 .PHONY: screenshots
-screenshots: programs etcd mesos run-executables ## regenerate docs/dashboard.png and the `status` example in README.md
+screenshots: programs mesos run-executables ## regenerate docs/dashboard.png and the `status` example in README.md
 	@.venv/bin/python -m tests.screenshots "$$($(PYTHON) packaging/fetch_etcd.py $(ETCD_VERSION))/etcd"
 
 .PHONY: released-names
@@ -175,14 +190,14 @@ $(VENV): $(VENV_RUNTIME)
 
 .PHONY: etcd
 etcd: $(VENV) ## download etcd 3.4.23 and 3.5.30 into .cache/etcd, for tests and `make run`
-	@$(PYTHON) packaging/fetch_etcd.py 3.4.23 3.5.30 >/dev/null
+	@$(PYTHON) packaging/fetch_etcd.py --no-substitute 3.4.23 3.5.30 >/dev/null
 
 .PHONY: mesos
 mesos: $(VENV) ## download Apache Mesos into .cache/mesos, if it can run on this machine
 	@.venv/bin/python packaging/fetch_mesos.py >/dev/null
 
 .PHONY: programs
-programs: ## install the Debian packages that the tests need
+programs: ## install the Debian packages that `make test-all` needs
 	@$(PYTHON) packaging/debian.py
 
 .PHONY: released

@@ -21,7 +21,7 @@ from hypothesis.internal.conjecture import providers
 
 from tests import parallel
 
-pytest_plugins = ["tests.fetching", "tests.flaky"]
+pytest_plugins = ["tests.fetching", "tests.flaky", "tests.suites"]
 
 # A slow or shared machine is no finding: no deadline per example, and none for drawing them.
 settings.register_profile(
@@ -65,8 +65,12 @@ def pytest_configure(config: pytest.Config) -> None:
     parallel.register(config)
 
 
-def pytest_xdist_auto_num_workers() -> int:
-    return parallel.workers_for(*parallel.machine())
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
+    cores, memory = parallel.machine()
+    workers = parallel.workers_for(cores, memory)
+    # Only one test of the core suite waits for real processes.
+    core = config.pluginmanager.getplugin("tests.suites").selected(config) == "core"
+    return min(workers, cores + 1) if core else workers
 
 
 @pytest.hookimpl(wrapper=True)
@@ -77,6 +81,7 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(20_000)  # simulations create many short-lived objects
         gc.enable()
 
 

@@ -1,9 +1,9 @@
-"""How `make test` runs tests side by side: the longest first, and saying how far it is.
+"""How tests run side by side: the longest first, and saying how far it is.
 
 Stories in end_to_end/ wait for real processes most of the time, so each is handed to a worker on
 its own; the tests of any other file stay together, and so do those that share what a file started
 or put a cluster under load.
-`run_times.json` knows what takes long: `make test PYTEST_FLAGS=--record-times` writes it again.
+`run_times.json` knows what takes long: `make test-all PYTEST_FLAGS=--record-times` writes it again.
 The number of workers follows from the machine, and about half of them run whole clusters.
 """
 

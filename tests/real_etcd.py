@@ -103,7 +103,7 @@ class EtcdProcess:
             *("--listen-peer-urls", self.peer_url),
             *("--initial-advertise-peer-urls", self.peer_url),
             *("--initial-cluster", initial_cluster, "--initial-cluster-state", state),
-            *("--logger", "zap", "--log-level", "warn", *options),
+            *("--logger", "zap", "--log-level", "warn", "--bcrypt-cost", "4", *options),
         ]
         with open(self.folder / "log", "ab") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)

@@ -1,4 +1,4 @@
-"""How a run of the tests treats timeouts and shares out work, shown on a small copy of it."""
+"""How a test run selects, skips, retries and shares out tests, shown on a small copy of it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import parallel
+from tests import parallel, suites
 
 HERE = Path(__file__).parent
 SETTINGS = """
@@ -33,18 +33,19 @@ def first_run(name):
 GIB = 2**30
 
 
-def run(project, files, *flags):
+def run(project, files, *flags, **environment):
     """Run pytest on `files`, which maps paths below tests/ to their text."""
-    (project / "tests" / "end_to_end").mkdir(parents=True)
+    (project / "tests" / "end_to_end").mkdir(parents=True, exist_ok=True)
     (project / "pytest.ini").write_text(SETTINGS)
-    for name in ("conftest.py", "flaky.py", "parallel.py", "run_times.json", "waiting.py"):
-        shutil.copy(HERE / name, project / "tests")
+    for file in [*HERE.glob("*.py"), parallel.RUN_TIMES]:
+        if not file.name.startswith("test_"):
+            shutil.copy(file, project / "tests")
     for name, text in files.items():
         (project / "tests" / name).write_text(HEADER + text)
     return subprocess.run(
         [sys.executable, "-m", "pytest", "-ra", *flags],
         cwd=project,
-        env={"PATH": os.environ["PATH"], "TMPDIR": str(project)},
+        env={"PATH": os.environ["PATH"], "TMPDIR": str(project), **environment},
         capture_output=True,
         text=True,
         check=False,
@@ -175,3 +176,50 @@ def test_the_limits_of_a_container_count(tmp_path):
     (tmp_path / "cpu.max").write_text("50000 100000\n")
     (tmp_path / "memory.max").write_text("1000000\n")
     assert parallel.machine(tmp_path) == (1, 1000000)
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ("--suite=core -n1 -x", ["core"]),
+        ("--suite=rest", ["other"]),
+        ("", ["core", "other"]),
+        ("--suite=core -k other", ["other"]),
+        ("--suite=core -n1 -m real", ["other"]),
+        ("--suite=core tests", ["core", "other"]),
+    ],
+)
+def test_each_test_is_in_one_suite_and_can_be_named(tmp_path, flags, expected):
+    files = {
+        "end_to_end/test_lifecycle.py": "def test_it(): first_run('core')",
+        "test_other.py": "@pytest.mark.real\ndef test_it(): first_run('other')",
+    }
+    done = run(tmp_path, files, *flags.split())
+    assert (done.returncode, runs(tmp_path)) == (0, expected), done.stdout
+    assert done.stdout.endswith(f"{suites.THE_REST}\n") == (expected == ["core"])
+
+
+def test_the_core_suite_names_existing_tests():
+    assert [pattern for pattern in suites.CORE if not any(HERE.glob(pattern))] == []
+
+
+@pytest.mark.parametrize(("ci", "summary"), [("", "1 passed, 2 skipped"), ("true", "2 failed")])
+def test_a_server_that_cannot_be_fetched_fails_only_in_ci(tmp_path, ci, summary):
+    """This machine has no apt, and only one of the two etcd versions."""
+    shutil.copytree(HERE.parent / "packaging", tmp_path / "packaging")
+    (tmp_path / ".cache/etcd/3.5.30").mkdir(parents=True)
+    (tmp_path / ".cache/etcd/3.5.30/etcd").touch()
+    tests = """
+from tests import real_etcd, real_zookeeper
+
+@pytest.mark.parametrize("version", real_etcd.VERSIONS)
+def test_etcd(version):
+    real_etcd.binary(version)
+
+def test_zookeeper():
+    real_zookeeper.program()
+"""
+    done = run(tmp_path, {"test_it.py": tests}, "tests", PATH="/nonexistent", CI=ci)
+    assert (done.returncode, summary in done.stdout) == (int(bool(ci)), True), done.stdout
+    assert "3.4.23 comes from Debian's packages only, and there is no apt-get" in done.stdout
+    assert "zookeeper: there is no apt-get" in done.stdout

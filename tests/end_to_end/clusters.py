@@ -19,7 +19,7 @@ from typing import Any, Self
 from etcdmesos.adapters.certificates.identity import Who
 from tests import real_etcd
 from tests.end_to_end.credentials import ROOT, Certificates, token_flag
-from tests.end_to_end.schedulers import VERSION, Scheduler, Stand, healthy, stand
+from tests.end_to_end.schedulers import LASTING, VERSION, Scheduler, Stand, healthy, stand
 from tests.end_to_end.stand import (
     PRESENT_MESOS,
     destroy,
@@ -103,7 +103,7 @@ class Cluster:
         return stats
 
     def wait_for_phase(self, phase: str) -> None:
-        until(lambda: self.stats()["phase"] == phase, f"the cluster is {phase}")
+        until(lambda: self.stats()["phase"] == phase, f"the cluster is {phase}", LASTING)
 
     def backups(self) -> dict[str, Any]:
         return self.stats()["backups"]
@@ -111,9 +111,9 @@ class Cluster:
     def back_up(self) -> str:
         """Take a backup, and return its name.  It waits for the automatic first one, which may lack
         the latest writes."""
-        count = until(lambda: self.backups()["count"], "the first backup")
+        count = until(lambda: self.backups()["count"], "the first backup", LASTING)
         self.ctl("backup", "now")
-        until(lambda: self.backups()["count"] > count, "another backup")
+        until(lambda: self.backups()["count"] > count, "another backup", LASTING)
         return self.backups()["newest"]["name"]
 
     # Clients

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from typing import Any
 
@@ -39,5 +40,5 @@ class MixedWorkload:
 
 def load(here: Cluster, *members: str, name: str = "load") -> Writer:
     """A writer that puts this load on these members, or on any."""
-    pace = {"rate": 200, "threads": 4, "timeout": 5.0, "writes_per_connection": None}
+    pace = {"rate": 200, "threads": 4, "timeout": 5.0, "writes_per_connection": math.inf}
     return here.writing(*members, name=name, workload=MixedWorkload(), **pace)

@@ -11,6 +11,7 @@ from typing import Any
 
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.json_api import call, put
+from tests.end_to_end.schedulers import LASTING
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import lost_revisions
 from tests.real_etcd import etcdctl
@@ -30,7 +31,7 @@ def reseed_stage(here: Cluster) -> str:
 
 def reseeded(here: Cluster) -> dict[str, Any]:
     """Wait for a reseed, check its report, and return that."""
-    report = until(lambda: here.stats().get("reseeds"), "reseeded")[-1]
+    report = until(lambda: here.stats().get("reseeds"), "reseeded", LASTING)[-1]
     assert here.stats()["cluster_id"] != ""
     assert report["generation"] == here.stats()["generation"] > here.first_generation
     assert report["highest_revision"] >= report["revision"]

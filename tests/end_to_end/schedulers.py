@@ -30,6 +30,9 @@ from tests.real_etcd import VERSIONS, binary, etcdctl
 from tests.waiting import LIMIT
 
 OLD, VERSION = VERSIONS
+PROBES = "-probe-interval-seconds=1"
+LASTING = 0.3
+"""Seconds between two checks for a state that lasts.  Each costs the scheduler CPU time."""
 SESSION = 10.0
 """Seconds after which ZooKeeper lets the next scheduler take over.  A scheduler gives ZooKeeper a
 third of that to answer, which a busy machine needs."""
@@ -122,7 +125,7 @@ class Stand:
             f"-admin-port={admin}",
             f"-artifact-port={self.artifact_port if artifact_port is None else artifact_port}",
             f"-zk-framework-persist=file://{self.folder}/record",
-            "-probe-interval-seconds=0.5",
+            PROBES,
             *flags,
             prefix=prefix,
         )
@@ -160,7 +163,8 @@ def healthy(scheduler: Scheduler, without: Collection[str] = ()) -> dict[str, An
         remaining = [member for member in now["members"] if member["name"] in without]
         return now if now["phase"] == "healthy" and not remaining else None
 
-    return until(when_healthy, f"healthy without {', '.join(without)}" if without else "healthy")
+    what = f"healthy without {', '.join(without)}" if without else "healthy"
+    return until(when_healthy, what, LASTING)
 
 
 def seen(condition: Callable[[], bool], what: str) -> None:

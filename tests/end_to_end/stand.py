@@ -107,7 +107,10 @@ class Daemon:
         """Send the signal and wait for the end; returns the exit status."""
         if self.process.poll() is None:
             self.process.send_signal(number)
-        status = self.process.wait(LIMIT)
+        try:
+            status = self.process.wait(LIMIT)
+        finally:
+            self.process.kill()  # one that hangs would slow all later tests down
         self._reader.join(LIMIT)
         return status
 

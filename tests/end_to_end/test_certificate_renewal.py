@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import ssl
 
 import pytest
@@ -31,7 +32,7 @@ def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> 
         ]
         began = here.etcds()
         with (
-            here.writing(name="steady", timeout=PATIENCE, writes_per_connection=None) as steady,
+            here.writing(name="steady", timeout=PATIENCE, writes_per_connection=math.inf) as steady,
             here.writing(name="reconnecting", timeout=PATIENCE, rate=1) as reconnecting,
         ):
             for _ in range(renewals):

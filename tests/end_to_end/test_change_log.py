@@ -26,7 +26,7 @@ from tests.age_keys import Key
 from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, ROOT, Certificates, user_flag
 from tests.end_to_end.load import load
-from tests.end_to_end.schedulers import names
+from tests.end_to_end.schedulers import LASTING, names
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import PREFIX, Writer, connected
 from tests.real_etcd import PATIENCE, EtcdProcess, binary, etcd_cluster
@@ -97,7 +97,7 @@ def stored(here: Cluster, revision: int) -> str:
         done = reached and log["state"] == "following"
         return said["backups"]["newest"]["name"] if done else ""
 
-    return str(until(following, f"revision {revision} is stored"))
+    return str(until(following, f"revision {revision} is stored", LASTING))
 
 
 def backup_with(here: Cluster, users: Users) -> str:
@@ -108,7 +108,7 @@ def backup_with(here: Cluster, users: Users) -> str:
         content = (here.folder / "backups" / "mycluster" / f"{name}.json").read_bytes()
         return name if manifest.decode(content, "mycluster", name).users == users else ""
 
-    return str(until(found, f"a backup with {users}"))
+    return str(until(found, f"a backup with {users}", LASTING))
 
 
 def move_leader(here: Cluster) -> None:
@@ -145,7 +145,6 @@ def restored_copy(here: Cluster, at: str) -> Iterator[Any]:
         etcd.members.append(member)
         member.start(f"m={member.peer_url}", options=("--election-timeout=500",))
         with connected([member.client_url], ROOT) as client:
-            until(member.leader, "the copy serves")
             yield client
 
 

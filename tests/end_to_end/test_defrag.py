@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import signal
 import subprocess
 from pathlib import Path
@@ -12,7 +11,9 @@ import pytest
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.commands import CTL, attempt
 from tests.end_to_end.credentials import CHEAP_LOGINS, ROOT, user_flag
-from tests.end_to_end.schedulers import healthy, names, stand
+from tests.end_to_end.json_api import put
+from tests.end_to_end.reseeds import status
+from tests.end_to_end.schedulers import LASTING, PROBES, healthy, names, stand
 from tests.end_to_end.stand import etcd_process, get, on_each_etcd, until
 from tests.real_etcd import PATIENT, binary, enable_users, etcdctl
 
@@ -52,7 +53,7 @@ def test_writes_go_on_after_one_command(version: str, tmp_path: Path) -> None:
         f"-etcd-option=quota-backend-bytes={QUOTA}",
         user_flag(tmp_path),
         CHEAP_LOGINS,
-        "-probe-interval-seconds=0.2",
+        PROBES,
         version=version,
     ) as here:
         admin = here.scheduler.admin
@@ -98,25 +99,20 @@ def test_reclaims_free_pages_before_the_quota(version: str, tmp_path: Path) -> N
         f"-agents={SIZE}",
         f"-etcd-option=quota-backend-bytes={quota}",
         "-auto-defrag",
-        "-probe-interval-seconds=0.2",
+        PROBES,
         version=version,
     ) as here:
         admin = here.scheduler.admin
-        endpoints = ",".join(member["clientURL"] for member in here.stats()["members"])
-
-        def put(key: str, value: str) -> int:
-            answer = etcdctl(version, endpoints, "put", key, value, "-w", "json")
-            return int(json.loads(answer)["header"]["revision"])
+        url = here.endpoints()[0]
 
         def warned() -> list[str]:
             return [f["member"] for f in here.stats()["findings"] if f["name"] == "near_quota"]
 
         def smallest() -> int:
-            answer = etcdctl(version, endpoints, "endpoint", "status", "-w", "json")
-            return min(int(one["Status"]["dbSize"]) for one in json.loads(answer))
+            return min(int(status(url)["dbSize"]) for url in here.urls.values())
 
         while smallest() < 0.82 * quota:
-            put("large", "x" * 100_000)
+            put(url, "large", "x" * 100_000)
         until(lambda: len(warned()) == SIZE, "every member is reported")
         assert "% of its quota of 16.0 MiB" in here.ctl("status")
         metrics = get(admin, "/metrics")[1]
@@ -124,15 +120,19 @@ def test_reclaims_free_pages_before_the_quota(version: str, tmp_path: Path) -> N
         assert metrics.count("etcd_mesos_member_db_quota_bytes{") == SIZE
         assert here.stats()["defrag"] is None
 
-        old = put("key", "old")
-        put("key", "new")
-        etcdctl(version, endpoints, "compact", "--physical", str(old))
+        old = put(url, "key", "old")
+        put(url, "key", "new")
+        here.etcdctl("compact", "--physical", str(old))
         # etcd counts pages as free only after later writes.
-        until(lambda: put("other", "") and not warned(), "the space is reclaimed")
+        until(
+            lambda: here.etcdctl("put", "other", "") and not warned(),
+            "the space is reclaimed",
+            LASTING,
+        )
         until(lambda: not here.stats()["defrag"]["under_way"], "the run has finished")
         run = here.stats()["defrag"]
         assert (len(run["done"]), run["failed"]) == (SIZE, False)
-        assert "old" in etcdctl(version, endpoints, "get", "key", f"--rev={old}")
+        assert "old" in here.etcdctl("get", "key", f"--rev={old}")
 
 
 @pytest.mark.long

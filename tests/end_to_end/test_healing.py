@@ -18,17 +18,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.clusters import Cluster, local_cluster
+from tests.end_to_end.clusters import Cluster, cluster, local_cluster
 from tests.end_to_end.json_api import call, keys
-from tests.end_to_end.reseeds import QUICK_TO_LOSE
+from tests.end_to_end.reseeds import QUICK_TO_LOSE, stopped
+from tests.end_to_end.schedulers import PROBES
 from tests.end_to_end.stand import get, until
+from tests.end_to_end.writer import lost_revisions
 from tests.waiting import LIMIT, TimedOut
 
 
 @contextmanager
 def cluster_with_key(folder: Path, *flags: str, size: int = 3, spare: int = 2) -> Iterator[Cluster]:
     """One that is healthy, with so many spare agents; `flags` are for etcd-mesos-local."""
-    flags = (f"-agents={size + spare}", "-member-timeout=10", "-probe-interval-seconds=0.5", *flags)
+    flags = (f"-agents={size + spare}", "-member-timeout=10", PROBES, *flags)
     with local_cluster(folder, *flags, size=size) as here:
         here.etcdctl("put", "key", "kept")
         yield here
@@ -250,6 +252,25 @@ def test_ports_that_somebody_else_took_are_left_to_him(tmp_path: Path) -> None:
         heals_without(here, "etcd-2")
         # Two more are in vain on its own data.
         assert here.stats()["launched_servers"] <= 7
+
+
+@pytest.mark.long
+def test_a_majority_whose_ports_are_taken_is_not_reseeded(tmp_path: Path) -> None:
+    """Its data is intact, so the scheduler waits beyond -reseed-timeout, and says why."""
+    blocked, timeout = ("etcd-1", "etcd-2"), 15
+    with cluster(tmp_path, f"-reseed-timeout={timeout}") as here:
+        before, members = here.stats(), here.members()
+        with ExitStack() as foreign:
+            with here.writing(), stopped(here.scheduler.daemon.process.pid):
+                here.kill_executors(*blocked)
+                for name in blocked:
+                    place = members[name]["host"], members[name]["rpcPort"]
+                    until(lambda at=place: _listen(foreign, *at) or True, "the port is free")
+            here.wait_for_phase("degraded")
+            until(lambda: here.stats()["phase_seconds"] > 2 * timeout, "the timeout has passed")
+            until(lambda: here.about("restart_fails"), "the status names the cause")
+        assert here.healthy()["cluster_id"] == before["cluster_id"]
+        assert lost_revisions(here.writers, *here.endpoints()) == []
 
 
 def _listen(foreign: ExitStack, host: str, port: int) -> None:

@@ -13,6 +13,7 @@ from typing import Any
 from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
 from tests.end_to_end.reseeds import QUICK_RESEED, QUICK_TO_LOSE, reseeded, stopped
+from tests.end_to_end.schedulers import LASTING
 from tests.end_to_end.stand import get, running, until
 from tests.real_mesos import needed
 
@@ -42,7 +43,7 @@ def await_leftovers(here: Cluster, field: str) -> None:
     def known() -> bool:
         return sum(bool(member[field]) for member in here.stats()["leftovers"]) == len(AHEAD)
 
-    until(known, f"the former members have their {field}")
+    until(known, f"the former members have their {field}", LASTING)
 
 
 def on_three_agents(folder: Path, *flags: str, **options: Any) -> AbstractContextManager[Cluster]:

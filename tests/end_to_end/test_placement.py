@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.end_to_end.clusters import Cluster, local_cluster
-from tests.end_to_end.schedulers import VERSION
+from tests.end_to_end.schedulers import PROBES, VERSION
 from tests.end_to_end.stand import local
 from tests.real_etcd import binary
 
@@ -21,7 +21,7 @@ def zones(here: Cluster) -> list[int]:
 
 def test_zones_are_spread_over_and_kept(tmp_path: Path) -> None:
     """Three members are in three zones, also after one died and was replaced."""
-    with local_cluster(tmp_path, "-agents=5", *THREE_ZONES, "-probe-interval-seconds=0.5") as here:
+    with local_cluster(tmp_path, "-agents=5", *THREE_ZONES, PROBES) as here:
         assert zones(here) == [0, 1, 2]
         here.destroy("etcd-3")
         here.healthy(without=["etcd-3"])

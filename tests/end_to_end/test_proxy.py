@@ -18,7 +18,7 @@ from tests.embedded.scheduler import Scheduler as BareScheduler
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.commands import ctl
 from tests.end_to_end.proxies import Proxy, proxy, watching
-from tests.end_to_end.schedulers import VERSION, Stand, healthy, stand
+from tests.end_to_end.schedulers import PROBES, VERSION, Stand, healthy, stand
 from tests.end_to_end.stand import destroy, get, processes_below, stats, until
 from tests.end_to_end.writer import PREFIX, Writer
 from tests.mesos_dns import srv_records
@@ -45,7 +45,7 @@ def test_all_members_are_replaced_one_after_the_other(
     """No request, tried again by its client, takes longer than 5 s; a watch misses nothing."""
     flags = (f"-front={front}", f"-data-dir={tmp_path}/proxy")
     with (
-        local_cluster(tmp_path, "-probe-interval-seconds=0.5", version=version) as here,
+        local_cluster(tmp_path, PROBES, version=version) as here,
         proxy(here.stand.master, version, *flags) as through,
     ):
         through.put(f"{PREFIX}first", "first")
@@ -140,7 +140,7 @@ def test_a_reseed_is_followed(tmp_path: Path) -> None:
     """A majority dies at once, and another cluster is made of the survivor: clients find there what
     they wrote.  (How quick the reseed is decides whether the proxy is seen to wait for it.)"""
     with (
-        local_cluster(tmp_path, "-agents=3", "-probe-interval-seconds=0.5") as here,
+        local_cluster(tmp_path, "-agents=3", PROBES) as here,
         proxy(here.stand.master, VERSION) as through,
     ):
         admin = here.scheduler.admin

@@ -10,7 +10,7 @@ from etcdmesos.adapters.etcd.keys import Keys
 from etcdmesos.backups.keys import Difference, Entry
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.proxies import Proxy, proxy, watching
-from tests.end_to_end.schedulers import VERSION
+from tests.end_to_end.schedulers import PROBES, VERSION
 from tests.end_to_end.stand import until
 from tests.waiting import LIMIT
 
@@ -22,7 +22,7 @@ def test_deleted_keys_come_back(tmp_path: Path) -> None:
     """First those below a prefix, while the cluster serves; then the whole cluster is set back, and
     back again.  A watch that was open all the time has seen what changed, or is told to start over,
     and clients of the proxy keep their address."""
-    flags = ("-agents=3", f"-backup-url=file://{tmp_path}/backups", "-probe-interval-seconds=0.5")
+    flags = ("-agents=3", f"-backup-url=file://{tmp_path}/backups", PROBES)
     with (
         local_cluster(tmp_path, *flags) as here,
         proxy(here.stand.master, VERSION, f"-data-dir={tmp_path}/proxy") as through,

@@ -10,6 +10,7 @@ import pytest
 from etcdmesos.etcd.errors import lacks_access
 from tests.end_to_end.clusters import Cluster, local_cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
+from tests.end_to_end.schedulers import LASTING, PROBES
 from tests.end_to_end.stand import destroy, get, on_each_etcd, until
 from tests.end_to_end.writer import lost_revisions
 from tests.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster, etcdctl
@@ -27,7 +28,7 @@ def impatient_cluster(folder: Path, version: str, *flags: str) -> AbstractContex
         folder,
         f"-backup-url=file://{folder}/backups",
         f"-reseed-timeout={RESEED_TIMEOUT:g}",
-        *("-member-timeout=10", "-probe-interval-seconds=0.5", CHEAP_LOGINS, *flags),
+        *("-member-timeout=10", PROBES, CHEAP_LOGINS, *flags),
         version=version,
     )
 
@@ -39,7 +40,7 @@ def stays_healthy(here: Cluster) -> None:
         now = here.stats()
         return now["phase"] == "healthy" and now["phase_seconds"] > QUIET
 
-    until(quiet, "it stays healthy")
+    until(quiet, "it stays healthy", LASTING)
     now = here.stats()
     assert (now["cluster_livelocks"], now["cluster_reseeds"]) == (0, 0)
 
@@ -81,7 +82,7 @@ def places_of_the_password(here: Cluster) -> list[str]:
         if path.name == "etcd-user" or {"data", "lost"} & set(path.parts):
             continue
         with suppress(OSError):  # a folder, or written anew meanwhile
-            told[str(path)] = path.read_text(errors="replace")
+            told[str(path)] = path.read_bytes().decode("latin-1")
     return [place for place, text in told.items() if PASSWORD in text]
 
 

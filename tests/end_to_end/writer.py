@@ -10,16 +10,19 @@ Every write creates a key that is never changed again, so each lost write shows.
 from __future__ import annotations
 
 import itertools
+import math
 import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from typing import Any, NamedTuple, Self
 
 from attrs import define, field
 
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.client import client_of, etcd3, grpc
+from tests import waiting
 from tests.end_to_end.stand import until
 from tests.real_etcd import PATIENCE
 from tests.waiting import LIMIT
@@ -43,12 +46,14 @@ class Failure(NamedTuple):
     """From the start of the write to the next attempt."""
 
 
-def connected(
-    urls: Sequence[str], user: str = "", identity: Who | None = None, timeout: float = PATIENCE
-) -> Any:
-    """A python-etcd3 client, for a `with`; `user` is name:password."""
+def _client(urls: Sequence[str], user: str, identity: Who | None, timeout: float) -> Any:
     name, _, password = user.partition(":")
     return client_of(urls, timeout, name, password, identity)
+
+
+def connected(urls: Sequence[str], user: str = "", identity: Who | None = None) -> Any:
+    """A python-etcd3 client, for a `with`; `user` is name:password.  A failed login is retried."""
+    return waiting.until(lambda: _client(urls, user, identity, PATIENCE), "a login", 0.1, FAILURES)
 
 
 @define(eq=False)
@@ -66,7 +71,7 @@ class Writer:
     threads: int = 1
     timeout: float = 2.0
     """Seconds after which a write counts as failed."""
-    writes_per_connection: int | None = None
+    writes_per_connection: float = math.inf
     """Each new connection logs in again, and prefers the next member."""
     workload: Any = None
     """Its `operations(client, prefix, number)` join each write in one transaction."""
@@ -123,17 +128,28 @@ class Writer:
         return sorted(write for write in self.acknowledged if write.key.encode() not in found)
 
     def _run(self, thread: int) -> None:
-        numbers = self._paced()
-        for connection in itertools.count():
-            if self._stopped.is_set():
-                return
-            urls = until(self.urls, "client URLs") if callable(self.urls) else self.urls
-            first = connection % len(urls)
-            urls = [*urls[first:], *urls[:first]]
-            with connected(urls, self.user, self.identity, self.timeout) as client:
-                for number in itertools.islice(numbers, self.writes_per_connection):
-                    if not self._write(client, thread, number) and callable(self.urls):
-                        break
+        client, connections = None, itertools.count()
+        with ExitStack() as connection:
+            for number in self._paced():
+                started = time.monotonic()
+                reconnect = (number + 1) % self.writes_per_connection == 0
+                try:
+                    client = client or connection.enter_context(self._connect(next(connections)))
+                    self._write(client, thread, number)
+                except FAILURES as error:
+                    self._stopped.wait(self.threads / FAILURES_PER_SECOND)
+                    # python-etcd3's own exceptions lose etcd's message.
+                    cause = error if isinstance(error, grpc.RpcError) else error.__context__
+                    self.failures.append(Failure(repr(cause), time.monotonic() - started))
+                    reconnect |= callable(self.urls)
+                if reconnect:
+                    connection.close()
+                    client = None
+
+    def _connect(self, turn: int) -> Any:
+        urls = until(self.urls, "client URLs") if callable(self.urls) else self.urls
+        first = turn % len(urls)
+        return _client([*urls[first:], *urls[:first]], self.user, self.identity, self.timeout)
 
     def _paced(self) -> Iterable[int]:
         """Yields each write's number when it is due.  It catches up on at most a second."""
@@ -144,23 +160,15 @@ class Writer:
             due = max(due, time.monotonic() - 1.0) + self.threads / self.rate
             yield number
 
-    def _write(self, client: Any, thread: int, number: int) -> bool:
-        key, started = f"{self.prefix}{thread}-{number}", time.monotonic()
-        try:
-            if self.workload is None:
-                answer = client.put(key, key)
-            else:
-                more = self.workload.operations(client, f"{self.name}/{thread}/", number)
-                requests = client._ops_to_requests([client.transactions.put(key, key), *more])
-                answer = client.kvstub.Txn(etcd3.etcdrpc.TxnRequest(success=requests), self.timeout)
-        except FAILURES as error:
-            self._stopped.wait(self.threads / FAILURES_PER_SECOND)
-            # python-etcd3's own exceptions lose etcd's message.
-            cause = error if isinstance(error, grpc.RpcError) else error.__context__
-            self.failures.append(Failure(repr(cause), time.monotonic() - started))
-            return False
+    def _write(self, client: Any, thread: int, number: int) -> None:
+        key = f"{self.prefix}{thread}-{number}"
+        if self.workload is None:
+            answer = client.put(key, key)
+        else:
+            more = self.workload.operations(client, f"{self.name}/{thread}/", number)
+            requests = client._ops_to_requests([client.transactions.put(key, key), *more])
+            answer = client.kvstub.Txn(etcd3.etcdrpc.TxnRequest(success=requests), self.timeout)
         self.acknowledged.append(Write(answer.header.revision, time.time(), key))
-        return True
 
 
 def lost_revisions(writers: Sequence[Writer], *urls: str) -> list[int]:

@@ -31,6 +31,8 @@ class AnyFaults(RuleBasedStateMachine):
     """One world, moved by hypothesis.  Oracles raise as soon as an invariant is broken."""
 
     world: World
+    settle_after = 3
+    """A number of faults.  Settling can take long, so it is repeated only after a new fault."""
 
     @initialize(
         seed=st.integers(0, 1 << 16),
@@ -75,11 +77,12 @@ class AnyFaults(RuleBasedStateMachine):
         """Time passes."""
         self.world.run(seconds)
 
-    @precondition(lambda self: sum(self.world.faults_injected.values()) > 3)
+    @precondition(lambda self: sum(self.world.faults_injected.values()) > self.settle_after)
     @rule()
     def settle(self) -> None:
         """All faults end, and so it ends well."""
         settle(self.world)
+        self.settle_after = sum(self.world.faults_injected.values())
 
     @invariant()
     def it_is_possible(self) -> None:

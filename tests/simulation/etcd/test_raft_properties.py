@@ -1,6 +1,6 @@
 """Raft's invariants, checked after every event of random schedules of faults.
 
-ETCD_MESOS_RAFT_SCHEDULES says how many; the default keeps `make test` short.
+ETCD_MESOS_RAFT_SCHEDULES says how many; the default keeps `make test-all` short.
 """
 
 from __future__ import annotations

@@ -1,0 +1,105 @@
+"""Schedulers with TLS: another CA, the admin port, Mesos and ZooKeeper."""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+
+import pytest
+
+from etcdmesos import discovery
+from tests import real_zookeeper
+from tests.end_to_end.commands import CTL, ctl, execute
+from tests.end_to_end.credentials import Certificates, token_flag
+from tests.end_to_end.schedulers import healthy, names, stand
+from tests.end_to_end.stand import executor_process, until
+from tests.end_to_end.test_tls import version_status
+from tests.tls_front import TlsFront, tls_front
+
+
+@pytest.mark.long
+def test_a_cluster_outlives_the_key_of_its_authority(tmp_path) -> None:
+    """It refuses a scheduler with another authority, is not taken for dead, and left alone.  Once
+    all members have ended they go on from their data, under that authority."""
+    ours, other = (Certificates.create(tmp_path / name).scheduler_flags for name in ("lost", "new"))
+    impatient = ("-member-timeout=5", "-reseed-timeout=5")
+    with stand(tmp_path) as everything:
+        first = everything.scheduler(*ours)
+        before = healthy(first)
+        names = [member["name"] for member in before["members"]]
+        processes = everything.etcds(*names)
+        first.kill()
+        second = everything.scheduler(*other, *impatient)
+
+        def refused() -> bool:
+            return [one["name"] for one in second.stats()["findings"]] == 3 * ["no_access"]
+
+        until(refused, "every member refuses")
+        over = time.monotonic() + 12.0
+        until(lambda: time.monotonic() > over, "both time-outs are over")
+        assert refused()
+        assert second.stats()["phase"] == "degraded"
+        assert everything.etcds(*names) == processes
+        second.kill()
+        third = everything.scheduler(*other)
+        until(lambda: len(third.stats()["findings"]) == 3, "it is refused, too")
+        for name in names:
+            os.kill(executor_process(everything.folder, name), signal.SIGTERM)
+        after = healthy(third)
+        assert [m["id"] for m in after["members"]] == [m["id"] for m in before["members"]]
+        assert (after["cluster_id"], after["cluster_reseeds"]) == (before["cluster_id"], 0)
+
+
+def test_schedulers_speak_https(tmp_path) -> None:
+    """To whoever trusts the authority; also while one stands by, and to applications that look."""
+    with stand(tmp_path) as everything:
+        tls = Certificates.create(tmp_path / "tls")
+        scheduler = everything.scheduler(*tls.scheduler_flags, "-admin-tls", token_flag(tmp_path))
+        trust = f"-admin-ca-file={tls.files['ca_file']}"
+        scheduler.ctl(trust, "wait", "healthy")
+        until(
+            lambda: (
+                "Clients can write: 3 members up"
+                in execute(CTL, *scheduler.access, trust, "status").stdout
+            ),
+            "the status is read over HTTPS",
+        )
+        assert "paused" in scheduler.ctl(trust, "pause", "-wait")
+        host, _, port = scheduler.admin.partition(":")
+        assert version_status(host, int(port), None) is None
+        found = discovery.discover(everything.master, "mycluster", **tls.files)
+        assert len(found.voters) == 3
+
+
+def test_mesos_and_zookeeper_with_tls(tmp_path) -> None:
+    """A scheduler finds both by their certificates, and heals a cluster as ever."""
+    (tmp_path / "mesos").mkdir()
+    (tmp_path / "zk").mkdir()
+    with (
+        stand(tmp_path) as everything,
+        tls_front(everything.master, tmp_path / "mesos") as mesos,
+        tls_front(real_zookeeper.shared(1).servers[0].address, tmp_path / "zk") as zookeeper,
+    ):
+        scheduler = everything.scheduler(
+            f"-master=https://{mesos.address}",
+            *_files("mesos", mesos),
+            f"-zk-framework-persist=zk://{zookeeper.address}/{tmp_path.name}",
+            *_files("zk", zookeeper),
+        )
+        first = healthy(scheduler)["members"][0]["name"]
+        everything.end_member(first)
+        until(lambda: first not in names(scheduler), f"{first} is replaced")
+        healthy(scheduler)
+        record = f"-admin=zk://{zookeeper.address}/{tmp_path.name}"
+        assert "Clients can write: 3 members up" in ctl(record, "status", *_files("zk", zookeeper))
+        refusal = ctl(record, "status", *_files("zk", mesos), status=1)
+        assert "its certificate is not trusted" in refusal
+
+
+def _files(system: str, front: TlsFront) -> tuple[str, ...]:
+    return (
+        f"-{system}-ca-file={front.ca_file}",
+        f"-{system}-cert-file={front.cert_file}",
+        f"-{system}-key-file={front.key_file}",
+    )
