@@ -101,6 +101,9 @@ def test_from_plain_to_tls_and_back_under_load(tmp_path, version, back) -> None:
             finish(here, "restore", "-over-living")
             first = here.writers[0].acknowledged[0].key
             assert here.value(first) == first
+            revision = here.stats()["restores"][-1]["revision"]
+            for writer in here.writers:  # the operator has undone the later writes
+                writer.acknowledged = [w for w in writer.acknowledged if w.revision <= revision]
         if not back:
             return
         here.start(*tls.scheduler_flags, "-tls-optional")
