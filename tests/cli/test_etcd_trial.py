@@ -116,6 +116,8 @@ def authority(tmp_path_factory) -> Authority:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
+# Python's ssl module does not close a socket that the peer resets just before it is wrapped.
+@pytest.mark.filterwarnings("ignore:unclosed <ssl.SSLSocket:ResourceWarning")
 def test_a_member_that_would_run_and_serve_nobody(version, authority) -> None:
     """The options are named, and not what is beside them."""
     number = tuple(map(int, version.split(".")))

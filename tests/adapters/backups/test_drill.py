@@ -76,6 +76,7 @@ class Source:
         ) as port:
             port.submit(DrillBackup(manifest=manifest, seconds=PATIENCE))
             event = events.get(timeout=4 * PATIENCE)
+        print(event)  # a failed test shows why the drill failed
         assert not list((self.folder / "scratch").iterdir())
         return event if isinstance(event, CommandFailed) else event.drill
 
