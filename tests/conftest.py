@@ -23,6 +23,9 @@ from tests import parallel
 
 pytest_plugins = ["tests.fetching", "tests.flaky", "tests.suites"]
 
+# As in the scheduler.  gRPC would restart its threads in a forked child, which can abort it.
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
+
 # A slow or shared machine is no finding: no deadline per example, and none for drawing them.
 settings.register_profile(
     "dev",
