@@ -6,7 +6,6 @@ is.
 
 from __future__ import annotations
 
-import logging
 import os
 import signal
 import socket
@@ -19,7 +18,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from etcdmesos.adapters.certificates.identity import Who, common_name, of_files
+from etcdmesos.adapters.certificates.identity import Who, common_name, last_usable, of_files
 from etcdmesos.adapters.finding.cluster_finder import (
     ClusterFinder,
     FinderPort,
@@ -28,6 +27,8 @@ from etcdmesos.adapters.finding.cluster_finder import (
 )
 from etcdmesos.adapters.processes.child_process import try_to_listen
 from etcdmesos.adapters.processes.front import FrontProcess
+from etcdmesos.adapters.proxy.member_checks import MemberChecks
+from etcdmesos.adapters.proxy.tcp_front import TcpFront, reserve_files
 from etcdmesos.certificates.contents import is_plain, members_name
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
 from etcdmesos.etcd.members import bracketed
@@ -37,23 +38,21 @@ from etcdmesos.proxy.model import (
     KEEPALIVE,
     Front,
     FrontKind,
-    FrontStarted,
     Model,
     Settings,
     StopAsked,
 )
-from etcdmesos.statemachine.ports import NoRecord
+from etcdmesos.statemachine.ports import NoRecord, Post
 from etcdmesos.statemachine.runtime import Runtime
-from etcdmesos.statemachine.step import Event, Step, TimerFired
+from etcdmesos.statemachine.step import Event, TimerFired
 
 from . import flags as f
 from . import master_flags, programs, tls_flags
 from .logs import LOG_DIR, LOG_FORMAT, complain, log_to
 from .master_flags import ZooKeeperSessions
 from .programs import help_of
+from .proxy_log import log, log_step
 from .secret_file import readable_by_all
-
-log = logging.getLogger("etcdmesos.proxy")
 
 # The flags, and what they mean
 
@@ -74,10 +73,17 @@ FLAGS = (
         "Client endpoint",
         f.Flag("listen-client-urls", f.address, "http://127.0.0.1:2379", "address to listen on"),
         f.Flag("front", f.OneOf(tuple(kind.value for kind in FrontKind)), "",
-               "which of etcd's proxies to run as the front that clients connect to",
-               unset="grpc-proxy, or gateway if etcd uses authentication without TLS"),
-        f.Flag("etcd-bin", f.text, "", "path to etcd", unset="next to this program, then on PATH"),
-        f.Flag("data-dir", f.text, "", "folder for the front's data and log",
+               "what clients connect to: tcp (recommended) passes bytes through, and the others "
+               "run one of etcd's proxies",
+               unset="tcp without an etcd binary; otherwise grpc-proxy, or gateway if etcd uses "
+               "authentication without TLS"),
+        f.Flag("max-connections", f.whole_number, 4096,
+               "the tcp front refuses connections beyond this number"),
+        f.Flag("connect-timeout", f.duration, 10.0, "how long the tcp front lets a new connection "
+               "wait for a member that serves"),
+        f.Flag("etcd-bin", f.text, "", "path to etcd, for fronts other than tcp",
+               unset="next to this program, then on PATH"),
+        f.Flag("data-dir", f.text, "", "folder for the data and log of fronts other than tcp",
                unset="a temporary folder"),
     ),
     *f.group(
@@ -117,6 +123,10 @@ def parse(arguments: Sequence[str], environment: Mapping[str, str]) -> dict[str,
     values["admin_urls"] = _admin_urls(values["admin_urls"])
     if values["zk_session_timeout_seconds"] < 1:
         raise BadUsage("-zk-session-timeout-seconds must be at least 1 s")
+    if values["max_connections"] < 1:
+        raise BadUsage("-max-connections must be at least 1")
+    if values["connect_timeout"] < 1:
+        raise BadUsage("-connect-timeout must be at least 1 s")
     values["front"] = FrontKind(values["front"]) if values["front"] else None
     values["who"] = _who(values)
     return values
@@ -127,19 +137,23 @@ def _who(values: Mapping[str, Any]) -> Who | None:
     given = [values[key] for key in ("ca_cert_file", "cert_file", "key_file")]
     if not any(given):
         return None
+    authorities, certificate, key = given
+    tcp = values["front"] is FrontKind.TCP
+    if tcp and not certificate and not key:
+        return of_files(authorities, "", "")  # for schedulers with -admin-tls
     if not all(given):
         raise BadUsage("-ca-cert-file, -cert-file and -key-file must be set together")
-    if values["front"] not in (None, FrontKind.GRPC_PROXY):
+    if values["front"] in (FrontKind.GATEWAY, FrontKind.V2_PROXY):
         raise BadUsage(
-            f"-front={values['front'].value}: only grpc-proxy can connect to members over TLS"
+            f"-front={values['front'].value}: cannot connect to members over TLS; use -front=tcp"
         )
-    authorities, certificate, key = given
-    for flag, path in (("ca-cert", authorities), ("cert", certificate), ("key", key)):
-        _check_for_etcd(flag, path)
+    if not tcp:
+        for flag, path in (("ca-cert", authorities), ("cert", certificate), ("key", key)):
+            _check_for_etcd(flag, path)
     who = of_files(authorities, certificate, key, members_name(values["framework_name"]))
     if user := common_name(who()):
         raise BadUsage(
-            f"-cert-file={certificate}: names the etcd user {user}, which grpc-proxy does not "
+            f"-cert-file={certificate}: names the etcd user {user}, which the proxy does not "
             "support: create a certificate without -as-user"
         )
     return who
@@ -163,7 +177,7 @@ def _check_for_etcd(flag: str, path: str) -> None:
 def warnings(values: Mapping[str, Any]) -> list[str]:
     """Settings that are allowed, but that the operator should know about, one line each."""
     host = values["listen"][0]
-    if values["who"] is None or host == "localhost" or host.startswith("127.") or host == "::1":
+    if not values["cert_file"] or host == "localhost" or host.startswith("127.") or host == "::1":
         return []
     return [
         f"any client that reaches {host} can use etcd without TLS, via this proxy's certificate"
@@ -249,10 +263,15 @@ def main() -> None:
 def run(arguments: list[str]) -> int:
     """Run until told to stop; returns the exit status.  Raises EtcdMesosError."""
     values = parse(arguments, os.environ)
-    beside = Path(sys.argv[0]).resolve().parent
-    etcd = programs.binary("etcd-bin", values["etcd_bin"], "etcd", beside).absolute()
-    front = front_of(values, etcd, programs.etcd_version(etcd))
-    _refuse_address_in_use(*values["listen"])
+    etcd = _etcd(values)
+    host, port = values["listen"]
+    if etcd is None:
+        address = f"{bracketed(host)}:{port}"
+        front = Front(kind=FrontKind.TCP, follows=False, listen=address, advertise=address)
+    else:
+        front = front_of(values, etcd, programs.etcd_version(etcd))
+    with _listening(host, port):
+        try_to_listen(host, port)  # or only the front's log would show the error
     log_to(PROGRAM, values["log_dir"], values["log_format"])
     for warning in (
         *f.without_effect(FLAGS, values, os.environ),
@@ -261,20 +280,41 @@ def run(arguments: list[str]) -> int:
         *warnings(values),
     ):
         log.warning(warning)
+    if etcd is not None:
+        log.info("-front=tcp is recommended: it supports all clients, and never closes its port")
     with ExitStack() as closing:
-        folder = closing.enter_context(_folder(values["data_dir"]))
-        sessions = ZooKeeperSessions(values["zk_session_timeout_seconds"], values["zk_tls"])
-        closing.callback(sessions.close)
-        return _run_core(values, sessions, front, etcd, folder)
+        return _run_core(values, front, etcd, closing)
 
 
-def _run_core(
-    values: dict[str, Any],
-    sessions: ZooKeeperSessions,
-    front: Front,
-    etcd: Path,
-    folder: Path,
-) -> int:
+def _etcd(values: Mapping[str, Any]) -> Path | None:
+    """The binary that runs the front, or None for the tcp front.  Raises BadUsage."""
+    if values["front"] is FrontKind.TCP:
+        return None
+    beside = Path(sys.argv[0]).resolve().parent
+    try:
+        return programs.binary("etcd-bin", values["etcd_bin"], "etcd", beside).absolute()
+    except BadUsage as error:
+        if values["front"] or values["etcd_bin"]:
+            raise BadUsage(f"{error}; -front=tcp needs no etcd") from None
+        return None
+
+
+def _tcp_front(values: Mapping[str, Any], post: Post[Event], identity: Who | None) -> TcpFront:
+    """Start to listen.  Raises BadUsage and Unavailable."""
+    allowed = reserve_files(values["max_connections"])
+    if allowed < values["max_connections"]:
+        log.warning("the limit on open files allows only %d connections: raise it", allowed)
+    with _listening(*values["listen"]):
+        return TcpFront(
+            post,
+            listen=values["listen"],
+            identity=identity,
+            max_connections=allowed,
+            wait_seconds=values["connect_timeout"],
+        )
+
+
+def _run_core(values: dict[str, Any], front: Front, etcd: Path | None, closing: ExitStack) -> int:
     runtime: Runtime[Model, None] = Runtime(
         step=Controller().step,
         model=Model(settings=Settings(front=front)),
@@ -282,6 +322,19 @@ def _run_core(
         clock=time.monotonic,
         on_step=log_step,
     )
+    identity = last_usable(values["who"]) if values["cert_file"] else None
+    details = {"front": front.kind.value, "listen": front.listen}
+    if etcd is None:
+        runtime.attach(_tcp_front(values, runtime.post, identity))
+    else:
+        folder = closing.enter_context(_folder(values["data_dir"]))
+        host, port = values["listen"]
+        address = f"127.0.0.1:{port}" if host in ANY_ADDRESS else front.listen
+        runtime.attach(FrontProcess(runtime.post, folder=folder, binary=str(etcd), address=address))
+        details["front_log"] = str(folder / "front.log")
+    runtime.attach(MemberChecks(runtime.post, identity))
+    sessions = ZooKeeperSessions(values["zk_session_timeout_seconds"], values["zk_tls"])
+    closing.callback(sessions.close)
     wanted = Wanted(
         cluster_name=values["cluster_name"],
         framework_name=values["framework_name"],
@@ -293,23 +346,14 @@ def _run_core(
         credentials=master_flags.credentials_of(values),
         who=values["who"],
         who_at_master=values["mesos_who"],
+        tls_passthrough=etcd is None and identity is None,
     )
     runtime.attach(FinderPort(runtime.post, finder))
-    host, port = values["listen"]
-    asked = f"127.0.0.1:{port}" if host in ANY_ADDRESS else front.listen
-    runtime.attach(FrontProcess(runtime.post, folder=folder, binary=str(etcd), address=asked))
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         stop = StopAsked(signal=number)
         signal.signal(number, lambda *_, stop=stop: runtime.post(stop))
     log.info(
-        "started",
-        extra={
-            "framework": wanted.framework_name,
-            "master": values["master"],
-            "front": front.kind.value,
-            "listen": front.listen,
-            "front_log": folder / "front.log",
-        },
+        "started", extra={"framework": wanted.framework_name, "master": values["master"], **details}
     )
     return runtime.run(TimerFired())
 
@@ -337,54 +381,15 @@ def _folder(given: str) -> Iterator[Path]:
     yield path
 
 
-def _refuse_address_in_use(host: str, port: int) -> None:
-    """Raises BadUsage, and Unavailable; otherwise only the front's log would say so."""
+@contextmanager
+def _listening(host: str, port: int) -> Iterator[None]:
+    """Turn a failure to listen into BadUsage or Unavailable."""
     try:
-        try_to_listen(host, port)
+        yield
     except OSError as error:
         raise (Unavailable if error.errno == socket.EAI_AGAIN else BadUsage)(
             f"-listen-client-urls: cannot listen on {host}:{port}: {error.strerror or error}"
         ) from None
-
-
-def _whom(model: Model) -> tuple[str, tuple[str, ...]]:
-    """The cluster's ID and its members' addresses."""
-    return (model.cluster.cluster_id, model.cluster.endpoints) if model.cluster else ("", ())
-
-
-def _merges_watches(model: Model) -> bool:
-    """Whether the front merges the watches of clients that are different users."""
-    cluster, running = model.cluster, model.running
-    if cluster is None or running is None or model.phase != "serving":
-        return False
-    return cluster.has_users and running.kind is FrontKind.GRPC_PROXY
-
-
-def log_step(event: Event, before: Model, step: Step[Model, None]) -> None:
-    """One line for what people ask about: what the proxy waits for, and what the front does."""
-    model = step.model
-    # Members that refuse a certificate say so now in one way, now in another, twice a second.
-    if model.why not in ("", before.why, *model.before):
-        log.info("waits", extra={"why": model.why})
-    if before.why and not model.why and model.cluster is not None:
-        endpoints = ",".join(model.cluster.endpoints)
-        log.info("found", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
-    elif model.cluster is not None and _whom(model) != _whom(before):
-        endpoints = ",".join(model.cluster.endpoints)
-        log.info("moved", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
-    if _merges_watches(model) and not _merges_watches(before):
-        log.warning(
-            "authentication is enabled: watches on the same key will stop receiving events after a "
-            "few minutes",
-            extra={
-                "front": FrontKind.GRPC_PROXY.value,
-                "remedy": "use -front=gateway; with TLS, connect watchers directly to the members",
-            },
-        )
-    if model.remark:
-        log.info("note", extra={"what": model.remark})
-    if isinstance(event, FrontStarted):
-        log.info("front started", extra={"run": event.run, "pid": event.pid})
 
 
 if __name__ == "__main__":

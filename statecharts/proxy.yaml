@@ -1,16 +1,18 @@
 name: proxy
 about: >
-  Clients connect to the front, which is one of etcd's own proxies.  The proxy runs one front
-  and keeps it pointed at the current cluster.
+  Clients connect to the front, and the proxy keeps the front pointed at the members that serve.
+  The tcp front is part of the proxy.  Any other front is an etcd process, which the proxy restarts.
 initial: waiting
 
 invariants:
   - A new front starts only after the previous process has been reaped.
   - The front forwards requests only to the current members of the current cluster.
+  - The tcp front closes the connections to a current member only while another member serves.
 
 states:
   waiting: No front is running.
-  serving: A front is running or starting.
+  forwarding: The tcp front is listening.
+  serving: An etcd front is running or starting.
   stopping: The front has been signalled to stop.
   ended: The front has stopped, and the proxy exits.
 
@@ -25,31 +27,39 @@ events:
   front_exited: The front has exited and was reaped.
   front_checked: A health check through the front has passed or failed.
   check_front_failed: The health check could not be run.
+  member_checked: A member has passed or failed the proxy's check.
+  check_member_failed: The member's check could not be run.
+  routes_set: The tcp front has applied new routes.
   stop_asked: The proxy was asked to exit.
 
 transitions:
-  - {trigger: cluster_found, source: &alive [waiting, serving, stopping], before: take_cluster, why: the front may need a restart if the cluster has changed}
+  - {trigger: cluster_found, source: &alive [waiting, forwarding, serving, stopping], before: take_cluster, why: the front must follow the cluster}
   - {trigger: [cluster_not_found, find_cluster_failed], source: *alive, before: note_not_found, why: operators need to know what the proxy is waiting for}
   - {trigger: [front_exited, start_front_failed], source: serving, dest: waiting, before: note_failure, why: "the front failed unexpectedly, and may fail again"}
   - {trigger: [front_exited, start_front_failed], source: stopping, dest: waiting, before: note_end, why: the address is free for the next front}
   - {trigger: [front_checked, check_front_failed], source: serving, before: note_check, why: an unresponsive front must be restarted}
+  - {trigger: [member_checked, check_member_failed], source: *alive, before: note_member, why: a member can lose its leader while no scheduler is running}
+  - {trigger: routes_set, source: forwarding, before: note_routes, why: only changes are sent to the front}
   - {trigger: stop_asked, source: *alive, before: note_signal, why: the proxy stops the front before it exits}
 
 automatic:
-  - {source: waiting, dest: ended, conditions: ending, why: no front is running}
+  - {source: [waiting, forwarding], dest: ended, conditions: ending, why: no etcd process is running}
+  - {source: waiting, dest: forwarding, conditions: is_tcp_front, why: the port is open even without a cluster}
   - {source: waiting, dest: serving, conditions: may_start, before: start_front, why: clients need a front to connect to}
   - {source: serving, dest: stopping, conditions: out_of_place, before: stop_front, why: a running front cannot be pointed at another cluster}
 
 reconcile:
   - {source: waiting, actions: [look, await_start], why: the cluster may be available again}
-  - {source: serving, actions: [look, check_front], why: "members can move, and the front can hang"}
+  - {source: forwarding, actions: [look, check_members, set_routes], why: members can move or fail}
+  - {source: serving, actions: [look, check_members, check_front], why: "members can move or fail, and the front can hang"}
   - {source: stopping, actions: [look, kill_front], why: the front may ignore the signal to stop}
   - {source: ended, actions: leave, why: nothing is left to do}
 
 ignored:
   - {trigger: front_started, source: [serving, stopping], why: a successful start requires no action}
   - {trigger: [front_checked, check_front_failed], source: [waiting, stopping], why: the checked front is no longer in use}
-  - {trigger: [cluster_found, cluster_not_found, find_cluster_failed, front_checked, check_front_failed, stop_asked], source: ended, why: the proxy is already exiting}
+  - {trigger: [cluster_found, cluster_not_found, find_cluster_failed, front_checked, check_front_failed, member_checked, check_member_failed, routes_set, stop_asked], source: ended, why: the proxy is already exiting}
 
 impossible:
-  - {trigger: [front_started, front_exited, start_front_failed], source: elsewhere, why: there is no front}
+  - {trigger: [front_started, front_exited, start_front_failed, front_checked, check_front_failed], source: elsewhere, why: no etcd process is running}
+  - {trigger: routes_set, source: elsewhere, why: only the tcp front has routes}

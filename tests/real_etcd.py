@@ -88,6 +88,8 @@ class EtcdProcess:
         self.folder = folder / name
         self.client_url = f"http://127.0.0.1:{free_port()}"
         self.peer_url = f"http://127.0.0.1:{free_port()}"
+        self.listen_peer_url = ""
+        """Set if peers connect through a relay."""
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(
@@ -100,7 +102,7 @@ class EtcdProcess:
             *("setpriv", "--pdeathsig", "KILL", str(binary(self.version))),
             *("--name", self.name, "--data-dir", str(self.folder / "data")),
             *("--listen-client-urls", self.client_url, "--advertise-client-urls", self.client_url),
-            *("--listen-peer-urls", self.peer_url),
+            *("--listen-peer-urls", self.listen_peer_url or self.peer_url),
             *("--initial-advertise-peer-urls", self.peer_url),
             *("--initial-cluster", initial_cluster, "--initial-cluster-state", state),
             *("--logger", "zap", "--log-level", "warn", "--bcrypt-cost", "4", *options),
@@ -170,10 +172,13 @@ class EtcdCluster:
         self.options = options
         self.members: list[EtcdProcess] = []
 
+    def new_member(self) -> EtcdProcess:
+        return EtcdProcess(self.version, f"m{len(self.members)}", self.folder)
+
     def start(self, size: int) -> None:
         """Bootstrap; returns when every member knows a leader."""
-        for n in range(size):
-            self.members.append(EtcdProcess(self.version, f"m{n}", self.folder))
+        for _ in range(size):
+            self.members.append(self.new_member())
         initial = ",".join(f"{m.name}={m.peer_url}" for m in self.members)
         for member in self.members:
             member.start(initial, options=self.options)
@@ -183,7 +188,7 @@ class EtcdCluster:
 
     def add_learner(self) -> EtcdProcess:
         """A new member, added as a learner and started; returns when it knows a leader."""
-        new = EtcdProcess(self.version, f"m{len(self.members)}", self.folder)
+        new = self.new_member()
         Gateway(self.members[0].client_url, PATIENCE).add_learner([new.peer_url])
         self.members.append(new)
         initial = ",".join(f"{m.name}={m.peer_url}" for m in self.members)

@@ -72,7 +72,7 @@ class Cluster:
         return evolve(self, voters=voters, as_listed=voters == self.voters)
 
     def without(self, ids: Collection[str]) -> Self:
-        """Without the voters that the scheduler has found corrupt, unless no other one is left."""
+        """Without the voters that have these IDs, unless no other voter is left."""
         voters = tuple(voter for voter in self.voters if voter.id not in ids) or self.voters
         return evolve(self, voters=voters, as_listed=self.as_listed and voters == self.voters)
 
@@ -202,6 +202,14 @@ class Hints:
 
 
 @frozen(kw_only=True)
+class Advice:
+    """The IDs of the members that new clients should avoid, according to the scheduler."""
+
+    not_serving: frozenset[str] = frozenset()
+    leaving: frozenset[str] = frozenset()
+
+
+@frozen(kw_only=True)
 class Announced:
     """What the acting scheduler says of its cluster."""
 
@@ -213,6 +221,9 @@ class Announced:
     """The same by etcd's ids, as far as those are known."""
     corrupt: frozenset[str] = frozenset()
     """The ids of members that clients must not use."""
+    voters: tuple[Voter, ...] = ()
+    """For a proxy that cannot ask the members themselves."""
+    advice: Advice = Advice()
     reseeding: bool = False
     """Its members are being stopped, or one of them serves as a seed that may yet be given up."""
     why: str = ""
@@ -249,6 +260,7 @@ def announced(stats: Any, cluster_name: str) -> Announced | None:
     try:
         if stats["cluster_name"] != cluster_name:
             raise ValueError(f"is the scheduler of cluster {stats['cluster_name']!r:.100}")
+        identified = {str(member["id"]): member for member in stats["members"] if member.get("id")}
         word = Announced(
             cluster_id=str(stats["cluster_id"]),
             client_urls=tuple(str(member["clientURL"]) for member in stats["members"]),
@@ -258,9 +270,33 @@ def announced(stats: Any, cluster_name: str) -> Announced | None:
                 if member.get("id") and member["clientURL"]
             },
             corrupt=frozenset(str(one["id"]) for one in stats["members"] if one.get("corrupt")),
+            voters=_voters(identified),
+            advice=_advice(identified),
             reseeding=stats["phase"] in SEEDING,
             why=str(stats["why"]),
         )
         return word if stats["role"] == "leader" else None
     except (KeyError, TypeError, AttributeError) as error:
         raise ValueError(f"is not an etcd-mesos scheduler: {error!r:.100}") from error
+
+
+def _voters(members: Mapping[str, Any]) -> tuple[Voter, ...]:
+    return tuple(
+        Voter(
+            id=member_id,
+            name=str(member["name"]),
+            peer_urls=(str(member["peerURL"]),),
+            client_urls=(str(member["clientURL"]),),
+        )
+        for member_id, member in sorted(members.items())
+        if member.get("role") == "voter" and member["clientURL"]
+    )
+
+
+def _advice(members: Mapping[str, Any]) -> Advice:
+    return Advice(
+        not_serving=frozenset(i for i, m in members.items() if m.get("serving") is False),
+        leaving=frozenset(
+            i for i, m in members.items() if m.get("leaving") or m.get("step") == "removing"
+        ),
+    )

@@ -1,5 +1,4 @@
-"""What the proxy runs, and when: one front of etcd's own before the cluster as it is now.
+"""The proxy's decisions: which members receive clients, and when a front starts or stops.
 
-Pure: the door is `controller.step`.  Finding the cluster is `etcdmesos.finding`'s, running the
-front an adapter's.
+There is no I/O here.  `controller.Controller.step` is the entry point.
 """

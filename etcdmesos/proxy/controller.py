@@ -11,7 +11,9 @@ from attrs import evolve
 
 from etcdmesos.finding.choice import Cluster
 from etcdmesos.proxy import model as w
+from etcdmesos.proxy import routing
 from etcdmesos.proxy.model import Context, Model, Running, Settings
+from etcdmesos.proxy.routing import Condition
 from etcdmesos.statemachine import controller
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.definition import read
@@ -24,14 +26,21 @@ def take_cluster(context: Context, event: w.ClusterFound) -> Context:
     if running is not None and _follows(context.model.settings, running, cluster):
         running = evolve(running, cluster=cluster)
     secure = any(url.startswith("https:") for url in cluster.client_urls)
-    return context.update(
-        cluster=cluster,
+    return _with_cluster(context, cluster).update(
+        advice=event.advice,
         found_at=context.now,
         why="",
         before=frozenset(),
         running=running,
         by_scheme=context.model.by_scheme and not secure,
     )
+
+
+def _with_cluster(context: Context, cluster: Cluster | None) -> Context:
+    """Store the cluster, and forget the checks of former members."""
+    checks = context.model.checks
+    current = {e: checks[e] for e in routing.endpoints_of(cluster) if e in checks}
+    return context.update(cluster=cluster, checks=current)
 
 
 def _follows(settings: Settings, running: Running, now: Cluster) -> bool:
@@ -46,7 +55,7 @@ def _follows(settings: Settings, running: Running, now: Cluster) -> bool:
 def _asks(settings: Settings, running: Running) -> bool:
     """Whether the front uses the addresses that the members advertise."""
     follows = settings.front.follows and running.kind is settings.front.kind
-    return follows and running.cluster.as_listed
+    return follows and running.cluster.as_listed and not running.omitted
 
 
 def note_not_found(
@@ -57,7 +66,7 @@ def note_not_found(
     context = context.update(before=model.before | {model.why})
     if isinstance(event, CommandFailed):
         return context.update(why=event.reason)
-    return context.update(why=event.why, cluster=None if event.outdated else model.cluster)
+    return _with_cluster(context, None if event.outdated else model.cluster).update(why=event.why)
 
 
 def note_failure(context: Context, event: w.FrontExited | CommandFailed[w.StartFront]) -> Context:
@@ -89,9 +98,27 @@ def note_check(context: Context, event: w.FrontChecked | CommandFailed[w.CheckFr
     unwell = running.unwell + (model.found_at > running.checked_at)
     if getattr(event, "well", False) or model.why:
         unwell = 0  # a missing cluster is not the front's fault
-    silent = getattr(event, "silent", running.silent)
-    running = evolve(running, silent=silent, vanished=running.silent & silent)
     return context.update(running=evolve(running, checked_at=context.now, unwell=unwell))
+
+
+def note_member(context: Context, event: w.MemberChecked | CommandFailed[w.CheckMember]) -> Context:
+    """Store the result of a member's check."""
+    model = context.model
+    if isinstance(event, CommandFailed):
+        endpoint, condition = event.command.endpoint, Condition.DOWN
+    else:
+        endpoint, condition = event.endpoint, event.condition
+    if endpoint not in routing.endpoints_of(model.cluster):
+        return context
+    if condition is Condition.REACHABLE and endpoint.member_id in model.advice.not_serving:
+        condition = Condition.DEGRADED
+    health = routing.after_check(model.checks.get(endpoint), condition, context.now)
+    return context.update(checks={**model.checks, endpoint: health})
+
+
+def note_routes(context: Context, event: w.RoutesSet) -> Context:
+    """Store the routes that are in effect."""
+    return context.update(routes=event.routes)
 
 
 def note_signal(context: Context, event: w.StopAsked) -> Context:
@@ -102,6 +129,11 @@ def note_signal(context: Context, event: w.StopAsked) -> Context:
 def ending(context: Context) -> bool:
     """The proxy was asked to exit."""
     return context.model.ending != 0
+
+
+def is_tcp_front(context: Context) -> bool:
+    """The proxy forwards connections itself."""
+    return context.model.settings.front.kind is w.FrontKind.TCP
 
 
 def may_start(context: Context) -> bool:
@@ -127,12 +159,14 @@ def _restart_reason(model: Model) -> str:
         return "the members have moved"
     if _asks(settings, running) and not cluster.as_listed:
         return "a member advertises a client address that works only on its own machine"
-    if cluster.has_users and running.kind is not settings.front.kind_before(cluster):
+    used = cluster.without(running.omitted)
+    if cluster.has_users and running.kind is not settings.front.kind_before(used):
         return f"authentication is now on, and {running.kind.value} would merge users' watches"
     if running.by_scheme and not model.by_scheme:
         return "the members now use TLS"
-    if gone := _gone(model):
-        return f"no response from {', '.join(sorted(gone))}"
+    if failing := _to_omit(model, cluster) - running.omitted:
+        names = ", ".join(voter.name for voter in cluster.voters if voter.id in failing)
+        return f"{names} cannot serve clients"
     if _is_bad(model):
         return f"the front failed {running.unwell} checks although the cluster is responding"
     return ""
@@ -143,30 +177,20 @@ def _is_bad(model: Model) -> bool:
     return model.running is not None and model.running.unwell >= model.settings.unwell_most
 
 
-def _gone(model: Model) -> frozenset[str]:
-    """The endpoints on which clients would hang, if other endpoints still respond."""
-    running = model.running
-    if running is None or not running.vanished or running.vanished.issuperset(_used(model)):
-        return frozenset()
-    return running.vanished
+def _to_omit(model: Model, cluster: Cluster) -> frozenset[str]:
+    """The IDs of the bad members that etcd's front would keep using.
 
-
-def _to_do_without(model: Model) -> frozenset[str]:
-    """The endpoints that the next front omits.  Those omitted earlier stay omitted, unless
-    that would leave no endpoint."""
-    gone, running = _gone(model), model.running
-    if not gone or running is None:
-        return gone
-    every = model.vanished | gone
-    return gone if every.issuperset(running.cluster.endpoints) else every
-
-
-def _used(model: Model) -> tuple[str, ...]:
-    """The endpoints of a gateway that runs."""
-    running = model.running
-    if running is None or running.kind is not w.FrontKind.GATEWAY:
-        return ()
-    return w.others(running.cluster, model.vanished)
+    All fronts skip a member that is down, and only grpc-proxy skips an unresponsive one.
+    """
+    overlooked = {Condition.NO_LEADER}
+    if model.settings.front.kind_before(cluster) is not w.FrontKind.GRPC_PROXY:
+        overlooked.add(Condition.UNRESPONSIVE)
+    return frozenset(
+        endpoint.member_id
+        for endpoint, health in model.checks.items()
+        if health.condition in overlooked
+        and routing.failed_alone(health, model.checks, routing.LONG_TOLERANCE)
+    )
 
 
 def start_front(context: Context) -> Context:
@@ -174,18 +198,20 @@ def start_front(context: Context) -> Context:
     model, now = context.model, context.now
     cluster, front, run = model.cluster, model.settings.front, model.runs + 1
     assert cluster is not None
+    omitted = _to_omit(model, cluster)
+    used = cluster.without(omitted)
     running = Running(
         run=run,
         cluster=cluster,
-        kind=front.kind_before(cluster),
+        omitted=omitted,
+        kind=front.kind_before(used),
         by_scheme=model.by_scheme,
         since=now,
         checked_at=now,
     )
-    arguments = front.arguments(cluster, by_scheme=model.by_scheme, without=model.vanished)
+    arguments = front.arguments(used, by_scheme=model.by_scheme)
     context = context.update(running=running, runs=run)
-    places = _used(context.model) or cluster.endpoints
-    return context.update(remark=f"starting the front for {', '.join(places)}").ask(
+    return context.update(remark=f"starting the front for {', '.join(used.endpoints)}").ask(
         w.StartFront(run=run, arguments=arguments)
     )
 
@@ -196,7 +222,6 @@ def stop_front(context: Context) -> Context:
     model = context.model
     if _is_bad(model):
         context = context.update(by_scheme=not model.by_scheme)
-    context = context.update(vanished=_to_do_without(model))
     kill_at, remark = (
         context.now + model.settings.grace,
         "" if model.ending else _restart_reason(model),
@@ -227,10 +252,25 @@ def check_front(context: Context) -> Context:
     if context.now < at:
         return context.wake_by(at)
     has_users = model.cluster is not None and model.cluster.has_users
-    check = w.CheckFront(
-        run=running.run, kind=running.kind, has_users=has_users, endpoints=_used(model)
-    )
-    return context.ask(check)
+    return context.ask(w.CheckFront(run=running.run, kind=running.kind, has_users=has_users))
+
+
+def check_members(context: Context) -> Context:
+    """Check each member, more often while one of them is in doubt."""
+    model, settings = context.model, context.model.settings
+    urgent = routing.in_doubt(model.checks)
+    every = settings.member_check_again if urgent else settings.member_check_every
+    checks = (w.CheckMember(endpoint=endpoint) for endpoint in routing.endpoints_of(model.cluster))
+    return context.ask(*checks, every=every)
+
+
+def set_routes(context: Context) -> Context:
+    """Send the routes to the tcp front if they have changed."""
+    model = context.model
+    routes = routing.routes(model.checks, model.advice.not_serving | model.advice.leaving)
+    if routes == model.routes or model.under_way(w.SetRoutes):
+        return context
+    return context.ask(w.SetRoutes(routes=routes))
 
 
 def kill_front(context: Context) -> Context:

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Set
 
-from attrs import frozen
+from attrs import field, frozen
 
 from etcdmesos.etcd.errors import lacks_access
-from etcdmesos.finding.choice import Cluster
+from etcdmesos.finding.choice import Advice, Cluster
+from etcdmesos.proxy.routing import Checks, Condition, Endpoint, Routes
 from etcdmesos.statemachine.context import Stateful, StepContext
 from etcdmesos.statemachine.step import Command, Event
-
-# The fronts that etcd has, as command lines, and what each can do by itself.
 
 
 class FrontKind(enum.Enum):
     """What takes clients' connections."""
 
+    TCP = "tcp"
+    """The proxy itself, which passes bytes through.  All other fronts are etcd processes."""
     GRPC_PROXY = "grpc-proxy"
     """Takes requests and sends each to a voter that answers; watches are begun again elsewhere.
     Watches of one key it merges, by the token of who began the first: where etcd has users, they
@@ -52,10 +52,8 @@ class Front:
             return FrontKind.GATEWAY
         return self.with_users or self.kind if cluster.has_users else self.kind
 
-    def arguments(
-        self, cluster: Cluster, *, by_scheme: bool = False, without: Set[str] = frozenset()
-    ) -> tuple[str, ...]:
-        """etcd's, to start it before `cluster`, and a gateway `without` some of the endpoints.
+    def arguments(self, cluster: Cluster, *, by_scheme: bool = False) -> tuple[str, ...]:
+        """The arguments that start etcd as a front for `cluster`.
 
         A grpc-proxy that has a certificate speaks TLS; or, `by_scheme`, only where members' URLs
         have https://.
@@ -77,7 +75,6 @@ class Front:
                 follows = self.follows and cluster.as_listed
                 return (*arguments, f"{AUTO_SYNC}=1s") if follows else arguments
             case FrontKind.GATEWAY:
-                endpoints = f"--endpoints={','.join(others(cluster, without))}"
                 listen = f"--listen-addr={self.listen}"
                 # The default is a minute, in which a member that is back gets no connection.
                 return ("gateway", "start", endpoints, listen, "--retry-delay=1s")
@@ -89,11 +86,8 @@ class Front:
                     "--proxy-refresh-interval=1000",
                     "--proxy-failure-wait=1000",
                 )
-
-
-def others(cluster: Cluster, vanished: Set[str]) -> tuple[str, ...]:
-    """The endpoints that have not vanished; all if none is left."""
-    return tuple(one for one in cluster.endpoints if one not in vanished) or cluster.endpoints
+            case FrontKind.TCP:
+                raise ValueError("the tcp front is not an etcd process")
 
 
 DATA_FOLDER = "front"
@@ -137,6 +131,9 @@ class Settings:
     """The same after it was not found: soon it may be another one."""
     check_every: float = 2.0
     """Between two requests through the front."""
+    member_check_every: float = 1.0
+    member_check_again: float = 0.2
+    """The delay between two checks of a member, and the delay while any member is in doubt."""
     unwell_most: int = 3
     """A front that answered nothing so many times, while the cluster did, is started again."""
     grace: float = 3.0
@@ -163,10 +160,8 @@ class Running:
     """How it speaks to members, see `Front.arguments`."""
     unwell: int = 0
     """Checks in a row that it failed while the cluster answered."""
-    silent: frozenset[str] = frozenset()
-    """Endpoints of a gateway that gave no sign of life at the last check."""
-    vanished: frozenset[str] = frozenset()
-    """The same at the last two."""
+    omitted: frozenset[str] = frozenset()
+    """The IDs of the members that it does not use."""
 
 
 @frozen(kw_only=True, slots=False)
@@ -182,6 +177,11 @@ class Model(Stateful):
     """What is being waited for, in one sentence; "" for nothing."""
     before: frozenset[str] = frozenset()
     """The same, earlier on, since the cluster was found last."""
+    advice: Advice = field(factory=Advice)
+    checks: Checks = field(factory=dict)
+    """The results for the current endpoints."""
+    routes: Routes = field(factory=Routes)
+    """The routes that the tcp front has applied."""
     running: Running | None = None
     runs: int = 0
     """How many fronts were started."""
@@ -192,8 +192,6 @@ class Model(Stateful):
     by_scheme: bool = False
     """How the next front speaks to members.  URLs with http:// don't tell whether those take TLS:
     on the way there and back they do."""
-    vanished: frozenset[str] = frozenset()
-    """Endpoints that the next front is to do without."""
     kill_at: float = 0.0
     """When the one that was told to end is killed."""
     ending: int = 0
@@ -237,8 +235,20 @@ class CheckFront(Command):
     kind: FrontKind = FrontKind.GRPC_PROXY
     has_users: bool = False
     """Whether etcd has users."""
-    endpoints: tuple[str, ...] = ()
-    """Who is to be asked for a sign of life: a gateway does not notice whose machine vanishes."""
+
+
+@frozen(kw_only=True)
+class CheckMember(Command):
+    """Check whether a member can serve clients.  Ends in MemberChecked."""
+
+    endpoint: Endpoint
+
+
+@frozen(kw_only=True)
+class SetRoutes(Command):
+    """Replace the routes of the tcp front.  Ends in RoutesSet."""
+
+    routes: Routes
 
 
 # Events
@@ -250,6 +260,7 @@ class ClusterFound(Event):
 
     ends = FindCluster
     cluster: Cluster
+    advice: Advice = field(factory=Advice)
 
 
 @frozen(kw_only=True)
@@ -289,8 +300,25 @@ class FrontChecked(Event):
     ends = CheckFront
     run: int
     well: bool
-    silent: frozenset[str] = frozenset()
-    """Endpoints that gave no sign of life."""
+
+
+@frozen(kw_only=True)
+class MemberChecked(Event):
+    """The result of a member's check."""
+
+    ends = CheckMember
+    endpoint: Endpoint
+    condition: Condition
+    reason: str = ""
+    """Why the check failed, for the log."""
+
+
+@frozen(kw_only=True)
+class RoutesSet(Event):
+    """The tcp front has applied these routes."""
+
+    ends = SetRoutes
+    routes: Routes
 
 
 @frozen(kw_only=True)

@@ -12,15 +12,14 @@ from etcdmesos.adapters.etcd.client import grpc
 from tests.chaos.checker import Answer, Change, History, Lease, first_answer
 from tests.chaos.clients import Asking, Leasing, Watching, hash_of, leased, log_of, newest
 from tests.chaos.cluster import Cluster
-from tests.end_to_end.proxies import Proxy, proxy
+from tests.end_to_end.proxies import proxy
 
 
 @define(eq=False)
 class Clients:
-    """Half of them speak with members, half with a proxy."""
+    """Half of them connect to members.  The others use the tcp front or the default front."""
 
     cluster: Cluster
-    proxy: Proxy
     asking: list[Asking]
     watching: list[Watching]
 
@@ -84,16 +83,21 @@ class Clients:
 @contextmanager
 def clients(cluster: Cluster, seed: str, pause: float) -> Iterator[Clients]:
     """At work until the end of the block at the latest."""
-    name = "-cluster-name=mycluster"
+    flags = ("-cluster-name=mycluster", *cluster.certificate)
     with (
-        proxy(cluster.here.master, cluster.kind.version, name, *cluster.certificate) as through,
+        proxy(cluster.here.master, cluster.kind.version, *flags) as default,
+        proxy(cluster.here.master, cluster.kind.version, *flags, "-front=tcp") as tcp,
         ExitStack() as closing,
     ):
-        direct = cluster.access
-        proxied = evolve(direct, urls=lambda: [f"http://{through.address}"], who=None)
-        asking = [Asking(f"c{n}", (direct, proxied)[n % 2], seed, pause) for n in range(4)]
-        asking += [Leasing(f"l{n}", (direct, proxied)[n % 2], seed, pause) for n in range(2)]
-        watching = [Watching(f"w{n}", (direct, direct, proxied)[n], seed, pause) for n in range(3)]
+        routes = (
+            cluster.access,
+            evolve(cluster.access, urls=lambda: [default.url], who=None),
+            cluster.access,
+            evolve(cluster.access, urls=lambda: [tcp.url], who=None),
+        )
+        asking = [Asking(f"c{n}", route, seed, pause) for n, route in enumerate(routes)]
+        asking += [Leasing(f"l{n}", route, seed, pause) for n, route in enumerate(routes)]
+        watching = [Watching(f"w{n}", route, seed, pause) for n, route in enumerate(routes)]
         for one in (*asking, *watching):
             closing.callback(one.stop)
-        yield Clients(cluster, through, asking, watching)
+        yield Clients(cluster, asking, watching)

@@ -46,7 +46,9 @@ def test_what_is_given() -> None:
     [
         ("-master=", "-master is missing"),
         ("-cluster-name=a b", "-cluster-name"),
-        ("-front=nginx", "-front: 'nginx' is not one of grpc-proxy, gateway, v2-proxy"),
+        ("-front=nginx", "-front: 'nginx' is not one of tcp, grpc-proxy, gateway, v2-proxy"),
+        ("-max-connections=0", "-max-connections must be at least 1"),
+        ("-connect-timeout=0", "-connect-timeout must be at least 1 s"),
         ("-listen-client-urls=https://h:1", "must be http://host:port"),
         ("-listen-client-urls=http://h", "must be http://host:port"),
         ("-listen-client-urls=http://h:x", "must be http://host:port"),

@@ -27,7 +27,7 @@ class Proxy:
         self.daemon = Daemon(
             "etcd-mesos-proxy",
             f"-master={master}",
-            f"-etcd-bin={binary(version)}",
+            *(() if "-front=tcp" in flags else (f"-etcd-bin={binary(version)}",)),
             f"-listen-client-urls={self.url}",
             *flags,
         )

@@ -15,6 +15,7 @@ from etcdmesos.finding.choice import Cluster
 from etcdmesos.proxy import model as w
 from etcdmesos.proxy.controller import Controller
 from etcdmesos.proxy.model import Front, FrontKind, Model, Settings
+from etcdmesos.proxy.routing import Condition
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event, Exit, TimerFired
 from etcdmesos.statemachine.testing import faulty_world
 from tests.finding.make import ID, OTHER_ID, cluster, listed, listing
@@ -98,30 +99,6 @@ def test_watches_are_not_merged_where_etcd_has_users() -> None:
     assert signals(stage.found(1, 2, 3, 4)) == [signal.SIGTERM]
     [start] = starts(stage.hear(exited(2, -15)))
     assert start.arguments[0] == "grpc-proxy"
-
-
-def test_a_gateway_does_without_a_machine_that_vanished() -> None:
-    """It would send every third client there; one lost packet is no reason, nor is its return."""
-    stage = serving(evolve(FOLLOWS, kind=FrontKind.GATEWAY, follows=False))
-    one, two, three = cluster(1, 2, 3).endpoints
-
-    def checked(*silent: str) -> list[int]:
-        stage.hear(TimerFired(), 2.0)
-        run = stage.model.runs
-        return signals(stage.hear(w.FrontChecked(run=run, well=True, silent=frozenset(silent))))
-
-    def next_one() -> str:
-        [start] = starts(stage.hear(exited(stage.model.runs, -15)))
-        stage.hear(w.FrontStarted(run=stage.model.runs, pid=7))
-        return next(option for option in start.arguments if option.startswith("--endpoints="))
-
-    assert (checked(one), checked(), checked(two), checked(one)) == ([], [], [], [])
-    assert checked(one) == [signal.SIGTERM]
-    assert next_one() == f"--endpoints={two},{three}"
-    assert (checked(), signals(stage.found(1, 2, 3))) == ([], [])
-    assert (checked(two), checked(two)) == ([], [signal.SIGTERM])
-    assert next_one() == f"--endpoints={three}"
-    assert (checked(three), checked(three)) == ([], [])
 
 
 def test_who_insists_on_a_front_that_merges_watches_is_warned(
@@ -372,6 +349,8 @@ class AnyOrder(
         match command:
             case w.FindCluster():
                 return [self.look]
+            case w.CheckMember(endpoint=endpoint):
+                return [w.MemberChecked(endpoint=endpoint, condition=Condition.SERVING)]
             case w.CheckFront(run=run):
                 return [w.FrontChecked(run=run, well=run == self.alive)]
             case w.StartFront(run=run):

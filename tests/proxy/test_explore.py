@@ -3,9 +3,11 @@
 import signal
 
 import pytest
+from attrs import evolve
 
 from etcdmesos.proxy import controller as proxy
 from etcdmesos.proxy import model as w
+from etcdmesos.proxy.routing import Condition, Routes, endpoints_of
 from etcdmesos.statemachine.environment import Environment, happens
 from etcdmesos.statemachine.exploration import explore
 from etcdmesos.statemachine.step import CommandDone, CommandFailed
@@ -15,7 +17,13 @@ CONTROLLER = proxy.Controller()
 FRONT = w.Front(kind=w.FrontKind.GRPC_PROXY, follows=False, listen="here:1", advertise="here:1")
 # With equal intervals, timers coincide, and the search has fewer moments to tell apart.
 SETTINGS = w.Settings(
-    front=FRONT, look_every=1, look_again=1, check_every=1, grace=1, restart_first=1
+    front=FRONT,
+    look_every=1,
+    look_again=1,
+    check_every=1,
+    grace=1,
+    restart_first=1,
+    member_check_again=1,
 )
 CLUSTERS = (cluster(1), cluster(2, cluster_id=OTHER_ID))
 
@@ -24,7 +32,7 @@ class Host(Environment):
     """The front ignores SIGTERM, but may exit at any moment."""
 
     local = CONTROLLER.commands
-    instant = (w.SignalFront,)
+    instant = (w.SignalFront, w.CheckMember)
 
     def __init__(self):
         self.reseeds = 0
@@ -43,6 +51,8 @@ class Host(Environment):
                 assert self.front is None, "a second front starts"
                 self.front = command
                 return w.FrontStarted(run=command.run, pid=7)
+            case w.CheckMember():
+                return w.MemberChecked(endpoint=command.endpoint, condition=Condition.SERVING)
             case w.CheckFront():
                 return w.FrontChecked(run=command.run, well=alive)
         self.signalled |= {command.run}
@@ -88,7 +98,41 @@ def explored(controller):
 def test_one_front_runs_and_follows_the_cluster():
     result = explored(CONTROLLER)
     assert result, str(result)
-    assert result.unreached == ()
+    assert result.unreached == ("forwarding",)
+
+
+class TcpHost(Host):
+    """Checks and new routes may be overtaken by a reseed."""
+
+    instant = ()
+
+    def process_started(self):
+        super().process_started()
+        self.routes = Routes()
+
+    def carry_out(self, command):
+        if isinstance(command, w.SetRoutes):
+            self.routes = command.routes
+            return w.RoutesSet(routes=command.routes)
+        return super().carry_out(command)
+
+    def check(self, model):
+        pending = any(isinstance(asked.command, w.SetRoutes) for asked in model.commands_asked)
+        if self.routes.keep and model.phase != "ended" and not pending:
+            current = endpoints_of(CLUSTERS[self.told])
+            assert self.routes.keep.issubset(current), "clients still reach the old cluster"
+
+    def settled(self, model):
+        if self.stop_asked:
+            return model.phase == "ended"
+        return self.routes.accept == endpoints_of(CLUSTERS[self.reseeds])
+
+
+def test_the_tcp_front_follows_the_cluster():
+    settings = evolve(SETTINGS, front=evolve(FRONT, kind=w.FrontKind.TCP))
+    model = w.Model(settings=settings)
+    result = explore(CONTROLLER, lambda *_: model, environment=TcpHost, seconds=2)
+    assert result, str(result)
 
 
 def start_two(context):

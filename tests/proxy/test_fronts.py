@@ -6,7 +6,6 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import time
 import uuid
@@ -35,7 +34,6 @@ from etcdmesos.proxy.model import (
     StartFront,
 )
 from etcdmesos.statemachine.step import CommandDone, CommandFailed, Event
-from tests.adapters.etcd.peers import answering, peer
 from tests.cli.test_saved_files import certified
 from tests.executor.test_agent import Posted
 from tests.free_ports import free_port
@@ -54,6 +52,7 @@ from tests.waiting import until
 
 pytestmark = pytest.mark.real
 
+ETCD_FRONTS = [kind for kind in FrontKind if kind is not FrontKind.TCP]
 MakeFront = Callable[[str, FrontKind | None], tuple[Front, FrontProcess, Posted]]
 
 
@@ -98,7 +97,7 @@ def etcdctl(
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-@pytest.mark.parametrize("kind", FrontKind)
+@pytest.mark.parametrize("kind", ETCD_FRONTS)
 def test_each_front_serves_and_ends(
     tmp_path: Path, make_front: MakeFront, version: str, kind: FrontKind
 ) -> None:
@@ -196,7 +195,7 @@ def test_a_front_is_well_before_an_etcd_that_is_full(
     with etcd_cluster(version, 1, tmp_path / "etcd", "--quota-backend-bytes=65536") as etcd:
         while etcdctl(version, etcd.members[0].client_url, "put", "key", value=b"x" * 20_000):
             pass
-        for kind in FrontKind:
+        for kind in ETCD_FRONTS:
             front, process, posted = make_front(version, kind)
             process.submit(StartFront(run=1, arguments=front.arguments(found(etcd))))
             posted.next(FrontStarted)
@@ -352,21 +351,6 @@ def test_a_front_that_cannot_be_started(tmp_path: Path) -> None:
         process.close()
     process.submit(StartFront(run=2, arguments=()))
     assert "closing" in posted.next(CommandFailed).reason
-
-
-def test_who_gives_no_sign_of_life_is_told(tmp_path: Path) -> None:
-    """And nobody who answers, or whose machine says that nobody listens."""
-    posted = Posted()
-    front = FrontProcess(posted, folder=tmp_path, binary="etcd", address=f"127.0.0.1:{free_port()}")
-    with (
-        peer(answering(b"HTTP/1.1 200 OK\r\n\r\n")) as url,
-        socket.create_server(("127.0.0.1", 0)) as frozen,
-    ):
-        silent = f"127.0.0.1:{frozen.getsockname()[1]}"
-        places = (url.removeprefix("http://"), f"127.0.0.1:{free_port()}", silent)
-        front.submit(CheckFront(run=1, endpoints=places))
-        assert posted.next(FrontChecked).silent == {silent}
-    front.close()
 
 
 def test_a_front_starts_again_where_tmp_was_cleaned(tmp_path: Path) -> None:

@@ -184,6 +184,19 @@ def of_files(authorities: str, certificate: str, key: str, server_name: str = ""
     return who
 
 
+def last_usable(load: Who) -> Who:
+    """Like `load`, but keeps the previous identity while the files are only partly replaced."""
+    usable = load()
+
+    def current() -> Identity:
+        nonlocal usable
+        with suppress(BadUsage):
+            usable = load()
+        return usable
+
+    return current
+
+
 _reminded: dict[str, float] = {}
 """When what was said last: a client may ask who it is anew for each request that it has."""
 

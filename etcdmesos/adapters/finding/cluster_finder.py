@@ -24,6 +24,7 @@ from etcdmesos.certificates.contents import members_name
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.members import MemberList, bracketed
 from etcdmesos.finding.choice import (
+    Advice,
     Announced,
     Answers,
     Cluster,
@@ -43,6 +44,7 @@ from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
 NO_CERTIFICATE = "uses TLS: provide the CA certificate, a client certificate and its key"
+NEEDS_SCHEDULER = "the members require TLS, so a proxy without -cert-file needs a running scheduler"
 MEMBER_WITHIN = 1.0
 """Seconds a member has to answer."""
 FIRST_PAUSE, LONGEST_PAUSE, LONGEST_PAUSE_WHILE_UNKNOWN = 1.0, 30.0, 10.0
@@ -77,11 +79,18 @@ class ClusterFinder:
         who_at_master: Who | None = None,
         list_for_user: Callable[[str, float, Who], MemberList] | None = None,
         clock: Callable[[], float] = time.monotonic,
+        tls_passthrough: bool = False,
     ) -> None:
         """Members with TLS are asked by `who`, masters with HTTPS by `who_at_master`.
 
         `list_for_user` asks a member, within so many seconds, where `who` is one of etcd's users:
-        that takes gRPC, which not everybody has."""
+        that takes gRPC, which not everybody has.
+
+        With `tls_passthrough`, only the clients have certificates.  If the members require TLS,
+        the member list then comes from the scheduler."""
+        self._tls_passthrough = tls_passthrough
+        self.advice = Advice()
+        """From the last lookup.  It is empty if no scheduler responded."""
         self._list_for_user = list_for_user
         self._who = who
         self._wanted = wanted
@@ -115,14 +124,23 @@ class ClusterFinder:
         elif self._clock() >= self._master_at:
             self._read_master()
             word = self._ask_schedulers(self._hints.admin_urls)
-        urls = self._without_word() if word is None else self._by_word(word)
-        found_id = self._found.cluster_id if self._found else ""
-        answers = self._ask_members(urls, self._counts)
-        chosen = choose(answers, counts=self._counts, found=found_id)
+        self.advice = word.advice if word else Advice()
+        chosen = self._choose(word)
         name = members_name(self._wanted.framework_name) if self._who else ""
         self._found = evolve(chosen.reached_at(self._told).without(self._corrupt), server_name=name)
         self._counts = self._found.cluster_id
         return self._found
+
+    def _choose(self, word: Announced | None) -> Cluster:
+        """Raises NotFound."""
+        urls = self._without_word() if word is None else self._by_word(word)
+        if self._tls_passthrough and urls and all(url.startswith("https:") for url in urls):
+            if word is None:
+                raise NotFound("; ".join((NEEDS_SCHEDULER, *self._silent.values())))
+            if word.voters:
+                return Cluster(cluster_id=word.cluster_id, voters=word.voters)
+        found_id = self._found.cluster_id if self._found else ""
+        return choose(self._ask_members(urls, self._counts), counts=self._counts, found=found_id)
 
     def _by_word(self, word: Announced) -> Sequence[str]:
         """Whom to ask about what the scheduler announces.  Raises NotFound."""
@@ -312,6 +330,6 @@ class FinderPort(Port):
     def _carry_out(self, command: Command) -> Event:
         assert isinstance(command, FindCluster)
         try:
-            return ClusterFound(cluster=self._finder.find())
+            return ClusterFound(cluster=self._finder.find(), advice=self._finder.advice)
         except NotFound as error:
             return ClusterNotFound(why=str(error), outdated=error.outdated)

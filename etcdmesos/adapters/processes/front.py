@@ -7,8 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import shutil
-from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
@@ -33,10 +31,7 @@ CHECK_WITHIN = 3.0
 """Seconds for the front to answer: etcd answers /health by a read, and an election takes one or
 two."""
 
-SIGN_OF_LIFE_WITHIN = 2.0
-"""Seconds for a member to say its version, which takes no disk and no other member."""
-
-_CLOSE_WITHIN = CHECK_WITHIN + SIGN_OF_LIFE_WITHIN + 1.0
+_CLOSE_WITHIN = CHECK_WITHIN + 1.0
 
 _LINE_LENGTH = 300
 
@@ -46,7 +41,7 @@ _ANSWER_BYTES_MAX = 64 * 1024
 class FrontProcess(Port):
     """A CommandPort for StartFront, SignalFront and CheckFront.
 
-    SignalFront ends at once, StartFront within milliseconds, CheckFront within 5 s.
+    SignalFront ends at once, StartFront within milliseconds, CheckFront within 3 s.
     """
 
     carries_out = (StartFront, SignalFront, CheckFront)
@@ -101,22 +96,4 @@ class FrontProcess(Port):
                 well = proves_well(command.kind, answer.status, body, has_users=command.has_users)
         except RequestFailed:
             well = False
-        return FrontChecked(run=command.run, well=well, silent=_silent(command.endpoints))
-
-
-def _silent(endpoints: Sequence[str]) -> frozenset[str]:
-    """Those where nobody answers, nor the machine says that nobody listens."""
-
-    def is_silent(endpoint: str) -> bool:
-        limits = Limits(total=SIGN_OF_LIFE_WITHIN)
-        try:
-            with request("GET", f"http://{endpoint}/version", limits=limits):
-                return False
-        except RequestFailed as error:
-            return isinstance(error.__cause__, TimeoutError)
-
-    if not endpoints:
-        return frozenset()
-    with ThreadPoolExecutor(len(endpoints), "sign-of-life") as asking:
-        found = asking.map(is_silent, endpoints)
-        return frozenset(one for one, silent in zip(endpoints, found, strict=True) if silent)
+        return FrontChecked(run=command.run, well=well)

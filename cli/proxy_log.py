@@ -1,0 +1,82 @@
+"""What etcd-mesos-proxy logs about its steps."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+
+from etcdmesos.proxy.model import FrontKind, FrontStarted, MemberChecked, Model
+from etcdmesos.proxy.routing import Condition, Endpoint, Routes
+from etcdmesos.statemachine.step import Event, Step
+
+log = logging.getLogger("etcdmesos.proxy")
+
+
+def _whom(model: Model) -> tuple[str, tuple[str, ...]]:
+    """The cluster's ID and its members' addresses."""
+    return (model.cluster.cluster_id, model.cluster.endpoints) if model.cluster else ("", ())
+
+
+def _merges_watches(model: Model) -> bool:
+    """Whether the front merges the watches of clients that are different users."""
+    cluster, running = model.cluster, model.running
+    if cluster is None or running is None or model.phase != "serving":
+        return False
+    return cluster.has_users and running.kind is FrontKind.GRPC_PROXY
+
+
+def log_step(event: Event, before: Model, step: Step[Model, None]) -> None:
+    """One line for what people ask about: what the proxy waits for, and what the front does."""
+    model = step.model
+    # Members that refuse a certificate say so now in one way, now in another, twice a second.
+    if model.why not in ("", before.why, *model.before):
+        log.info("waits", extra={"why": model.why})
+    if before.why and not model.why and model.cluster is not None:
+        endpoints = ",".join(model.cluster.endpoints)
+        log.info("found", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
+    elif model.cluster is not None and _whom(model) != _whom(before):
+        endpoints = ",".join(model.cluster.endpoints)
+        log.info("moved", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
+    if _merges_watches(model) and not _merges_watches(before):
+        log.warning(
+            "authentication is enabled: watches on the same key will stop receiving events after a "
+            "few minutes",
+            extra={
+                "front": FrontKind.GRPC_PROXY.value,
+                "remedy": "use -front=tcp",
+            },
+        )
+    if model.remark:
+        log.info("note", extra={"what": model.remark})
+    if isinstance(event, FrontStarted):
+        log.info("front started", extra={"run": event.run, "pid": event.pid})
+    if isinstance(event, MemberChecked):
+        _log_check(event, before, model)
+    _log_routes(before.routes, model.routes)
+
+
+def _log_check(event: MemberChecked, before: Model, model: Model) -> None:
+    old, new = before.checks.get(event.endpoint), model.checks.get(event.endpoint)
+    if new is None or (old is not None and old.condition is new.condition):
+        return
+    url = event.endpoint.url
+    if old is None and event.condition is Condition.REACHABLE:
+        log.info("clients must use TLS, because the proxy has no -cert-file", extra={"url": url})
+    if not new.passing:
+        why = event.reason or "reported by the scheduler"
+        log.warning("member is not serving", extra={"url": url, "why": why})
+    elif old is not None:
+        log.info("member is serving again", extra={"url": url})
+
+
+def _log_routes(old: Routes, new: Routes) -> None:
+    if closed := old.keep - new.keep:
+        log.info("closed connections", extra={"to": _urls(closed)})
+    if new.accept and new.accept != old.accept:
+        log.info("forwarding new connections", extra={"to": _urls(new.accept)})
+    elif old.accept and not new.accept:
+        log.warning("no member is serving: new connections wait")
+
+
+def _urls(endpoints: Iterable[Endpoint]) -> str:
+    return ",".join(sorted(endpoint.url for endpoint in endpoints))

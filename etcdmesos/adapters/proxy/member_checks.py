@@ -1,0 +1,157 @@
+"""Checks whether a member can serve clients, without credentials for etcd.
+
+Every proxy checks every member once a second, so connections are reused.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import threading
+import time
+from collections.abc import Mapping
+from contextlib import ExitStack
+from typing import Any
+
+from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.etcd.http import ANSWER_BYTES_MAX, host_and_port
+from etcdmesos.adapters.http.client import Limits, NotConnected, connected, one_line, reason_of
+from etcdmesos.etcd.errors import lacks_access
+from etcdmesos.proxy.model import CheckMember, MemberChecked
+from etcdmesos.proxy.routing import Condition, Endpoint
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Event
+from etcdmesos.statemachine.threads import Functions
+
+TIMEOUT = 1.0
+"""Seconds to connect, and for each request."""
+_UNUSED = 30.0
+"""Seconds after which the connection to a former member is closed."""
+_HEADERS = {"Content-Type": "application/json", "Grpc-Metadata-Hasleader": "true"}
+"""With the second header, a member that has no leader reports that at once."""
+
+
+class _CheckFailed(Exception):
+    def __init__(self, condition: Condition, reason: str) -> None:
+        super().__init__(reason)
+        self.condition = condition
+
+
+class MemberChecks(Functions):
+    """A CommandPort for CheckMember.  A slow member does not delay the checks of the others."""
+
+    harmless = (CheckMember,)
+    process = "proxy"
+
+    def __init__(self, post: Post[Event], identity: Who | None) -> None:
+        """`identity` is the client certificate for members that require TLS."""
+        super().__init__(post, {CheckMember: self._check})
+        self._identity = identity
+        self._lock = threading.Lock()
+        self._idle: dict[Endpoint, tuple[_Probe, float]] = {}
+
+    def close(self) -> None:
+        """Wait for the checks in progress, and close all connections."""
+        super().close()
+        self._close_unused(0.0)
+
+    def _check(self, command: CheckMember) -> MemberChecked:
+        endpoint = command.endpoint
+        self._close_unused(_UNUSED)
+        with self._lock:
+            idle = self._idle.pop(endpoint, None)
+        probe = idle[0] if idle else _Probe(endpoint, self._identity)
+        condition, reason = probe.check()
+        with self._lock:
+            self._idle[endpoint] = probe, time.monotonic()
+        return MemberChecked(endpoint=endpoint, condition=condition, reason=reason)
+
+    def _close_unused(self, seconds: float) -> None:
+        with self._lock:
+            for endpoint, (probe, used_at) in list(self._idle.items()):
+                if time.monotonic() - used_at >= seconds:
+                    del self._idle[endpoint]
+                    probe.close()
+
+
+class _Probe:
+    """The connection to one member.  It is opened again after an error."""
+
+    def __init__(self, endpoint: Endpoint, identity: Who | None) -> None:
+        self._endpoint = endpoint
+        self._identity = identity
+        self._opened = ExitStack()
+        self._http = http.client.HTTPConnection(*host_and_port(endpoint.url))
+        self._http.auto_open = 0
+        self._identified = False
+
+    def close(self) -> None:
+        self._http.close()
+        self._opened.close()
+        self._identified = False
+
+    def check(self) -> tuple[Condition, str]:
+        """The member's condition, and the reason if it is not serving."""
+        try:
+            return self._condition(), ""
+        except _CheckFailed as failure:
+            return failure.condition, str(failure)
+        except (NotConnected, OSError, http.client.HTTPException) as error:
+            self.close()
+            timed_out = isinstance(error.__cause__ or error, TimeoutError)
+            return Condition.UNRESPONSIVE if timed_out else Condition.DOWN, reason_of(error)
+        except (ValueError, LookupError, TypeError):
+            self.close()
+            return Condition.DOWN, "the response is not from etcd"
+
+    def _condition(self) -> Condition:
+        url, limits = self._endpoint.url, Limits(total=TIMEOUT)
+        if self._endpoint.uses_tls and self._identity is None:
+            with connected(url.replace("https:", "http:", 1), limits=limits):
+                return Condition.REACHABLE
+        if self._http.sock is None:
+            self.close()
+            connection = connected(url, limits=limits, who=self._identity)
+            self._http.sock = self._opened.enter_context(connection)
+            self._http.sock.settimeout(TIMEOUT)
+        header = self._read(serializable=True)
+        if not self._identified:
+            self._identify(header)
+        try:
+            self._read(serializable=False)
+        except TimeoutError:
+            self.close()
+            raise _CheckFailed(Condition.DEGRADED, f"reads take over {TIMEOUT:g} s") from None
+        return Condition.SERVING
+
+    def _identify(self, header: Mapping[str, Any] | None) -> None:
+        """A seed that is not announced yet, or another cluster, may have taken over the address."""
+        if header is not None:
+            member_id = int(header["member_id"])
+        else:
+            _, variables = self._request("GET", "/debug/vars")
+            member_id = int(json.loads(variables)["raft.status"]["id"], 16)
+        if member_id != int(self._endpoint.member_id, 16):
+            raise _CheckFailed(Condition.DOWN, f"member {member_id:016x} now has this address")
+        self._identified = True
+
+    def _read(self, *, serializable: bool) -> Mapping[str, Any] | None:
+        """Read a key, and return the response header.
+
+        Returns None if etcd requires a user, which it checks only after it has reached a quorum.
+        """
+        request = {"key": "AA==", "countOnly": True, "serializable": serializable}
+        status, body = self._request("POST", "/v3/kv/range", json.dumps(request).encode())
+        if status == http.client.OK:
+            return dict(json.loads(body)["header"])
+        error = one_line(body)
+        if lacks_access(error):
+            return None
+        if "etcdserver: no leader" in error or "etcdserver: leader changed" in error:
+            raise _CheckFailed(Condition.NO_LEADER, "the member has no leader")
+        raise _CheckFailed(Condition.DOWN, f"HTTP status {status}: {error}")
+
+    def _request(self, method: str, path: str, body: bytes | None = None) -> tuple[int, bytes]:
+        self._http.request(method, path, body, _HEADERS)
+        with self._http.getresponse() as response:
+            return response.status, response.read(ANSWER_BYTES_MAX)

@@ -1,0 +1,146 @@
+"""What Kubernetes and Patroni need from the tcp front, with real etcd and without a scheduler."""
+
+import base64
+import http.client
+import json
+import queue
+import signal
+import subprocess
+from contextlib import ExitStack, closing
+
+import pytest
+
+from etcdmesos.adapters.proxy.member_checks import MemberChecks
+from etcdmesos.proxy.model import CheckMember
+from etcdmesos.proxy.routing import Condition, Endpoint
+from tests.adapters.etcd.peers import answering, peer, post
+from tests.adapters.finding.servers import master
+from tests.end_to_end.proxies import proxy
+from tests.partitions import partitioned_cluster
+from tests.real_etcd import VERSIONS, enable_users, etcd_cluster, etcdctl
+from tests.waiting import LIMIT, until
+
+pytestmark = pytest.mark.real
+KEY = base64.b64encode(b"key").decode()
+
+
+@pytest.fixture(params=VERSIONS)
+def stack(request, tmp_path):
+    with (
+        partitioned_cluster(request.param, tmp_path, "--max-request-bytes=8000000") as etcd,
+        closing(master([], etcd)) as mesos,
+        proxy(mesos.address, etcd.version, "-cluster-name=c", "-front=tcp") as front,
+    ):
+        wait_for_routes(front, *etcd.members)
+        yield etcd, front
+        assert front.end() == 0
+        assert "Traceback" not in front.said()
+
+
+def wait_for_routes(front, *members):
+    urls = ",".join(sorted(member.client_url for member in members))
+    while not front.daemon.wait_for_part("forwarding new connections").endswith(f"to={urls}"):
+        pass
+
+
+def test_progress_requests_json_leases_large_values_and_users(stack, tmp_path):
+    etcd, front = stack
+    log, command = tmp_path / "watch", front.command("watch", "-i")
+    with (
+        log.open("wb") as output,
+        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, bufsize=0) as watch,
+    ):
+        watch.stdin.write(b"watch quiet\n")
+        until(lambda: watch.stdin.write(b"progress\n") and "progress notify" in log.read_text())
+
+    lease = post(front.url, "/v3/lease/grant", {"TTL": "600"})["ID"]
+    large = base64.b64encode(b"x" * 5_000_000).decode()
+    post(front.url, "/v3/kv/put", {"key": KEY, "value": large, "lease": lease})
+    assert post(front.url, "/v3/lease/keepalive", {"ID": lease})["result"]["TTL"] == "600"
+    assert len(front.etcdctl("get", "key", "--print-value-only").stdout) == 5_000_001
+    assert "TTL(600)" in front.etcdctl("lease", "keep-alive", "--once", f"{int(lease):x}").stdout
+    post(front.url, "/v3/lease/revoke", {"ID": lease})
+    assert front.value("key") == ""
+
+    enable_users(etcd.version, front.url, "root:secret")
+    assert etcdctl(etcd.version, front.url, "put", "key", "value", user="root:secret") == "OK\n"
+    assert "user name is empty" in front.etcdctl("get", "key").stderr
+
+
+def test_only_the_watches_on_a_member_without_a_leader_are_closed(stack):
+    etcd, front = stack
+    follower = next(member for member in etcd.members if member is not etcd.leading())
+    with ExitStack() as opened:
+        watches = {}
+
+        def watch_on_every_member():
+            connection = http.client.HTTPConnection(front.address, timeout=LIMIT)
+            opened.callback(connection.close)
+            connection.request("POST", "/v3/watch", json.dumps({"create_request": {"key": KEY}}))
+            events = connection.getresponse()
+            watches[int(json.loads(events.readline())["result"]["header"]["member_id"])] = events
+            return len(watches) == 3
+
+        until(watch_on_every_member)
+        stale = watches.pop(int(follower.member_id(), 16))
+        etcd.cut_off(follower)
+        with pytest.raises((http.client.IncompleteRead, ConnectionError)):
+            stale.read()
+        for _ in range(6):
+            revision = post(front.url, "/v3/kv/put", {"key": KEY})["header"]["revision"]
+            for events in watches.values():
+                [event] = json.loads(events.readline())["result"]["events"]
+                assert event["kv"]["mod_revision"] == revision
+    etcd.reconnect()
+    wait_for_routes(front, *etcd.members)
+
+
+@pytest.fixture
+def reaches():
+    """Waits until the checks of an address report a condition, and returns the reason."""
+    events = queue.Queue()
+
+    def wait(url, member_id, condition):
+        def checked():
+            checks.submit(CheckMember(endpoint=Endpoint(member_id=member_id, url=url)))
+            event = events.get(timeout=LIMIT)
+            return event.condition is condition and event
+
+        return until(checked, f"{url} is {condition.value}").reason
+
+    with closing(MemberChecks(events.put, None)) as checks:
+        yield wait
+
+
+@pytest.mark.parametrize(("version", "users"), [(VERSIONS[0], False), (VERSIONS[1], True)])
+def test_checks_tell_the_failures_apart(tmp_path, reaches, version, users):
+    with etcd_cluster(version, 2, tmp_path, "--election-timeout=2000") as etcd:
+        leader = etcd.leading()
+        [follower] = set(etcd.members) - {leader}
+        url, member_id = follower.client_url, follower.member_id()
+        if users:
+            enable_users(version, url, "root:secret")
+        reaches(url, member_id, Condition.SERVING)
+        assert f"{member_id} now has this address" in reaches(url, "1", Condition.DOWN)
+        leader.signal(signal.SIGSTOP)
+        reaches(url, member_id, Condition.DEGRADED)
+        reaches(url, member_id, Condition.NO_LEADER)
+        reaches(leader.client_url, "1", Condition.UNRESPONSIVE)
+        follower.kill()
+        reaches(url, member_id, Condition.DOWN)
+
+
+def test_a_full_member_serves_so_that_clients_can_delete_keys(tmp_path, reaches):
+    with etcd_cluster(VERSIONS[-1], 1, tmp_path, "--quota-backend-bytes=65536") as etcd:
+        [member] = etcd.members
+        put = {"key": KEY, "value": "eHh4" * 9000}
+        until(lambda: "space exceeded" in str(post(member.client_url, "/v3/kv/put", put)))
+        reaches(member.client_url, member.member_id(), Condition.SERVING)
+
+
+@pytest.mark.parametrize(
+    "response", [b"SSH-2.0\r\n", b"HTTP/1.1 200 OK\r\n\r\n[]", b"HTTP/1.1 404 Not Found\r\n\r\n"]
+)
+def test_another_server_at_the_address_is_not_a_member(reaches, response):
+    with peer(answering(response)) as url:
+        assert reaches(url, "1", Condition.DOWN)

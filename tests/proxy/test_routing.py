@@ -1,0 +1,223 @@
+"""Where the proxy sends clients while members fail, elect a leader or leave."""
+
+import heapq
+import itertools
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from etcdmesos.finding.choice import Advice
+from etcdmesos.proxy import model as w
+from etcdmesos.proxy.controller import Controller
+from etcdmesos.proxy.routing import Condition
+from etcdmesos.statemachine.step import CommandDone, Exit, TimerFired
+from tests.finding.make import OTHER_ID, cluster, listed
+
+CONTROLLER = Controller()
+TIMEOUTS = (Condition.UNRESPONSIVE, Condition.DEGRADED)
+FAILURES = (Condition.NO_LEADER, Condition.UNRESPONSIVE, Condition.DOWN)
+
+
+def numbers(endpoints):
+    return {int(endpoint.member_id, 16) for endpoint in endpoints}
+
+
+def ids(*members):
+    return frozenset(listed(number).id for number in members)
+
+
+class World:
+    """A proxy for members 1, 2 and 3, in virtual time."""
+
+    def __init__(self, kind=w.FrontKind.TCP, healthy=Condition.SERVING):
+        front = w.Front(kind=kind, follows=kind is not w.FrontKind.GATEWAY, listen="", advertise="")
+        self.model = w.Model(settings=w.Settings(front=front))
+        self.lookup = w.ClusterFound(cluster=cluster(1, 2, 3))
+        self.conditions = dict.fromkeys(range(1, 6), healthy)
+        self.accept, self.keep, self.closed = set(), set(), set()
+        self.fronts = []
+        self.now = self._wake_at = 0.0
+        self._events, self._order = [], itertools.count()
+        self.run(5)
+
+    def set(self, condition, *members):
+        self.conditions.update(dict.fromkeys(members, condition))
+
+    def advise(self, **advice):
+        self.lookup = w.ClusterFound(cluster=self.lookup.cluster, advice=Advice(**advice))
+
+    def run(self, seconds):
+        end = self.now + seconds
+        while (at := min([self._wake_at, *(entry[0] for entry in self._events)])) <= end:
+            self.now = at
+            event = TimerFired() if at == self._wake_at else heapq.heappop(self._events)[2]
+            step = CONTROLLER.step(self.model, event, at)
+            self.model, self._wake_at = step.model, step.wake_at or float("inf")
+            for command in step.commands:
+                for reply in self._replies(command):
+                    delay = 1.0 if getattr(reply, "condition", None) in TIMEOUTS else 0.003
+                    heapq.heappush(self._events, (at + delay, next(self._order), reply))
+        self.now = end
+
+    def _replies(self, command):
+        match command:
+            case w.FindCluster():
+                yield self.lookup
+            case w.CheckMember(endpoint=endpoint):
+                condition = self.conditions[int(endpoint.member_id, 16)]
+                yield w.MemberChecked(endpoint=endpoint, condition=condition)
+            case w.SetRoutes(routes=routes):
+                self.closed |= self.keep - numbers(routes.keep)
+                self.accept, self.keep = numbers(routes.accept), numbers(routes.keep)
+                assert self.accept <= self.keep
+                yield w.RoutesSet(routes=routes)
+            case w.StartFront(run=run, arguments=arguments):
+                self.fronts.append(" ".join(arguments))
+                self.accept = {n for n in self.conditions if f"10.0.0.{n}:" in self.fronts[-1]}
+                yield w.FrontStarted(run=run, pid=7)
+            case w.CheckFront(run=run):
+                yield w.FrontChecked(run=run, well=True)
+            case w.SignalFront(run=run):
+                yield CommandDone(command=command)
+                yield w.FrontExited(run=run, wait_status=0, said="")
+
+
+@pytest.mark.parametrize("failure", FAILURES)
+def test_only_the_failed_member_loses_its_clients_even_without_a_scheduler(failure):
+    world = World()
+    world.lookup = w.ClusterNotFound(why="no scheduler", outdated=False)
+    world.set(failure, 2)
+    world.run(3.5)
+    assert (world.accept, world.closed) == ({1, 3}, {2})
+    world.set(Condition.SERVING, 2)
+    world.run(3)
+    assert (world.accept, world.closed, world.fronts) == ({1, 2, 3}, {2}, [])
+
+
+@given(
+    start=st.floats(0, 1),
+    duration=st.floats(0, 10),
+    delays=st.lists(st.floats(0, 0.1), min_size=6, max_size=6),
+    order=st.permutations([1, 2, 3]),
+    symptoms=st.tuples(*[st.sampled_from([Condition.NO_LEADER, Condition.DEGRADED])] * 3),
+)
+def test_an_election_closes_nothing(start, duration, delays, order, symptoms):
+    world = World()
+    world.run(start)
+    for member, symptom in enumerate(symptoms, 1):
+        world.set(symptom, member)
+        world.run(delays.pop())
+    world.run(duration)
+    for member in order:
+        world.set(Condition.SERVING, member)
+        world.run(delays.pop())
+    world.run(3)
+    assert (world.accept, world.closed) == ({1, 2, 3}, set())
+
+
+def test_a_vanished_leader_loses_its_clients_after_the_election():
+    world = World()
+    world.set(Condition.UNRESPONSIVE, 1)
+    world.set(Condition.NO_LEADER, 2, 3)
+    world.run(60)
+    assert (world.accept, world.closed) == (set(), set())
+    world.set(Condition.SERVING, 2, 3)
+    world.run(2)
+    assert (world.accept, world.closed) == ({2, 3}, {1})
+
+
+def test_a_busy_member_keeps_its_clients_for_a_while():
+    world = World()
+    world.set(Condition.DEGRADED, 1)
+    world.run(5)
+    assert (world.accept, world.closed) == ({2, 3}, set())
+    world.run(5)
+    assert world.closed == {1}
+
+
+def test_a_slow_cluster_is_still_used():
+    world = World()
+    world.set(Condition.DEGRADED, 1, 2, 3)
+    world.run(60)
+    assert (world.accept, world.closed) == ({1, 2, 3}, set())
+
+
+@pytest.mark.parametrize("reason", ["not_serving", "leaving"])
+def test_the_scheduler_steers_new_clients_but_cannot_lock_them_out(reason):
+    world = World()
+    world.advise(**{reason: ids(1)})
+    world.run(30)
+    assert world.accept == {2, 3}
+    world.advise(**{reason: ids(1, 2, 3)})
+    world.run(30)
+    assert (world.accept, world.closed) == ({1, 2, 3}, set())
+
+
+def test_without_a_certificate_the_scheduler_decides_which_member_serves():
+    world = World(healthy=Condition.REACHABLE)
+    world.advise(not_serving=ids(1))
+    world.run(10)
+    assert (world.accept, world.closed) == ({2, 3}, {1})
+
+
+def test_a_replacement_receives_clients_once_it_has_passed_a_check():
+    world = World()
+    world.set(Condition.UNRESPONSIVE, 4)
+    world.lookup = w.ClusterFound(cluster=cluster(2, 3, 4))
+    world.run(2)
+    assert (world.accept, world.closed) == ({2, 3}, {1})
+    world.set(Condition.SERVING, 4)
+    world.run(3)
+    assert world.accept == {2, 3, 4}
+
+
+def test_clients_leave_a_cluster_that_is_being_replaced_and_wait_for_the_next():
+    world = World()
+    world.lookup = w.ClusterNotFound(why="reseeding", outdated=True)
+    world.run(3)
+    assert (world.accept, world.closed) == (set(), {1, 2, 3})
+    world.lookup = w.ClusterFound(cluster=cluster(5, cluster_id=OTHER_ID))
+    world.run(1)
+    assert world.accept == {5}
+    assert CONTROLLER.step(world.model, w.StopAsked(signal=15), 99).commands == (Exit(status=0),)
+
+
+@pytest.mark.parametrize("kind", [kind for kind in w.FrontKind if kind is not w.FrontKind.TCP])
+def test_an_etcd_front_restarts_once_without_a_member_that_has_no_leader(kind):
+    world = World(kind)
+    world.set(Condition.NO_LEADER, 1, 2, 3)
+    world.run(60)
+    assert len(world.fronts) == 1
+    world.set(Condition.SERVING, 2, 3)
+    world.run(60)
+    assert world.accept == {2, 3}
+    for would_find_it_again in (w.AUTO_SYNC, "--proxy=on"):
+        assert would_find_it_again not in world.fronts[-1]
+    world.set(Condition.SERVING, 1)
+    world.run(60)
+    assert len(world.fronts) == 2
+    world.set(Condition.NO_LEADER, 2)
+    world.run(10)
+    assert world.accept == {1, 3}
+    world.lookup = w.ClusterFound(cluster=cluster(1, 3, 4))
+    world.run(3)
+    assert world.accept == {1, 3, 4}
+
+
+@pytest.mark.parametrize(
+    ("kind", "failure", "used"),
+    [
+        (w.FrontKind.GATEWAY, Condition.UNRESPONSIVE, {2, 3}),
+        (w.FrontKind.GATEWAY, Condition.DOWN, {1, 2, 3}),
+        (w.FrontKind.GRPC_PROXY, Condition.UNRESPONSIVE, {1, 2, 3}),
+        (w.FrontKind.GRPC_PROXY, Condition.DOWN, {1, 2, 3}),
+    ],
+)
+def test_an_etcd_front_restarts_only_for_a_lasting_failure_that_it_overlooks(kind, failure, used):
+    world = World(kind)
+    world.set(failure, 1)
+    world.run(4)
+    assert len(world.fronts) == 1
+    world.run(10)
+    assert world.accept == used
