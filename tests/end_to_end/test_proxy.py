@@ -47,10 +47,16 @@ def test_all_members_are_replaced_one_after_the_other(
     with (
         local_cluster(tmp_path, PROBES, version=version) as here,
         proxy(here.stand.master, version, *flags) as through,
+        proxy(here.stand.master, version, "-front=tcp") as tcp,
     ):
         through.put(f"{PREFIX}first", "first")
         members, usual = list(here.members()), []
-        with watching(through, tmp_path / "watch", "--prefix", PREFIX, "--rev=1") as seen:
+        tcp.put("key", "ready")
+        everything = ("--prefix", PREFIX, "--rev=1")
+        with (
+            watching(through, tmp_path / "watch", *everything) as seen,
+            watching(tcp, tmp_path / "tcp-watch", *everything) as seen_by_tcp,
+        ):
             until(lambda: b"first" in seen.read_bytes(), "the watch has begun")
             with Writer([through.url], timeout=1.0, writes_per_connection=1) as writer:
                 for name in members:
@@ -60,7 +66,8 @@ def test_all_members_are_replaced_one_after_the_other(
                 writer.wait_for(1)
             last = f"{writer.acknowledged[-1].key}\n"
             until(lambda: last in seen.read_text(), "the watch has seen the last write")
-            shown = seen.read_text().splitlines()
+            until(lambda: last in seen_by_tcp.read_text(), "the other watch has seen it, too")
+            shown = set(seen.read_text().split()) & set(seen_by_tcp.read_text().split())
         assert [write for write in writer.acknowledged if write.key not in shown] == []
         allowed = LONGEST * max(1.0, median(usual) / USUAL)
         assert writer.longest_pause() < allowed, f"{writer.failures}\n{through.said()}"
@@ -142,15 +149,18 @@ def test_a_reseed_is_followed(tmp_path: Path) -> None:
     with (
         local_cluster(tmp_path, "-agents=3", PROBES) as here,
         proxy(here.stand.master, VERSION) as through,
+        proxy(here.stand.master, VERSION, "-front=tcp") as tcp,
     ):
         admin = here.scheduler.admin
         through.put("key", "kept")
+        assert tcp.value("key") == "kept"
         before = stats(admin)["cluster_id"]
         destroy(tmp_path, "etcd-1", "etcd-2")
         until(lambda: stats(admin)["cluster_id"] != before, "another cluster is announced")
         through.daemon.wait_for_part(f"cluster={stats(admin)['cluster_id']} ")
         until(lambda: through.value("key") == "kept", "the new cluster is served")
         through.put("key", "after")
+        assert tcp.value("key") == "after"
 
 
 def found(etcd: EtcdCluster) -> discovery.Cluster:

@@ -11,13 +11,14 @@ from collections.abc import Iterator
 import pytest
 
 from etcdmesos import discovery
+from tests.adapters.etcd.peers import post
 from tests.end_to_end.clusters import Cluster, local_cluster
 from tests.end_to_end.commands import run
 from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.schedulers import VERSION
 from tests.end_to_end.stand import until
-from tests.real_etcd import binary
+from tests.real_etcd import binary, etcdctl
 
 PASSWORD = "secret"
 AS_ROOT = f"--user=root:{PASSWORD}"
@@ -29,6 +30,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     flags = (
         *("-tls", "-etcd-option=client-cert-auth=false", user_flag(folder), CHEAP_LOGINS),
         *(f"-backup-url=file://{folder}/backups", "-backup-interval=10h"),
+        "-certificate-domain=localhost",
     )
     with local_cluster(folder, *flags) as cluster:
         printed = shlex.split(cluster.scheduler.daemon.wait_for_part("--endpoints="))
@@ -102,9 +104,24 @@ def test_applications_find_the_cluster_and_need_no_certificate_behind_a_proxy(cl
         discovery.discover(cluster.stand.master, wait_seconds=0)
     with proxy(cluster.stand.master, VERSION, *cluster.tls.client_flags) as through:
         until(lambda: "kept" in through.etcdctl(AS_ROOT, "get", "key").stdout, "it is served")
+    _tcp_front_serves_all_clients(cluster)
     logs = [log.read_text() for log in (cluster.folder / "run").rglob("etcd.log")]
     assert logs
     assert not [log for log in logs if "cannot find a user" in log]
+
+
+def _tcp_front_serves_all_clients(cluster) -> None:
+    flags = (cluster.stand.master, VERSION, "-front=tcp")
+    with proxy(*flags, *cluster.tls.client_flags) as certified, proxy(*flags) as bare:
+        for front in (certified, bare):
+            front.daemon.wait_for_part("forwarding new connections")
+            own_tls = front.url.replace("http://127.0.0.1", "https://localhost")
+            get = (*cluster.tls.etcdctl_flags, AS_ROOT, "get", "key")
+            assert "kept" in etcdctl(VERSION, own_tls, *get)
+        assert "kept" in certified.etcdctl(AS_ROOT, "get", "key").stdout
+        login = {"name": "root", "password": PASSWORD}
+        assert "token" in post(certified.url, "/v3/auth/authenticate", login)
+        assert "clients must use TLS" in bare.said()
 
 
 def test_a_backup_is_taken(cluster) -> None:

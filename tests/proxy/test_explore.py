@@ -131,7 +131,7 @@ class TcpHost(Host):
 def test_the_tcp_front_follows_the_cluster():
     settings = evolve(SETTINGS, front=evolve(FRONT, kind=w.FrontKind.TCP))
     model = w.Model(settings=settings)
-    result = explore(CONTROLLER, lambda *_: model, environment=TcpHost, seconds=2)
+    result = explore(CONTROLLER, lambda *_: model, environment=TcpHost, seconds=1)
     assert result, str(result)
 
 

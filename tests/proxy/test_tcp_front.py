@@ -138,21 +138,22 @@ def test_a_slow_reader_stops_the_sender_and_loses_nothing(network, tls, slow):
 def test_the_end_of_a_response_arrives_although_the_member_has_closed(network, tls):
     network.start(tls=tls)
     network.route(network.member(tls=tls))
-    client, server = network.connect()
-    response = MEBIBYTE * 12
 
-    def respond():
-        server.sendall(response)
-        server.close()
+    def respond(server, response):
+        with server:
+            server.sendall(response)
 
-    with ThreadPoolExecutor() as pool:
-        pool.submit(respond)
-        received = bytearray()
-        while block := client.recv(32768):
-            received += block
-            time.sleep(0.001)  # a slow reader
-    assert len(received) == len(response)
-    assert received == response
+    for size in range(3_000_000, 9_000_000, 200_003):
+        (client, server), response = network.connect(), (MEBIBYTE * 9)[:size]
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
+        with ThreadPoolExecutor() as pool:
+            pool.submit(respond, server, response)
+            received = bytearray()
+            while block := client.recv(32768):
+                received += block
+                time.sleep(0.0002)  # a slow reader
+        assert len(received) == size
+        assert received.startswith(response)
 
 
 def test_clients_are_spread_and_only_those_of_a_dropped_member_are_closed(network):
@@ -178,10 +179,13 @@ def test_a_member_that_refuses_or_has_the_wrong_certificate_is_skipped(network):
 
 def test_a_client_waits_for_a_member_but_an_abandoned_request_is_never_sent(network):
     network.start()
-    impatient, patient = network.client(b"abandoned" * 9), network.client()
-    impatient.shutdown(socket.SHUT_WR)
-    assert is_closed(impatient)
-    network.route(network.member())
+    member = network.member()
+    network.client().close()
+    network.route(member)
+    assert is_closed(network.server(b""))
+    network.route()
+    patient = network.client()
+    network.route(member)
     assert works(patient, network.server())
 
 

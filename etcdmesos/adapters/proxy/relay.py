@@ -1,72 +1,92 @@
-"""Copies bytes between two connections, no faster than each side reads them."""
+"""Copies bytes between two non-blocking sockets, no faster than each side reads them.
+
+This does not use asyncio's transports.  Its TLS transport can drop the end of a response if the
+server closes while reading is paused, and it allocates 256 KiB for every idle connection.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from typing import cast
+import socket
+import ssl
 
-CHUNK_BYTES = 128 * 1024
+CHUNK_BYTES = 64 * 1024
+"""The most that is buffered in each direction.  It exceeds a TLS record, so OpenSSL never holds
+decrypted bytes of which the event loop is unaware."""
 
 
-class Side(asyncio.BufferedProtocol):
-    """One of the two connections.  What it receives before `join` is kept in `early_data`."""
+async def relay(client: socket.socket, server: socket.socket, first_bytes: bytes) -> None:
+    """Forward until either side closes.  `first_bytes` were already read from the client."""
+    closed = asyncio.Event()
+    directions = _Direction(client, server, closed), _Direction(server, client, closed)
+    try:
+        directions[0].send(first_bytes)
+        await closed.wait()
+    finally:
+        for direction in directions:
+            direction.stop()
 
-    transport: asyncio.Transport
 
-    def __init__(self, buffer: memoryview) -> None:
-        """All sides in one event loop can share `buffer`."""
-        self._buffer = buffer
-        self._peer: Side | None = None
-        self.early_data = b""
-        self.received = asyncio.Event()
-        """Set when `early_data` grows."""
-        self.closed = asyncio.Event()
+class _Direction:
+    """Waits either for the source to have data, or for the destination to accept it."""
 
-    def join(self, peer: Side) -> None:
-        """Start to forward in both directions."""
-        self._peer, peer._peer = peer, self
-        for source, destination in ((self, peer), (peer, self)):
-            source.transport.resume_reading()
-            destination.transport.write(source.early_data)
-            source.early_data = b""
+    def __init__(
+        self, source: socket.socket, destination: socket.socket, closed: asyncio.Event
+    ) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._source = source
+        self._destination = destination
+        self._closed = closed
+        self._broken = False
+        self._loop.add_reader(source.fileno(), self._receive)
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Limit what is buffered for a slow reader."""
-        self.transport = cast("asyncio.Transport", transport)
-        self.transport.set_write_buffer_limits(CHUNK_BYTES)
+    def stop(self) -> None:
+        self._loop.remove_reader(self._source.fileno())
+        self._loop.remove_writer(self._destination.fileno())
 
-    def get_buffer(self, _size_hint: int) -> memoryview:
-        """Where the transport puts the next bytes."""
-        return self._buffer
+    def send(self, data: bytes) -> None:
+        try:
+            while data and not self._broken:
+                data = data[self._destination.send(data) :]
+        except (BlockingIOError, ssl.SSLWantWriteError):
+            self.stop()
+            self._loop.add_writer(self._destination.fileno(), self._resume, data)
+        except OSError:
+            self._broken = True  # the destination's last bytes must still go the other way
 
-    def buffer_updated(self, count: int) -> None:
-        """Forward a copy, because the transport may hold on to it."""
-        data = bytes(self._buffer[:count])
-        if self._peer is None:
-            self.early_data += data
-            self.received.set()
-            if len(self.early_data) >= CHUNK_BYTES:
-                self.transport.pause_reading()
-        elif not self._peer.transport.is_closing():
-            self._peer.transport.write(data)
+    def _resume(self, data: bytes) -> None:
+        self.stop()
+        self._loop.add_reader(self._source.fileno(), self._receive)
+        self.send(data)
 
-    def pause_writing(self) -> None:
-        """This side reads too slowly, so stop reading from the other."""
-        if self._peer is not None and not self._peer.closed.is_set():
-            self._peer.transport.pause_reading()
+    def _receive(self) -> None:
+        try:
+            data = self._source.recv(CHUNK_BYTES)
+        except (BlockingIOError, ssl.SSLWantReadError):
+            return
+        except OSError:
+            data = b""
+        if data:
+            self.send(data)
+        else:
+            self._closed.set()
 
-    def resume_writing(self) -> None:
-        """This side has caught up."""
-        if self._peer is not None and not self._peer.closed.is_set():
-            self._peer.transport.resume_reading()
 
-    def connection_lost(self, _error: Exception | None) -> None:
-        """Close the other side, after it has received what is buffered."""
-        self.closed.set()
-        if self._peer is not None and not self._peer.transport.is_closing():
-            self._peer.transport.close()
-
-    def abort(self) -> None:
-        """Close this side at once."""
-        if not self.closed.is_set():
-            self.transport.abort()
+async def handshake(connection: ssl.SSLSocket) -> None:
+    """Complete the TLS handshake.  Raises OSError."""
+    loop, descriptor = asyncio.get_running_loop(), connection.fileno()
+    while True:
+        ready = asyncio.Event()
+        try:
+            connection.do_handshake()
+        except ssl.SSLWantReadError:
+            loop.add_reader(descriptor, ready.set)
+        except ssl.SSLWantWriteError:
+            loop.add_writer(descriptor, ready.set)
+        else:
+            return
+        try:
+            await ready.wait()
+        finally:
+            loop.remove_reader(descriptor)
+            loop.remove_writer(descriptor)

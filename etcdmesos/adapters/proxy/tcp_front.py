@@ -7,20 +7,18 @@ import logging
 import math
 import random
 import resource
+import select
 import socket
-import ssl
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.http import host_and_port
 from etcdmesos.adapters.http import host_names
 from etcdmesos.adapters.http.client import reason_of
-from etcdmesos.adapters.proxy.relay import CHUNK_BYTES, Side
-from etcdmesos.errors import BadUsage
+from etcdmesos.adapters.proxy.relay import handshake, relay
 from etcdmesos.proxy.model import RoutesSet, SetRoutes
 from etcdmesos.proxy.routing import Endpoint, Routes
 from etcdmesos.statemachine.ports import Post
@@ -32,9 +30,8 @@ _CONNECT_TIMEOUT = 2.0
 _RETRY_DELAY = 0.2
 _WARN_EVERY = 60.0
 _KEEPALIVE_IDLE = 60
-_BACKLOG = 256
-_OTHER_FILES = 3 * _BACKLOG + 64
-"""Connections that are about to be refused, checks, lookups and logs."""
+_OTHER_FILES = 128
+"""For checks, lookups and logs."""
 _HTTP2_PREFACE = b"PRI "
 _TLS_HANDSHAKE = b"\x16"
 
@@ -43,38 +40,7 @@ def reserve_files(connections: int) -> int:
     """Raise the limit on open files, and return how many of `connections` it allows."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    return min(connections, max(hard - _OTHER_FILES, hard // 2) // 2)
-
-
-class _Client(Side):
-    """The connection from a client."""
-
-    endpoint: Endpoint | None = None
-    """The member to which it is being connected, or is connected."""
-    member: Side | None = None
-
-    def __init__(self, buffer: memoryview, accept: Callable[[_Client], None]) -> None:
-        super().__init__(buffer)
-        self._accept = accept
-        self.task: asyncio.Task[None] | None = None
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        super().connection_made(transport)
-        # A client whose machine vanishes must not count toward the limit forever.
-        connection = transport.get_extra_info("socket")
-        connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_IDLE)
-        self._accept(self)
-
-    def connection_lost(self, error: Exception | None) -> None:
-        super().connection_lost(error)
-        if self.member is None:
-            self.disconnect()  # a request that the client has abandoned must not be sent later
-
-    def disconnect(self) -> None:
-        """Close both sides at once."""
-        if self.task is not None:
-            self.task.cancel()
+    return min(connections, max(1, (hard - _OTHER_FILES) // 2))
 
 
 class TcpFront:
@@ -99,23 +65,14 @@ class TcpFront:
         self._wait_seconds = wait_seconds
         self._routes = Routes()
         self._has_members = asyncio.Event()
-        self._clients: set[_Client] = set()
-        self._load = Counter[Endpoint | None]()
-        self._buffer = memoryview(bytearray(CHUNK_BYTES))
+        self._clients: dict[socket.socket, asyncio.Task[None]] = {}
+        self._connected: dict[socket.socket, Endpoint] = {}
+        self._load = Counter[Endpoint]()
+        """The number of clients that are connected or connecting to each endpoint."""
         self._warned_at: dict[str, float] = {}
+        self._listener = _listen(*listen)
         self._loop = asyncio.new_event_loop()
-        host, port = listen
-        listening = self._loop.create_server(
-            lambda: _Client(self._buffer, self._accept),
-            "" if host == "::" else host,  # IPv4, too
-            port,
-            backlog=_BACKLOG,
-        )
-        try:
-            self._server = self._loop.run_until_complete(listening)
-        except OSError:
-            self._loop.close()
-            raise
+        self._loop.add_reader(self._listener, self._accept)
         self._thread = threading.Thread(target=self._loop.run_forever, name="front", daemon=True)
         self._thread.start()
 
@@ -133,11 +90,11 @@ class TcpFront:
             self._loop.close()
 
     async def _disconnect_all(self) -> None:
-        self._server.close()
-        while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
-            for client in self._clients:
-                client.disconnect()
-            await asyncio.wait(tasks)
+        self._loop.remove_reader(self._listener)
+        self._listener.close()
+        for task in self._clients.values():
+            task.cancel()
+        await asyncio.gather(*self._clients.values(), return_exceptions=True)
 
     def _set_routes(self, routes: Routes) -> None:
         self._routes = routes
@@ -145,54 +102,51 @@ class TcpFront:
             self._has_members.set()
         else:
             self._has_members.clear()
-        for client in self._clients:
-            if client.member is not None and client.endpoint not in routes.keep:
-                client.disconnect()
+        for client, endpoint in self._connected.items():
+            if endpoint not in routes.keep:
+                self._clients[client].cancel()
         self._post(RoutesSet(routes=routes))
 
-    def _accept(self, client: _Client) -> None:
+    def _accept(self) -> None:
+        try:
+            client, _ = self._listener.accept()
+        except OSError as error:
+            self._warn("cannot accept a connection", why=reason_of(error))
+            return
         if len(self._clients) >= self._max_connections:
             self._warn(f"refusing connections: {len(self._clients)} are open; see -max-connections")
-            client.abort()
+            client.close()
             return
-        self._clients.add(client)
-        client.task = self._loop.create_task(self._serve(client))
-        client.task.add_done_callback(lambda _: self._release(client))
+        self._clients[client] = task = self._loop.create_task(self._serve(client))
+        task.add_done_callback(lambda _: self._release(client))
 
-    def _release(self, client: _Client) -> None:
-        client.abort()
-        if client.member is not None:
-            client.member.abort()
-        self._assign(client, None)
-        self._clients.remove(client)
+    def _release(self, client: socket.socket) -> None:
+        del self._clients[client]
+        self._connected.pop(client, None)
+        client.close()
 
-    def _assign(self, client: _Client, endpoint: Endpoint | None) -> None:
-        self._load -= Counter([client.endpoint])
-        client.endpoint = endpoint
-        if endpoint is not None:
-            self._load[endpoint] += 1
-
-    async def _serve(self, client: _Client) -> None:
-        try:
+    async def _serve(self, client: socket.socket) -> None:
+        with ExitStack() as opened, suppress(OSError):
+            _configure(client)
             async with asyncio.timeout(self._wait_seconds):
-                client.member = await self._connect_to_any(client)
-        except TimeoutError:
-            if client.early_data:
+                first_bytes = await _first_bytes(client) if self._identity else b""
+            try:
+                async with asyncio.timeout(self._wait_seconds):
+                    endpoint, member = await self._connect_to_any(first_bytes, opened)
+            except TimeoutError:
                 self._warn(f"closing connections that waited {self._wait_seconds:g} s for a member")
-            return
-        client.join(client.member)
-        await client.closed.wait()
-        with suppress(TimeoutError):
-            async with asyncio.timeout(self._wait_seconds):
-                await client.member.closed.wait()
+                return
+            if not _has_hung_up(client):  # an abandoned write must not be applied later
+                self._connected[client] = endpoint
+                await relay(client, member, first_bytes)
 
-    async def _connect_to_any(self, client: _Client) -> Side:
+    async def _connect_to_any(
+        self, first_bytes: bytes, opened: ExitStack
+    ) -> tuple[Endpoint, socket.socket]:
         """Try the members until one accepts, starting with the one that has the fewest clients."""
-        while self._identity is not None and len(client.early_data) < len(_HTTP2_PREFACE):
-            client.received.clear()
-            await client.received.wait()
         tried = set[Endpoint]()
         while True:
+            opened.close()
             await self._has_members.wait()
             untried = [endpoint for endpoint in self._routes.accept if endpoint not in tried]
             if not untried:
@@ -202,33 +156,38 @@ class TcpFront:
             random.shuffle(untried)  # or all proxies would start with the same member
             endpoint = min(untried, key=self._load.__getitem__)
             tried.add(endpoint)
-            self._assign(client, endpoint)
+            self._count(endpoint, 1)
+            opened.callback(self._count, endpoint, -1)
             try:
                 async with asyncio.timeout(_CONNECT_TIMEOUT):
-                    member = await self._connect(endpoint, client.early_data)
-            except (OSError, BadUsage) as error:
+                    member = await self._connect(endpoint, first_bytes, opened)
+            except OSError as error:
                 self._warn("cannot connect to a member", url=endpoint.url, why=reason_of(error))
                 continue
-            if endpoint in self._routes.accept and not member.transport.is_closing():
-                return member
-            member.abort()
+            if endpoint in self._routes.accept:
+                return endpoint, member
 
-    async def _connect(self, endpoint: Endpoint, first_bytes: bytes) -> Side:
+    def _count(self, endpoint: Endpoint, change: int) -> None:
+        self._load += Counter({endpoint: change})
+
+    async def _connect(
+        self, endpoint: Endpoint, first_bytes: bytes, opened: ExitStack
+    ) -> socket.socket:
         host, port = host_and_port(endpoint.url)
-        addresses = await asyncio.to_thread(host_names.addresses, host, port)
-        context: ssl.SSLContext | None = None
-        server_name = None
-        if self._identity and endpoint.uses_tls and not first_bytes.startswith(_TLS_HANDSHAKE):
-            identity = self._identity()
-            http2 = first_bytes.startswith(_HTTP2_PREFACE)
-            context = identity.http2_context if http2 else identity.context
-            server_name = identity.server_name or host
         # The first address is the one at which the member passed its check.
-        address = addresses[0][-1][0]
-        _, member = await self._loop.create_connection(
-            lambda: Side(self._buffer), address, port, ssl=context, server_hostname=server_name
+        family, *_, address = (await asyncio.to_thread(host_names.addresses, host, port))[0]
+        member = opened.enter_context(socket.socket(family))
+        _configure(member)
+        await self._loop.sock_connect(member, address)
+        if not (self._identity and endpoint.uses_tls) or first_bytes.startswith(_TLS_HANDSHAKE):
+            return member
+        identity = self._identity()
+        context = identity.http2_context if first_bytes == _HTTP2_PREFACE else identity.context
+        secured = context.wrap_socket(
+            member, server_hostname=identity.server_name or host, do_handshake_on_connect=False
         )
-        return member
+        await handshake(opened.enter_context(secured))
+        return secured
 
     def _warn(self, message: str, **details: str) -> None:
         """Log each message at most once a minute, because clients retry quickly."""
@@ -236,3 +195,39 @@ class TcpFront:
         if now - self._warned_at.get(message, -math.inf) >= _WARN_EVERY:
             self._warned_at[message] = now
             log.warning(message, extra=details)
+
+
+def _listen(host: str, port: int) -> socket.socket:
+    """Like etcd, prefer a name's IPv4 address, and accept IPv4 clients on `::`."""
+    addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    family, *_, address = min(addresses, key=lambda found: found[0] != socket.AF_INET)
+    listener = socket.create_server(
+        address, family=family, backlog=socket.SOMAXCONN, dualstack_ipv6=host == "::"
+    )
+    listener.setblocking(False)
+    return listener
+
+
+def _configure(connection: socket.socket) -> None:
+    connection.setblocking(False)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    # A client whose machine vanishes must not count toward the limit forever.
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_IDLE)
+
+
+async def _first_bytes(client: socket.socket) -> bytes:
+    """Read enough to tell HTTP/1, HTTP/2 and TLS apart.  Raises OSError."""
+    received = b""
+    while missing := len(_HTTP2_PREFACE) - len(received):
+        more = await asyncio.get_running_loop().sock_recv(client, missing)
+        if not more:
+            raise ConnectionResetError
+        received += more
+    return received
+
+
+def _has_hung_up(client: socket.socket) -> bool:
+    poll = select.poll()
+    poll.register(client, select.POLLRDHUP)
+    return bool(poll.poll(0))
