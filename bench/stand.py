@@ -34,8 +34,8 @@ APACHE_MESOS = PROJECT / ".cache" / "mesos"
 LIMIT = 60.0
 """Seconds after which a measurement is given up."""
 POLL = 0.01
-BARE, ADMIN = 900, 990
-"""Within the block of ports of a run: those of bare members, and of the scheduler."""
+BARE, ADMIN, PROXY = 900, 990, 991
+"""Within the block of ports of a run: those of bare members, the scheduler and proxies."""
 
 
 def measure(
@@ -44,6 +44,7 @@ def measure(
     columns: Iterable[str],
     row: Callable[[Path, int, int], tuple[float, ...]],
     arguments: Sequence[str] | None = None,
+    unit: str = "s",
 ) -> None:
     """A benchmark's command line: a table for each etcd named on it.
 
@@ -59,7 +60,7 @@ def measure(
         with block_of_ports() as block:
             rows = [row(etcd.resolve(), options.size, block) for _ in range(options.runs)]
         which = "Apache Mesos" if _has_apache_mesos() else "the embedded Mesos"
-        print_table(f"{title(options.size)}, {version(etcd)}, {which}", columns, rows)
+        print_table(f"{title(options.size)}, {version(etcd)}, {which}", columns, rows, unit)
 
 
 def print_table(
@@ -235,6 +236,31 @@ def scheduler(
         process = subprocess.Popen(command, stdout=output, stderr=output)
         try:
             yield admin
+        finally:
+            process.terminate()
+            process.wait(20)
+
+
+@contextmanager
+def proxy(
+    master: str, etcd: Path, folder: Path, port: int, front: str, *flags: str
+) -> Iterator[str]:
+    """The proxy's daemon; gives its address once it serves."""
+    command = [
+        str(PROJECT / "bin" / "etcd-mesos-proxy"),
+        f"-master={master}",
+        "-cluster-name=bench",
+        f"-etcd-bin={etcd}",
+        f"-front={front}",
+        f"-listen-client-urls=http://127.0.0.1:{port}",
+        f"-data-dir={folder}/proxy-{port}",
+        *flags,
+    ]
+    with (folder / f"proxy-{port}.log").open("wb") as output:
+        process = subprocess.Popen(command, stdout=output, stderr=output)
+        try:
+            until(lambda: get(port, "/health").get("health") == "true", "the proxy")
+            yield f"127.0.0.1:{port}"
         finally:
             process.terminate()
             process.wait(20)

@@ -17,7 +17,7 @@ SHORTEST = {
     "change_log": ["-mebibytes=1", "-revisions=1000", "-seconds=1", "-runs=1", "ETCD"],
     "corruption": ["-mebibytes=8", "-seconds=4", "ETCD"],
     "heal": ["-runs=1", "ETCD"],
-    "proxy": ["-runs=1", "ETCD"],
+    "proxy": ["-only=throughput", "-only=gaps", "-only=replacement", "-runs=1", "ETCD"],
     "reseed": ["-runs=1", "ETCD"],
     "restart": ["-runs=1", "ETCD"],
     "simulated_etcd": ["-seconds=0.1"],
@@ -27,6 +27,7 @@ SHORTEST = {
     "tls": ["-size=1", "-runs=1", "ETCD"],
 }
 SHARED = {"stand", "state_reading"}
+SHARED |= {f"proxy_{part}" for part in ("gaps", "kubernetes", "replacement", "throughput")}
 LONG = {
     "backup",
     "change_log",

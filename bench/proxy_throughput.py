@@ -1,0 +1,81 @@
+"""Requests per second through a front, and through grpc-proxy.
+
+64 clients, each with its own connection, make linearizable reads of 256 bytes without a pause.  The
+fronts take turns.  Clients, fronts and members share the machine.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+import time
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+from functools import partial
+from pathlib import Path
+
+import stand
+
+from etcdmesos.adapters.etcd.client import etcd3, grpc
+from tests.end_to_end.credentials import Certificates
+
+CLIENTS, TURNS, SECONDS = 64, 3, 2.0
+
+
+def report(front: str, arguments: Sequence[str]) -> None:
+    """Print a table without TLS to the members, and a table with it."""
+    for name, tls in (("plain", False), ("TLS", True)):
+        stand.measure(
+            "throughput of the proxy",
+            f"requests per second, {CLIENTS} clients, {name}, {{}} members".format,
+            (front, "grpc-proxy"),
+            partial(_measure, front=front, tls=tls),
+            arguments,
+            unit="",
+        )
+
+
+def _measure(etcd: Path, size: int, block: int, *, front: str, tls: bool) -> tuple[float, ...]:
+    with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
+        folder = Path(name)
+        certificates = Certificates.create(folder / "tls")
+        server, client = certificates.scheduler_flags * tls, certificates.client_flags * tls
+        port = block + stand.PROXY
+        with (
+            stand.mesos(folder, size, block) as mesos,
+            stand.scheduler(mesos, etcd, size, folder, block, *server) as admin,
+        ):
+            stand.until(lambda: stand.get(admin, "/stats").get("healthy"), "the cluster")
+            with (
+                stand.proxy(mesos.master, etcd, folder, port, front, *client) as ours,
+                stand.proxy(mesos.master, etcd, folder, port + 1, "grpc-proxy", *client) as theirs,
+            ):
+                return asyncio.run(_rates([ours, theirs]))
+
+
+async def _rates(addresses: Sequence[str]) -> tuple[float, ...]:
+    counts = dict.fromkeys(addresses, 0)
+    for address in [*addresses] * TURNS:
+        counts[address] += await _count_reads(address)
+    return tuple(count / (TURNS * SECONDS) for count in counts.values())
+
+
+async def _count_reads(address: str) -> int:
+    put = etcd3.etcdrpc.PutRequest(key=b"key", value=bytes(256)).SerializeToString()
+    get = etcd3.etcdrpc.RangeRequest(key=b"key").SerializeToString()
+    options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
+
+    async def read(channel: grpc.aio.Channel, until: float) -> int:
+        call, count = channel.unary_unary("/etcdserverpb.KV/Range"), 0
+        while time.monotonic() < until:
+            await call(get)
+            count += 1
+        return count
+
+    async with AsyncExitStack() as opened:
+        channels = [grpc.aio.insecure_channel(address, options) for _ in range(CLIENTS)]
+        for channel in channels:
+            await opened.enter_async_context(channel)
+            await channel.unary_unary("/etcdserverpb.KV/Put")(put, timeout=stand.LIMIT)
+        until = time.monotonic() + SECONDS
+        return sum(await asyncio.gather(*(read(channel, until) for channel in channels)))
