@@ -29,7 +29,7 @@ CORE = (
 THE_REST = """\
 `make test-all` adds real clusters with every feature, the adapters against real etcd, ZooKeeper and
 S3, the dashboard, the command line, packaging, earlier releases, and more simulations.
-It takes about five times as long, and installs Chromium and other Debian packages if it can."""
+It takes about eight times as long, and installs Chromium and other Debian packages if it can."""
 
 
 def pytest_addoption(parser):

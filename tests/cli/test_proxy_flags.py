@@ -11,6 +11,7 @@ import pytest
 from etcdmesos.cli import proxy
 from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.proxy.model import FrontKind
+from tests.cli.test_saved_files import certified
 
 
 def parse(*flags: str, **environment: str) -> dict[str, Any]:
@@ -87,3 +88,12 @@ def test_a_read_only_machine_wants_a_folder_for_the_front(
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "missing"))
     with pytest.raises(Unavailable, match=r"No such file.*: set -data-dir"), proxy._folder(""):
         pass
+
+
+def test_a_certificate_that_other_machines_can_use_is_warned_about(tmp_path: Path) -> None:
+    ca, *own = certified(tmp_path)
+    exposed = "-listen-client-urls=http://0.0.0.0:4001"
+    [warning] = proxy.warnings(parse("-front=tcp", exposed, ca, *own))
+    assert "via this proxy's certificate" in warning
+    assert proxy.warnings(parse("-front=tcp", ca, *own)) == []
+    assert proxy.warnings(parse("-front=tcp", exposed, ca)) == []

@@ -73,6 +73,7 @@ def test_all_members_are_replaced_one_after_the_other(
         assert writer.longest_pause() < allowed, f"{writer.failures}\n{through.said()}"
         assert not set(members) & here.members().keys()
         _is_in_dns(here.stand.master, here.scheduler.admin)
+        assert through.said().count("-front=tcp is recommended") == 1
         assert through.end() == 0
         assert processes_below(tmp_path / "proxy") == []
 

@@ -13,7 +13,7 @@ from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
-from tests.end_to_end.proxies import proxy
+from tests.end_to_end.proxies import Proxy, proxy
 from tests.end_to_end.schedulers import OLD, VERSION, stand
 from tests.end_to_end.stand import get, until
 from tests.end_to_end.test_volumes import FLAGS as ON_VOLUMES
@@ -72,7 +72,8 @@ def test_from_plain_to_tls_and_back_under_load(tmp_path, version, back) -> None:
     between.  A cluster of this version has everything on that there is, and goes on to a newer etcd
     on the way: no two features are met by users first."""
     tls = Certificates.create(tmp_path / "tls")
-    with stand(tmp_path) as mesos:
+    flags = ("-cluster-name=mycluster", *tls.client_flags)
+    with stand(tmp_path) as mesos, proxy(mesos.master, VERSION, "-front=tcp", *flags) as tcp:
         here = Cluster(mesos)
         if version == "released":
             here.start(executables=released_executables())
@@ -82,13 +83,15 @@ def test_from_plain_to_tls_and_back_under_load(tmp_path, version, back) -> None:
         here.start(*tls.scheduler_flags, "-tls-optional")
         with writing(here):
             finish(here, "rollout", "start")
+        _serves(here, tcp)
         here.start(*tls.scheduler_flags)
         here.tls = tls
         with writing(here, here.identity):
             finish(here, "rollout", "start")
             if here.user:
                 assert {member["version"] for member in here.members().values()} == {VERSION}
-                _serves_through_a_proxy(here)
+                with proxy(mesos.master, VERSION, *flags) as default:
+                    _serves(here, default)
                 finish(here, "resize", "5")
                 finish(here, "backup", "now")
                 finish(here, "resize", "3")
@@ -104,6 +107,7 @@ def test_from_plain_to_tls_and_back_under_load(tmp_path, version, back) -> None:
             revision = here.stats()["restores"][-1]["revision"]
             for writer in here.writers:  # the operator has undone the later writes
                 writer.acknowledged = [w for w in writer.acknowledged if w.revision <= revision]
+        _serves(here, tcp)
         if not back:
             return
         here.start(*tls.scheduler_flags, "-tls-optional")
@@ -113,14 +117,12 @@ def test_from_plain_to_tls_and_back_under_load(tmp_path, version, back) -> None:
         here.tls = None
         finish(here, "rollout", "start")
         has_every_write(here)
+        _serves(here, tcp)
 
 
-def _serves_through_a_proxy(here: Cluster) -> None:
-    """Which has a certificate, and its clients a user."""
-    flags = ("-cluster-name=mycluster", *here.tls.client_flags)
-    with proxy(here.stand.master, VERSION, *flags) as through:
-        get = (f"--user={here.user}", "get", "--prefix", "", "--count-only", "-w=fields")
-        until(lambda: '"Count"' in through.etcdctl(*get).stdout, "it is served")
+def _serves(here: Cluster, through: Proxy) -> None:
+    get = (f"--user={here.user}", "get", "--prefix", "", "--count-only", "-w=fields")
+    until(lambda: '"Count"' in through.etcdctl(*get).stdout, "the proxy serves")
 
 
 @pytest.mark.long

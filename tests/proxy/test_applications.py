@@ -3,10 +3,13 @@
 import base64
 import http.client
 import json
+import os
 import queue
 import signal
+import socket
 import subprocess
 from contextlib import ExitStack, closing
+from pathlib import Path
 
 import pytest
 
@@ -16,6 +19,8 @@ from etcdmesos.proxy.routing import Condition, Endpoint
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.adapters.finding.servers import master
 from tests.end_to_end.proxies import proxy
+from tests.end_to_end.stand import Daemon
+from tests.free_ports import free_port
 from tests.partitions import partitioned_cluster
 from tests.real_etcd import VERSIONS, enable_users, etcd_cluster, etcdctl
 from tests.waiting import LIMIT, until
@@ -95,18 +100,39 @@ def test_only_the_watches_on_a_member_without_a_leader_are_closed(stack):
     wait_for_routes(front, *etcd.members)
 
 
+def test_without_an_etcd_binary_the_proxy_listens_before_it_finds_a_cluster(tmp_path):
+    for folder in os.get_exec_path():
+        for program in Path(folder).glob("*"):
+            if program.name != "etcd" and not (tmp_path / program.name).is_symlink():
+                (tmp_path / program.name).symlink_to(program)
+    port = free_port()
+    flags = (f"-master=127.0.0.1:{free_port()}", f"-listen-client-urls=http://127.0.0.1:{port}")
+    environment = ("env", f"PATH={tmp_path}", "ETCD_MESOS_CONNECT_TIMEOUT=1")
+    daemon = Daemon("etcd-mesos-proxy", *flags, prefix=environment)
+    try:
+        daemon.wait_for_part(" front=tcp ")
+        with socket.create_connection(("127.0.0.1", port), LIMIT) as client:
+            assert client.recv(1) == b""
+        daemon.wait_for_part("waited 1 s for a member")
+    finally:
+        assert daemon.end() == 0
+
+
 @pytest.fixture
 def reaches():
-    """Waits until the checks of an address report a condition, and returns the reason."""
+    """Waits until the checks of an address report a condition, and returns all results."""
     events = queue.Queue()
 
     def wait(url, member_id, condition):
+        results = []
+
         def checked():
             checks.submit(CheckMember(endpoint=Endpoint(member_id=member_id, url=url)))
-            event = events.get(timeout=LIMIT)
-            return event.condition is condition and event
+            results.append(events.get(timeout=LIMIT))
+            return results[-1].condition is condition
 
-        return until(checked, f"{url} is {condition.value}").reason
+        until(checked, f"{url} is {condition.value}")
+        return results
 
     with closing(MemberChecks(events.put, None)) as checks:
         yield wait
@@ -121,10 +147,16 @@ def test_checks_tell_the_failures_apart(tmp_path, reaches, version, users):
         if users:
             enable_users(version, url, "root:secret")
         reaches(url, member_id, Condition.SERVING)
-        assert f"{member_id} now has this address" in reaches(url, "1", Condition.DOWN)
-        leader.signal(signal.SIGSTOP)
-        reaches(url, member_id, Condition.DEGRADED)
-        reaches(url, member_id, Condition.NO_LEADER)
+        assert f"{member_id} now has this address" in reaches(url, "1", Condition.DOWN)[-1].reason
+
+        def is_slow_before_it_misses_its_leader():
+            leader.signal(signal.SIGCONT)
+            reaches(url, member_id, Condition.SERVING)
+            leader.signal(signal.SIGSTOP)
+            results = reaches(url, member_id, Condition.NO_LEADER)
+            return Condition.DEGRADED in {result.condition for result in results}
+
+        until(is_slow_before_it_misses_its_leader)
         reaches(leader.client_url, "1", Condition.UNRESPONSIVE)
         follower.kill()
         reaches(url, member_id, Condition.DOWN)
@@ -143,4 +175,4 @@ def test_a_full_member_serves_so_that_clients_can_delete_keys(tmp_path, reaches)
 )
 def test_another_server_at_the_address_is_not_a_member(reaches, response):
     with peer(answering(response)) as url:
-        assert reaches(url, "1", Condition.DOWN)
+        assert reaches(url, "1", Condition.DOWN)[-1].reason

@@ -114,9 +114,11 @@ class _Probe:
             connection = connected(url, limits=limits, who=self._identity)
             self._http.sock = self._opened.enter_context(connection)
             self._http.sock.settimeout(TIMEOUT)
-        header = self._read(serializable=True)
-        if not self._identified:
-            self._identify(header)
+        if self._identified:
+            self._read(serializable=False)
+            return Condition.SERVING
+        # A serializable read needs no quorum, so it also tells a slow member from a frozen one.
+        self._identify(self._read(serializable=True))
         try:
             self._read(serializable=False)
         except TimeoutError:

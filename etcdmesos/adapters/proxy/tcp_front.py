@@ -27,6 +27,8 @@ from etcdmesos.statemachine.step import Command, Event
 log = logging.getLogger(__name__)
 
 _CONNECT_TIMEOUT = 2.0
+_CONNECT_AT_ONCE = 64
+"""Thousands of TLS handshakes in parallel would all time out."""
 _RETRY_DELAY = 0.2
 _WARN_EVERY = 60.0
 _KEEPALIVE_IDLE = 60
@@ -65,6 +67,7 @@ class TcpFront:
         self._wait_seconds = wait_seconds
         self._routes = Routes()
         self._has_members = asyncio.Event()
+        self._connecting = asyncio.Semaphore(_CONNECT_AT_ONCE)
         self._clients: dict[socket.socket, asyncio.Task[None]] = {}
         self._connected: dict[socket.socket, Endpoint] = {}
         self._load = Counter[Endpoint]()
@@ -131,7 +134,7 @@ class TcpFront:
             async with asyncio.timeout(self._wait_seconds):
                 first_bytes = await _first_bytes(client) if self._identity else b""
             try:
-                async with asyncio.timeout(self._wait_seconds):
+                async with asyncio.timeout(self._wait_seconds), self._connecting:
                     endpoint, member = await self._connect_to_any(first_bytes, opened)
             except TimeoutError:
                 self._warn(f"closing connections that waited {self._wait_seconds:g} s for a member")
@@ -147,11 +150,11 @@ class TcpFront:
         tried = set[Endpoint]()
         while True:
             opened.close()
-            await self._has_members.wait()
             untried = [endpoint for endpoint in self._routes.accept if endpoint not in tried]
             if not untried:
                 tried.clear()
-                await asyncio.sleep(_RETRY_DELAY)
+                await self._has_members.wait()
+                await asyncio.sleep(_RETRY_DELAY)  # the other members usually follow the first
                 continue
             random.shuffle(untried)  # or all proxies would start with the same member
             endpoint = min(untried, key=self._load.__getitem__)
