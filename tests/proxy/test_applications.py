@@ -159,7 +159,7 @@ def test_checks_tell_the_failures_apart(tmp_path, reaches, version, users):
         until(is_slow_before_it_misses_its_leader)
         reaches(leader.client_url, "1", Condition.UNRESPONSIVE)
         follower.kill()
-        reaches(url, member_id, Condition.DOWN)
+        assert reaches(url, member_id, Condition.DOWN)[-1].reason == "connection refused"
 
 
 def test_a_full_member_serves_so_that_clients_can_delete_keys(tmp_path, reaches):

@@ -92,14 +92,17 @@ class _Probe:
 
     def check(self) -> tuple[Condition, str]:
         """The member's condition, and the reason if it is not serving."""
+        reused = self._http.sock is not None
         try:
             return self._condition(), ""
         except _CheckFailed as failure:
             return failure.condition, str(failure)
         except (NotConnected, OSError, http.client.HTTPException) as error:
             self.close()
-            timed_out = isinstance(error.__cause__ or error, TimeoutError)
-            return Condition.UNRESPONSIVE if timed_out else Condition.DOWN, reason_of(error)
+            if isinstance(error.__cause__ or error, TimeoutError):
+                return Condition.UNRESPONSIVE, reason_of(error)
+            # Only a new connection shows whether the member is down, and why.
+            return self.check() if reused else (Condition.DOWN, reason_of(error))
         except (ValueError, LookupError, TypeError):
             self.close()
             return Condition.DOWN, "the response is not from etcd"
