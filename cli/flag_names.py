@@ -107,6 +107,7 @@ OF_ANY_PROGRAM = (
     "output",
     "over-living",
     "overwrite",
+    "overwrite-leased",
     "plain-metrics",
     "planted-bug",
     "prefix",

@@ -201,7 +201,7 @@ _BACK_UP = (
             ), more_flags=lambda module: module.FLAGS,
             offers=lambda module: module.SOURCES, listed_by="backup list",
             details="SOURCE is latest (the default), the name or URL of a backup, or file:///path "
-            "on the scheduler's host.  All members must be dead, unless you set -prefix or "
+            "on the scheduler's host.  All members must be dead, unless you set -key, -prefix or "
             "-over-living.  Use -at to choose a moment in the change log.",
             example="-at=-10m -prefix=/orders/ -dry-run"),
 )  # fmt: skip

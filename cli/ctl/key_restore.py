@@ -6,18 +6,17 @@ warning and continues.  It stops if a backup was requested and did not succeed.
 
 from __future__ import annotations
 
-import os
 import time
 from typing import Any, Self
 
-from etcdmesos.backups.keys import Kind, Progress
+from etcdmesos.backups.keys import Kind, Progress, Wanted
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cli.logs import complain
 from etcdmesos.errors import BadUsage
 
 from .client import LEADER, AdminClient, NoAnswer, Refused
 from .keys import NotPutBack, shown
-from .operations import CutShort, Status, backed_up
+from .operations import CutShort, Status, accepts, backed_up
 from .output import Output, Values
 from .target import LOOK_AGAIN, NO_TARGET
 
@@ -30,15 +29,18 @@ ATTEMPTS = 3
 class KeyRestore:
     """One run of the command.  As a context, it reports a failure after `begin` to the history."""
 
-    def __init__(self, client: AdminClient, values: Values, output: Output, revision: int) -> None:
+    def __init__(
+        self, client: AdminClient, values: Values, output: Output, wanted: Wanted, revision: int
+    ) -> None:
         """`revision` is that of the snapshot that the keys come from."""
         self._client = client
         self._output = output
         self._without_backup = values["without_backup"]
         self._silent = values["dry_run"]
         self._begun = False
+        self._exact = wanted.exact
         self._told = {
-            "prefix": shown(os.fsencode(values["prefix"])),
+            "prefix": shown(wanted.prefix),
             "source": values["source"] or LATEST,
             "revision": revision,
             "delete_newer": values["delete_newer"],
@@ -110,6 +112,9 @@ class KeyRestore:
         if self._silent:
             return False
         try:
+            # An older scheduler would reject the field, and take no backup.
+            if self._exact and accepts(self._client, "restore-keys", "exact"):
+                more["exact"] = True
             self._client.ask_for("restore-keys", {**self._told, **more})
         except (BadUsage, NoAnswer, Refused) as error:
             complain(f"warning: {lacking}: {error}")

@@ -44,9 +44,6 @@ ACCESS_FLAGS = (
     f.Flag("key-file", f.text, "", "the private key of -cert-file"),
 )  # fmt: skip
 """Where the backups are, and how to reach etcd."""
-SKIP_LEASED = f.Flag(
-    "skip-leased", f.boolean, False, "skip keys that had or have a lease, such as locks"
-)
 
 ANSWER_SECONDS = 10.0
 """For one page or transaction."""
@@ -186,10 +183,10 @@ def shown(key: bytes) -> str:
     return key.decode(errors="backslashreplace")
 
 
-def named_keys(names: Names, what: str) -> Iterator[Line]:
+def named_keys(names: Names, what: str, colour: str = YELLOW) -> Iterator[Line]:
     if not names.count:
         return
-    yield Line(f"{what}: {names.count}", YELLOW)
+    yield Line(f"{what}: {names.count}", colour)
     for key in names.first[:MOST_NAMED]:
         yield Line(f"  {shown(key)}")
     if names.count > MOST_NAMED:

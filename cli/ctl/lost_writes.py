@@ -30,7 +30,6 @@ from .client import AdminClient
 from .confirmation import confirm, must_confirm
 from .keys import (
     ACCESS_FLAGS,
-    SKIP_LEASED,
     NotPutBack,
     Teller,
     check_snapshot,
@@ -54,7 +53,7 @@ FLAGS = (
            "-prefix or -all"),
     f.Flag("all", f.boolean, False, "choose all keys"),
     f.Flag("overwrite", f.boolean, False, "also put back keys that the cluster has changed since"),
-    SKIP_LEASED,
+    f.Flag("skip-leased", f.boolean, False, "skip keys that had or have a lease, such as locks"),
     f.Flag("dry-run", f.boolean, False, "only print what -put-back would do"),
     f.Flag("snapshot", f.text, "", "a copy of the member's snapshot on this machine, if its agent "
            "does not send it"),

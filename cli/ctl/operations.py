@@ -360,6 +360,15 @@ def backup_now(client: AdminClient, values: Values, output: Output) -> None:
     _ask(client, values, output, Asked("backup", {}, outcome=backed_up, steps=_sent))
 
 
+def accepts(client: AdminClient, operation: str, field: str) -> bool:
+    """Whether the scheduler knows this field.  A dry run ignores fields that it does not know."""
+    offered = client.get("operations")["operations"]
+    return any(
+        entry["name"] == operation and field in entry["parameters"]["properties"]
+        for entry in offered
+    )
+
+
 def dry_run(client: AdminClient, operation: str, told: Mapping[str, Any]) -> dict[str, Any]:
     """What the scheduler would do."""
     # A file's name may hold bytes that are not UTF-8.

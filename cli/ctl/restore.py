@@ -28,12 +28,12 @@ from .confirmation import confirm, must_confirm
 from .key_restore import KeyRestore
 from .keys import (
     ACCESS_FLAGS,
-    SKIP_LEASED,
     NotPutBack,
     Teller,
     gateways,
     named_keys,
     names_of,
+    shown,
     snapshot_file,
 )
 from .output import Line, Output
@@ -49,25 +49,29 @@ FLAGS = (
            takes="MOMENT"),
     f.Flag("over-living", f.boolean, False, "restore over a running cluster, after taking an undo "
            "backup; the cluster is unavailable for several seconds"),
+    f.Flag("key", f.text, (), "restore exactly one key; otherwise the same as -prefix",
+           repeatable=True, one_variable=True),
     f.Flag("prefix", f.text, "", "restore only the keys with this prefix, without an outage; "
            "the flags below apply to this mode"),
     f.Flag("delete-newer", f.boolean, False, "delete keys that the backup does not have"),
-    SKIP_LEASED,
+    f.Flag("overwrite-leased", f.boolean, False, "also change or delete keys that have a lease "
+           "now; this can take a lock from its holder"),
+    f.Flag("skip-leased", f.boolean, None, "skip keys that had or have a lease, such as locks; "
+           "with false, keys that no longer have their lease are restored and never expire",
+           unset="true"),
     f.Flag("without-backup", f.boolean, False, "do not take a backup before keys are changed"),
     *ACCESS_FLAGS,
 )  # fmt: skip
 
 
 def restore(client: AdminClient, values: Values, output: Output) -> None:
-    """Restore the cluster, or with a prefix the keys below that.  Raises EtcdMesosError."""
-    if values["prefix"] and (values["over_living"] or values["older"]):
-        raise BadUsage("-prefix cannot be used with -over-living or -older")
-    if values["prefix"]:
+    """Restore the cluster, or the keys of -prefix or -key.  Raises EtcdMesosError."""
+    if values["prefix"] or values["key"]:
         _put_back(client, values, output)
         return
-    for name in ("delete_newer", "skip_leased", "without_backup"):
+    for name in ("delete_newer", "overwrite_leased", "skip_leased", "without_backup"):
         if values[name]:
-            raise BadUsage(f"-{name.replace('_', '-')} requires -prefix")
+            raise BadUsage(f"-{name.replace('_', '-')} requires -prefix or -key")
     if values["backup_private_key_file"] and not (values["at"] and values["dry_run"]):
         complain(
             "-backup-private-key-file has no effect without -prefix: the scheduler restores a "
@@ -116,24 +120,46 @@ def _short(source: str) -> str:
     return name if is_name(name) else source.removeprefix("file://")
 
 
-def _put_back(client: AdminClient, values: Values, output: Output) -> None:
-    keys = Keys(gateways(client, values))
-    asked = Wanted(
-        prefix=os.fsencode(values["prefix"]),
+def _wanted(values: Values) -> Wanted:
+    """The keys that the flags choose.  Raises BadUsage."""
+    keys = values["key"]
+    if keys and values["prefix"]:
+        raise BadUsage("set only one of -key and -prefix")
+    if len(keys) > 1 or "" in keys:
+        raise BadUsage("-key takes exactly one key: to restore several keys, use -prefix")
+    flag = "-key" if keys else "-prefix"
+    if values["over_living"] or values["older"]:
+        raise BadUsage(f"{flag} cannot be used with -over-living or -older")
+    if values["skip_leased"] and values["overwrite_leased"]:
+        raise BadUsage("set only one of -skip-leased and -overwrite-leased")
+    return Wanted(
+        prefix=os.fsencode(keys[0] if keys else values["prefix"]),
+        exact=bool(keys),
         delete_newer=values["delete_newer"],
-        skip_leased=values["skip_leased"],
+        overwrite_leased=values["overwrite_leased"],
+        drop_leases=values["skip_leased"] is False,
         dry_run=values["dry_run"],
     )
+
+
+def _put_back(client: AdminClient, values: Values, output: Output) -> None:
+    asked = _wanted(values)
+    keys = Keys(gateways(client, values))
     with snapshot_file(client, values, output) as path:
         try:
             with (
                 Database(path) as database,
-                KeyRestore(client, values, output, database.facts.revision) as restoring,
+                KeyRestore(client, values, output, asked, database.facts.revision) as restoring,
             ):
                 if must_confirm(values):
                     _confirm_keys(database, keys, evolve(asked, dry_run=True))
                 backup = database.newest(asked.prefix)
                 outcome = put_back(backup, keys, asked, Teller(output), restoring.begin)
+                if asked.exact and not outcome.seen:
+                    raise NotPutBack(
+                        f"{shown(asked.prefix)} is in neither the backup nor the cluster: check "
+                        "the key, or choose another moment with -at"
+                    )
                 restoring.finish(outcome)
         except NotReadable as error:
             raise NotPutBack(f"{path}: {error}") from None
@@ -150,11 +176,14 @@ def _confirm_keys(database: Database, keys: Keys, dry_run: Wanted) -> None:
 
 # The result
 
+_VERBS = {Kind.DELETED: "create", Kind.CHANGED: "overwrite", Kind.NEW: "delete"}
+
 
 def _told(outcome: Progress) -> dict[str, Any]:
     return {
         "same": outcome.same,
         **{kind.value: outcome.done[kind] for kind in Kind},
+        "keys": {kind.value: names_of(names) for kind, names in outcome.written.items()},
         "newer": outcome.newer,
         "without_lease": names_of(outcome.unleased),
         "skipped": names_of(outcome.skipped),
@@ -172,8 +201,13 @@ def _lines(outcome: Progress, asked: Wanted) -> Iterator[Line]:
     if outcome.newer:
         yield Line(f"newer keys that stay: {outcome.newer} (-delete-newer deletes them)")
     yield Line(f"unchanged: {outcome.same}")
+    if asked.dry_run:
+        for kind, verb in _VERBS.items():
+            yield from named_keys(outcome.written[kind], f"keys to {verb}", colour="")
     yield from named_keys(outcome.unleased, f"{put} without the lease that they had")
     yield from named_keys(outcome.skipped, "skipped because they had or have a lease")
+    if outcome.skipped.count:
+        yield Line("they may be locks; to restore them, see -overwrite-leased and -skip-leased")
     yield from named_keys(outcome.left, "skipped because a client changed them during the restore")
     yield from named_keys(
         outcome.too_large, "skipped because they exceed etcd's request size limit"

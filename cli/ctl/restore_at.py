@@ -41,9 +41,7 @@ def restore_at(client: AdminClient, values: Values, output: Output, told: Told) 
 
 def _require_moments(client: AdminClient) -> None:
     """An earlier scheduler would ignore `at` in a dry run, and describe another restore."""
-    offered = client.get("operations")["operations"]
-    fields = (one["parameters"]["properties"] for one in offered if one["name"] == "restore")
-    if "at" not in next(fields, ()):
+    if not operations.accepts(client, "restore", "at"):
         raise Refused(
             "this scheduler is too old for -at: upgrade it, or write a snapshot with `backup fetch "
             "-at` and restore that file"

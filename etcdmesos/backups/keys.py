@@ -120,11 +120,21 @@ class Wanted:
     """What is to be done."""
 
     prefix: bytes
+    exact: bool = False
+    """Whether `prefix` is the only key."""
     delete_newer: bool = False
     """Whether keys that the backup does not have are deleted."""
-    skip_leased: bool = False
-    """Whether keys that had a lease, or have one now, are left out."""
+    overwrite_leased: bool = False
+    """Whether keys that have a lease now may be changed or deleted."""
+    drop_leases: bool = False
+    """Whether keys that had a lease, and have none now, are restored.  They never expire."""
     dry_run: bool = False
+
+    def protects(self, difference: Difference) -> bool:
+        """Whether the key is skipped because it may be a lock."""
+        if difference.present is not None and difference.present.lease:
+            return not self.overwrite_leased
+        return difference.loses_lease and not self.drop_leases
 
 
 @define
@@ -146,7 +156,7 @@ class Progress:
 
     same: int = 0
     """Keys that are as they were."""
-    done: Counter[Kind] = field(factory=Counter)
+    written: dict[Kind, Names] = Factory(lambda: {kind: Names() for kind in Kind})
     """Keys put back, and newer ones deleted, by what had happened to them since the backup."""
     newer: int = 0
     """Keys that the backup does not have, and that stay."""
@@ -158,6 +168,11 @@ class Progress:
     """Keys that somebody changed while this was done, and that are left as they are."""
     too_large: Names = Factory(Names)
     """Keys that are left as they are, as etcd takes no value so large."""
+
+    @property
+    def done(self) -> Counter[Kind]:
+        """How many keys of each kind were written."""
+        return Counter({kind: names.count for kind, names in self.written.items() if names.count})
 
     @property
     def seen(self) -> int:
@@ -182,7 +197,7 @@ def due(
             progress.same += 1
         elif one.kind is Kind.NEW and not wanted.delete_newer:
             progress.newer += 1
-        elif wanted.skip_leased and one.leased:
+        elif wanted.protects(one):
             progress.skipped.add(one.key)
         elif one.revision > since:
             progress.left.add(one.key)

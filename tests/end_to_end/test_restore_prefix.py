@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from tests.end_to_end.json_api import keys, put
-from tests.end_to_end.restores import WRITTEN, cluster_with_keys
+from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.json_api import call, coded, keys, put
+from tests.end_to_end.restores import LEASE, WRITTEN, cluster_with_keys
 from tests.end_to_end.stand import until
 
 
@@ -18,7 +19,7 @@ def test_a_restore_of_keys_can_be_repeated_and_undone(tmp_path: Path) -> None:
         put(url, "key-3", "wrong")
         put(url, "key-4", "wrong")
 
-        here.ctl("restore", "-prefix=key-3", "-dry-run")
+        assert "keys to overwrite: 1\n  key-3" in here.ctl("restore", "-prefix=key-3", "-dry-run")
         assert here.backups()["newest"]["name"] == good
         assert "restore-keys" not in here.ctl("events")
 
@@ -35,6 +36,9 @@ def test_a_restore_of_keys_can_be_repeated_and_undone(tmp_path: Path) -> None:
         assert keys(url, "key-") == WRITTEN
         assert here.backups()["newest"]["name"] == before
 
+        restore_one_key(here, url)
+        restore_a_lock(here, url)
+
         here.ctl("restore", before, "-prefix=key-3")
         assert keys(url, "key-3") == {"key-3": "wrong"}
 
@@ -46,3 +50,27 @@ def test_a_restore_of_keys_can_be_repeated_and_undone(tmp_path: Path) -> None:
         assert keys(url, "key-3") == {"key-3": "wrong"}
         here.ctl(*words, "-without-backup")
         assert keys(url, "key-") == WRITTEN
+
+
+def restore_one_key(here: Cluster, url: str) -> None:
+    for key in ("key-1", "key-10"):
+        put(url, key, "wrong")
+    here.ctl("restore", "-key=key-1", "-delete-newer", "-without-backup")
+    assert keys(url, "key-") == {**WRITTEN, "key-10": "wrong"}
+    until(lambda: "(prefix key-1, exact" in here.ctl("events"), "the history has it")
+    assert "in neither the backup nor the cluster" in here.ctl("restore", "-key=key-", status=1)
+    put(url, "key-10", WRITTEN["key-10"])
+
+
+def restore_a_lock(here: Cluster, url: str) -> None:
+    words = ("restore", "-prefix=key-", "-without-backup")
+    call(url, "/v3/kv/put", {"key": coded("key-0"), "value": coded("held"), "lease": LEASE})
+    assert "have a lease: 1\n  key-0" in here.ctl(*words)
+    assert keys(url, "key-0") == {"key-0": "held"}
+    here.ctl(*words, "-overwrite-leased")
+    assert keys(url, "key-") == WRITTEN
+    call(url, "/v3/lease/revoke", {"ID": LEASE})
+    here.ctl(*words, "-overwrite-leased")
+    assert keys(url, "key-0") == {}
+    here.ctl(*words, "-skip-leased=false")
+    assert keys(url, "key-") == WRITTEN

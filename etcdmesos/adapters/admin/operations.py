@@ -216,6 +216,7 @@ OPERATIONS = (
         summary="Take a backup for restore -prefix, and add it to the history; changes no keys",
         about={
             "prefix": "the prefix of the keys",
+            "exact": "whether the prefix is the only key",
             "source": "the backup that they come from",
             "revision": "the revision that they are restored to",
             "delete_newer": "whether newer keys are deleted",

@@ -12,7 +12,7 @@ import time
 from base64 import b64decode, b64encode
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import chain, islice
+from itertools import chain, islice, takewhile
 from typing import Any
 
 from attrs import evolve
@@ -45,6 +45,10 @@ class Keys:
         Raises GatewayError, as all here do."""
         answer = self._ask("range", {"key": _text(prefix), "count_only": True})
         return int(answer["header"]["revision"])
+
+    def exactly(self, key: bytes) -> list[Entry]:
+        """That key, if it exists.  The user needs no permission for any other key."""
+        return _entries(self._ask("range", {"key": _text(key)}))
 
     def below(self, prefix: bytes) -> Iterator[Entry]:
         """The keys that begin with `prefix`, in their order.  Each is as it was when its page was
@@ -168,7 +172,10 @@ def put_back(
     a revision: no value that is newer will be overwritten.  Raises GatewayError.
     """
     progress, since = Progress(), keys.revision(wanted.prefix)
-    found = due(backup, keys.below(wanted.prefix), wanted, progress, since)
+    if wanted.exact:
+        backup = takewhile(lambda entry: entry.key == wanted.prefix, backup)
+    cluster = keys.exactly(wanted.prefix) if wanted.exact else keys.below(wanted.prefix)
+    found = due(backup, cluster, wanted, progress, since)
     first = list(islice(found, 1))
     if first and not wanted.dry_run:
         before_writing(since)
@@ -194,7 +201,7 @@ def write(
                 names = progress.too_large if one.key in keys.too_large else progress.left
                 names.add(one.key)
                 continue
-            progress.done[one.kind] += 1
+            progress.written[one.kind].add(one.key)
             if one.loses_lease:
                 progress.unleased.add(one.key)
         tell(progress)

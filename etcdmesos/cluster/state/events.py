@@ -532,6 +532,7 @@ class RestoreKeysAsked(OperatorAsked):
     it has finished.  The other fields are only for the history."""
 
     prefix: str
+    exact: bool = False
     source: str = ""
     revision: int = 0
     delete_newer: bool = False

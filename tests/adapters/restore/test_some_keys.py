@@ -101,25 +101,42 @@ def test_leases(keys, cluster):
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     etcdctl(VERSION, url, "put", "/living", "new", f"--lease={lease}")
     backup = entries({"/dead": "old", "/living": "old"}, lease=7)
-    skipped = put_back(backup, keys, Wanted(prefix=b"/", skip_leased=True), told)
+    skipped = put_back(backup, keys, Wanted(prefix=b"/"), told)
     assert texts_below(keys) == {"/living": "new"}
     assert skipped.skipped.first == [b"/dead", b"/living"]
-    outcome = put_back(backup, keys, Wanted(prefix=b"/"), told)
+    put_back(backup, keys, Wanted(prefix=b"/", overwrite_leased=True), told)
+    assert texts_below(keys) == {"/living": "old"}
+    outcome = put_back(backup, keys, Wanted(prefix=b"/", drop_leases=True), told)
     assert outcome.unleased.first == [b"/dead"]
     found = {one.key: one.lease for one in keys.below(b"/")}
     assert found == {b"/dead": 0, b"/living": int(lease, 16)}
 
 
-def test_skip_leased_keeps_keys_that_have_a_lease_now(keys, cluster):
+def test_keeps_keys_that_have_a_lease_now(keys, cluster):
     url = cluster.members[0].client_url
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     for key in ("/lock", "/owner"):
         etcdctl(VERSION, url, "put", key, "held", f"--lease={lease}")
     write(keys, {"/newer": "1"})
-    wanted = Wanted(prefix=b"/", delete_newer=True, skip_leased=True)
+    wanted = Wanted(prefix=b"/", delete_newer=True, drop_leases=True)
     outcome = put_back(entries({"/owner": "old"}), keys, wanted, told)
     assert texts_below(keys) == {"/lock": "held", "/owner": "held"}
     assert outcome.skipped.first == [b"/lock", b"/owner"]
+
+
+def test_keeps_keys_that_gain_a_lease_before_the_write(keys, cluster):
+    url = cluster.members[0].client_url
+    lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
+    write(keys, {"/changed": "held", "/newer": "held"})
+    for key, backup in ("/changed", ["/changed"]), ("/missing", ["/missing"]), ("/newer", []):
+
+        def lock(_revision, key=key):
+            etcdctl(VERSION, url, "put", key, "held", f"--lease={lease}")
+
+        wanted = Wanted(prefix=key.encode(), exact=True, delete_newer=True)
+        outcome = put_back(entries(dict.fromkeys(backup, "old")), keys, wanted, told, lock)
+        assert outcome.left.first == [key.encode()]
+        assert texts_below(keys)[key] == "held"
 
 
 def test_an_answer_that_is_lost_changes_nothing(keys, monkeypatch):
@@ -163,6 +180,7 @@ def test_where_etcd_has_users(tmp_path):
         etcdctl(VERSION, url, "role", "add", "shop")
         grant = "role grant-permission shop readwrite --prefix=true /orders/"
         etcdctl(VERSION, url, *grant.split())
+        etcdctl(VERSION, url, "role", "grant-permission", "shop", "readwrite", "/app")
         etcdctl(VERSION, url, "user", "add", "shop:secret")
         etcdctl(VERSION, url, "user", "grant-role", "shop", "shop")
         enable_users(VERSION, url, "root:secret")
@@ -170,6 +188,8 @@ def test_where_etcd_has_users(tmp_path):
         with pytest.raises(GatewayError, match="user name is empty"):
             put_back(backup, Keys([Gateway(url, PATIENCE)]), wanted, told)
         keys = Keys([Gateway(url, PATIENCE, EtcdUser(lambda: ("shop", "secret")))])
+        assert put_back(backup, keys, wanted, told).done.total() == 1
+        backup, wanted = entries({"/app": "1", "/app-2": "2"}), Wanted(prefix=b"/app", exact=True)
         assert put_back(backup, keys, wanted, told).done.total() == 1
 
 
