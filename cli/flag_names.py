@@ -159,6 +159,7 @@ OF_ANY_PROGRAM = (
     "wait",
     "watch",
     "without-backup",
+    "without-leased",
     "work-dir",
     "yes",
     "zk",

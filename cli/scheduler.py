@@ -16,6 +16,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterable
+from concurrent.futures import Future
 from datetime import UTC, datetime
 from functools import partial
 from ipaddress import ip_address
@@ -25,6 +26,7 @@ from typing import TYPE_CHECKING, Any
 from attrs import evolve
 
 from etcdmesos.adapters.admin.event_log import EventKeeper, EventLog, step_log
+from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.measuring import Measuring
 from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
@@ -50,6 +52,7 @@ from etcdmesos.adapters.mesos.master_reading import LastWordsReader, Sandboxes
 from etcdmesos.adapters.mesos.scheduler import MasterStateReader, MesosScheduler, wall_clock
 from etcdmesos.adapters.restore.changes import ChangesPort
 from etcdmesos.adapters.restore.port import RestorePort, Tools
+from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.memory import (
     FileHistory,
@@ -222,7 +225,7 @@ def _run_controller(
     detector: MasterDetector,
     addresses: tuple[str, str],
     artifacts: Artifacts,
-    attach_backups: Callable[[Runtime[Model, Record], StartWatch], None],
+    attach_backups: Callable[[Runtime[Model, Record], StartWatch], Callable[[], Snapshots]],
 ) -> tuple[int, str]:
     """`addresses` are the one to listen on, and the one at which others reach us."""
     address, reached = addresses
@@ -253,6 +256,8 @@ def _run_controller(
     sandboxes = Sandboxes(detector, credentials=credentials, who=values["mesos_who"])
     runtime.attach(LastWordsReader(sandboxes, runtime.post))
     runtime.attach(operator)
+    # The admin port opens first, because the other ports need its address.
+    snapshots = Future[Callable[[], Snapshots]]()
     app = admin_app(
         lambda: (runtime.model, time.monotonic()),
         operator,
@@ -263,17 +268,18 @@ def _run_controller(
         lambda: runtime.busy_seconds,
         MemberLogs(sandboxes, guarded=bool(credentials or values["mesos_cert_file"])),
         measuring.to_json,
+        LeasedKeys(lambda: snapshots.result()(), _etcd_user(values), who),
     )
-    tls = identity.serving() if identity else None
-    admin = HttpServer(app, address, values["admin_port"], tls=tls)
+    admin = HttpServer(
+        app, address, values["admin_port"], tls=identity.serving() if identity else None
+    )
     admin.start()
     with contextlib.ExitStack() as closing:
         closing.callback(admin.close)
         scheme = "https" if identity else "http"
         place = f"{bracketed(reached)}:{values['advertise_admin_port'] or admin.port}"
-        attach_backups(
-            runtime, _attach_ports(runtime, values, detector, f"{scheme}://{place}", who)
-        )
+        start_watch = _attach_ports(runtime, values, detector, f"{scheme}://{place}", who)
+        snapshots.set_result(attach_backups(runtime, start_watch))
         post, guard = runtime.post, _guard(values, sessions, runtime.post)
         if guard is not None:
             closing.callback(guard.close)
@@ -448,8 +454,9 @@ def _attach_backups(
     intake: Intake,
     address: str,
     certificate: bytes,
-) -> None:
-    """Executors reach `relay` and `intake` at `address`, with TLS if there is a `certificate`."""
+) -> Callable[[], Snapshots]:
+    """Executors reach `relay` and `intake` at `address`, with TLS if there is a `certificate`.
+    Returns a function that opens the backups as a restore does."""
     cluster, access = values["cluster_name"], backup_flags.access(values)
     target = opener(access, cluster) if access is not None else None
     recipients = encryption_flags.public_keys(values)
@@ -486,20 +493,25 @@ def _attach_backups(
     def elsewhere(folder: str) -> Target:
         return opener(*backup_flags.elsewhere(values, folder))()
 
+    snapshots = partial(
+        Snapshots,
+        tools=tools,
+        opener=target,
+        cluster=cluster,
+        elsewhere=elsewhere,
+        keys=keys,
+        recent=following.recent if following is not None else lambda: None,
+    )
     runtime.attach(
         RestorePort(
             runtime.post,
             relay=relay,
             address=address,
-            tools=tools,
-            opener=target,
-            cluster=cluster,
-            elsewhere=elsewhere,
-            keys=keys,
+            snapshots=snapshots(),
             certificate=certificate,
-            recent=following.recent if following is not None else lambda: None,
         )
     )
+    return snapshots
 
 
 def _programs(values: dict[str, Any]) -> dict[str, Path]:

@@ -13,7 +13,7 @@ from etcdmesos.adapters import moments
 from etcdmesos.adapters.backups.browsing import Gap, Log, Period, Start, browse, logs
 from etcdmesos.adapters.etcd.database import entry_in
 from etcdmesos.backups.changes import Revision
-from etcdmesos.backups.keys import Entry
+from etcdmesos.backups.keys import Entry, shown
 from etcdmesos.backups.manifest import origin_in
 from etcdmesos.backups.moment import END
 from etcdmesos.cli import flags as f
@@ -23,7 +23,6 @@ from etcdmesos.units import iso_ms
 
 from . import PROGRAM, target
 from .client import AdminClient
-from .keys import shown
 from .output import Line, Output, Values
 
 FLAGS = (

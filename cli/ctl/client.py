@@ -123,10 +123,12 @@ class AdminClient:
         """
         return self._get(self._found()[0], f"/v1/{path}")
 
-    def get_with_token(self, path: str) -> Any:
+    def get_with_token(self, path: str, seconds: float = 0.0) -> Any:
         """The same for what needs the token; without one it is tried anyway."""
         address, headers = self._found()[0], {"Authorization": f"Bearer {self._token.text}"}
-        asked = self._ask(address, f"/v1/{path}", headers=headers if self._token.text else None)
+        asked = self._ask(
+            address, f"/v1/{path}", headers=headers if self._token.text else None, seconds=seconds
+        )
         return self._decoded(address, f"/v1/{path}", *asked)
 
     def require_token(self) -> None:

@@ -9,13 +9,13 @@ from __future__ import annotations
 import time
 from typing import Any, Self
 
-from etcdmesos.backups.keys import Kind, Progress, Wanted
+from etcdmesos.backups.keys import Kind, Progress, Wanted, shown
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cli.logs import complain
 from etcdmesos.errors import BadUsage
 
 from .client import LEADER, AdminClient, NoAnswer, Refused
-from .keys import NotPutBack, shown
+from .keys import NotPutBack
 from .operations import CutShort, Status, accepts, backed_up
 from .output import Output, Values
 from .target import LOOK_AGAIN, NO_TARGET

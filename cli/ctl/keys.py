@@ -19,7 +19,7 @@ from etcdmesos.adapters.certificates.identity import Who, of_files
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.backups.keys import Names, Progress
+from etcdmesos.backups.keys import MOST_NAMED, Names, Progress, shown
 from etcdmesos.backups.manifest import MANIFEST, is_name
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.source import LATEST, SNAPSHOT_ALONE
@@ -49,8 +49,6 @@ ANSWER_SECONDS = 10.0
 """For one page or transaction."""
 TELL_EVERY = 2.0
 """Seconds between two lines about the progress."""
-MOST_NAMED = 20
-"""Keys that are printed of each kind; JSON and YAML have more."""
 BLOCK_BYTES = 1024 * 1024
 
 
@@ -173,14 +171,6 @@ def _who(values: Values) -> Who | None:
 
 
 # Keys in the answer
-
-
-def names_of(names: Names) -> dict[str, Any]:
-    return {"count": names.count, "first": [shown(key) for key in names.first]}
-
-
-def shown(key: bytes) -> str:
-    return key.decode(errors="backslashreplace")
 
 
 def named_keys(names: Names, what: str, colour: str = YELLOW) -> Iterator[Line]:

@@ -19,7 +19,7 @@ from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.adapters.etcd.keys import Keys, write
 from etcdmesos.backups import lost_writes as comparison
-from etcdmesos.backups.keys import Difference, Kind, Names, Progress
+from etcdmesos.backups.keys import Difference, Kind, Names, Progress, names_of, shown
 from etcdmesos.backups.lost_writes import LostWrite
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, YELLOW, complain
@@ -36,8 +36,6 @@ from .keys import (
     gateways,
     local_snapshot,
     named_keys,
-    names_of,
-    shown,
     snapshot_file,
 )
 from .output import Line, Output

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import shlex
+import sys
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -371,9 +372,30 @@ def accepts(client: AdminClient, operation: str, field: str) -> bool:
 
 def dry_run(client: AdminClient, operation: str, told: Mapping[str, Any]) -> dict[str, Any]:
     """What the scheduler would do."""
-    # A file's name may hold bytes that are not UTF-8.
-    query = urlencode(_in_a_query(told), doseq=True, errors="surrogateescape")
-    return dict(client.get(f"operations/{operation}/dry-run?{query}"))
+    return dict(client.get(f"operations/{operation}/dry-run?{_query(told)}"))
+
+
+COMPARISON_SECONDS = 180.0
+"""The scheduler reads the backup and the whole cluster."""
+
+
+def preview(client: AdminClient, operation: str, fields: Mapping[str, Any]) -> dict[str, Any]:
+    """The dry run.  For a restore over a running cluster, it also lists the leased keys."""
+    found = dry_run(client, operation, fields)
+    if found["refused"] or not found.get("over_living", fields.get("over_living")):
+        return found
+    try:
+        if "over_living" not in found:
+            raise Refused("this scheduler is too old: upgrade it")
+        client.require_token()
+        if sys.stderr.isatty():
+            complain("comparing the leased keys of the backup and the cluster")
+        path = f"operations/restore/leased-keys?{_query(fields)}"
+        leased = client.get_with_token(path, COMPARISON_SECONDS)
+        lines = leased.pop("lines")
+    except (BadUsage, NoAnswer, Refused) as error:
+        leased, lines = None, [f"warning: the leased keys could not be compared: {error}"]
+    return {**found, "leased_keys": leased, "lines": [*found["lines"], *lines]}
 
 
 def _confirm(
@@ -383,7 +405,7 @@ def _confirm(
     if not must_confirm(values):
         return
     client.require_token()
-    found = dry_run(client, operation, told)
+    found = preview(client, operation, told)
     # A restore reads the target again and honours -older, so it may find a backup after all.
     if found["refused"] and not (operation == "restore" and found["backup"] is None):
         raise Refused(found["refused"])
@@ -392,7 +414,7 @@ def _confirm(
 
 def _ask(client: AdminClient, values: Values, output: Output, asked: Asked) -> None:
     if values.get("dry_run"):
-        found = dry_run(client, asked.operation, asked.told)
+        found = preview(client, asked.operation, asked.told)
         output.show(found, map(Line, found["lines"]))
         return
     waits = asked.outcome is not None and values.get("wait")
@@ -442,8 +464,10 @@ def _well(status: Status) -> bool:
     return status["phase"] == HEALTHY and complete and sound and status["under_way"] is None
 
 
-def _in_a_query(told: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: str(v).lower() if isinstance(v, bool) else v for name, v in told.items()}
+def _query(fields: Mapping[str, Any]) -> str:
+    texts = {name: str(v).lower() if isinstance(v, bool) else v for name, v in fields.items()}
+    # A file's name may hold bytes that are not UTF-8.
+    return urlencode(texts, doseq=True, errors="surrogateescape")
 
 
 def await_outcome(client: AdminClient, output: Output, outcome: Outcome, steps: Steps) -> str:

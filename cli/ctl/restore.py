@@ -15,7 +15,7 @@ from etcdmesos.adapters import moments
 from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.adapters.etcd.keys import Keys, put_back
-from etcdmesos.backups.keys import Kind, Progress, Wanted
+from etcdmesos.backups.keys import Kind, Progress, Wanted, names_of, shown
 from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, is_name
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cli import flags as f
@@ -26,16 +26,7 @@ from . import operations
 from .client import AdminClient, Refused
 from .confirmation import confirm, must_confirm
 from .key_restore import KeyRestore
-from .keys import (
-    ACCESS_FLAGS,
-    NotPutBack,
-    Teller,
-    gateways,
-    named_keys,
-    names_of,
-    shown,
-    snapshot_file,
-)
+from .keys import ACCESS_FLAGS, NotPutBack, Teller, gateways, named_keys, snapshot_file
 from .output import Line, Output
 from .restore_at import restore_at
 
@@ -49,6 +40,8 @@ FLAGS = (
            takes="MOMENT"),
     f.Flag("over-living", f.boolean, False, "restore over a running cluster, after taking an undo "
            "backup; the cluster is unavailable for several seconds"),
+    f.Flag("without-leased", f.boolean, False, "restore the whole cluster without leases and "
+           "their keys, so that applications elect again"),
     f.Flag("key", f.text, (), "restore exactly one key; otherwise the same as -prefix",
            repeatable=True, one_variable=True),
     f.Flag("prefix", f.text, "", "restore only the keys with this prefix, without an outage; "
@@ -85,6 +78,10 @@ def restore(client: AdminClient, values: Values, output: Output) -> None:
     told = {"source": values["source"] or LATEST, "older": values["older"]}
     if values["over_living"]:
         told["over_living"] = True  # schedulers of earlier versions do not know the field
+    if values["without_leased"]:
+        if not operations.accepts(client, "restore", "without_leased"):
+            raise Refused("this scheduler is too old for -without-leased: upgrade it")
+        told["without_leased"] = True
     (restore_at if values["at"] else operations.restore)(client, values, output, told)
 
 
@@ -102,7 +99,9 @@ def _follow(client: AdminClient, values: Values, output: Output, status: operati
 
 
 def _matches(values: Values, running: Mapping[str, Any]) -> bool:
-    """Whether the backup and the moment, if the command names them, are those being restored."""
+    """Whether the restore in progress does everything that the command specifies."""
+    if values["without_leased"] and not running.get("without_leased"):
+        return False
     source = running["source"]
     if values["at"]:
         at = values["at"].moment
@@ -130,6 +129,8 @@ def _wanted(values: Values) -> Wanted:
     flag = "-key" if keys else "-prefix"
     if values["over_living"] or values["older"]:
         raise BadUsage(f"{flag} cannot be used with -over-living or -older")
+    if values["without_leased"]:
+        raise BadUsage(f"-without-leased is for a whole cluster: {flag} skips leased keys anyway")
     if values["skip_leased"] and values["overwrite_leased"]:
         raise BadUsage("set only one of -skip-leased and -overwrite-leased")
     return Wanted(

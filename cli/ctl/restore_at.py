@@ -50,7 +50,7 @@ def _require_moments(client: AdminClient) -> None:
 
 def _dry_run(client: AdminClient, values: Values, output: Output, told: Told, at: Moment) -> None:
     """The scheduler's dry run, and the revision, for which the target has to be read."""
-    found = {**operations.dry_run(client, "restore", told), "revision": None}
+    found = {**operations.preview(client, "restore", told), "revision": None}
     if not found["refused"] and snapshot_named(told["source"], values) is None:
         with target.with_advice(values):
             said, choice = _choice_at_target(client, values, output, told["source"], at)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import enum
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from typing import Any
 
 from attrs import Factory, define, field, frozen
 
@@ -37,7 +38,7 @@ class Kind(enum.Enum):
 
 @frozen(kw_only=True)
 class Difference:
-    """One key that is not as it was."""
+    """One key, in the backup and in the cluster."""
 
     wanted: Entry | None
     """As the backup has it; None if it does not."""
@@ -89,7 +90,13 @@ def as_wanted(wanted: Entry | None, present: Entry | None) -> bool:
 
 
 def differences(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Difference | None]:
-    """The keys that are not as they were; None for each that is.
+    """The keys that are not as they were; None for each that is."""
+    for pair in pairs(backup, cluster):
+        yield None if as_wanted(pair.wanted, pair.present) else pair
+
+
+def pairs(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Difference]:
+    """Every key of either side, even if it is unchanged.
 
     Of `cluster` no more is taken than is needed for the next one.
     """
@@ -103,8 +110,7 @@ def differences(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[D
             yield Difference(wanted=None, present=present)
             present = next(theirs, None)
         else:
-            same = as_wanted(wanted, present)
-            yield None if same else Difference(wanted=wanted, present=present)
+            yield Difference(wanted=wanted, present=present)
             wanted, present = next(ours, None), next(theirs, None)
 
 
@@ -113,6 +119,8 @@ BATCH_KEYS = 100
 BATCH_BYTES = 512 * 1024
 """Of values in one transaction, unless a single one is larger; etcd takes 1.5 MiB by default."""
 MOST_NAMES = 1000
+MOST_NAMED = 20
+"""Keys that are printed of each kind; JSON and YAML have more."""
 
 
 @frozen(kw_only=True)
@@ -148,6 +156,14 @@ class Names:
         self.count += 1
         if len(self.first) < MOST_NAMES:
             self.first.append(key)
+
+
+def names_of(names: Names) -> dict[str, Any]:
+    return {"count": names.count, "first": [shown(key) for key in names.first]}
+
+
+def shown(key: bytes) -> str:
+    return key.decode(errors="backslashreplace")
 
 
 @define

@@ -40,6 +40,8 @@ class Source:
     """A snapshot, or a member's data directory, on the host of the scheduler."""
     at: Moment | None = None
     """None: the end of the change log for the newest backup, and else the snapshot as it is."""
+    without_leased: bool = False
+    """Whether its leases and their keys are left out."""
 
     def __str__(self) -> str:
         what = self.name or (_FILE + self.path if self.path else LATEST)

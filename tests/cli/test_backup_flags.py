@@ -85,6 +85,7 @@ def test_what_cannot_be_is_refused_in_one_line(arguments: list[str], says: str) 
         (["backup", "fetch", "-backup-url=file:///x"], "-to=FILE"),
         (["restore", "-delete-newer"], "-delete-newer requires -prefix"),
         (["restore", "-overwrite-leased"], "-overwrite-leased requires -prefix or -key"),
+        (["restore", "-key=a", "-without-leased"], "-without-leased is for a whole cluster"),
         (["restore", "-key="], "-key takes exactly one key"),
         (["restore", "-key=a", "-key=b"], "-key takes exactly one key"),
         (["restore", "-key=a", "-prefix=b"], "set only one of -key and -prefix"),

@@ -66,8 +66,9 @@ class RestoreDirectives:
         """The backup of that age was read back, and is sound."""
         name, taken_at = backed_up.name_at(float(age)), backed_up.READ_AT - float(age)
         point = Point(name=name, revision=int(revision), taken_at=taken_at, size=3, sha256="ab")
-        point = evolve(point, etcd_version="3.5.30")
-        self.feed(e.BackupChecked(source=self._check().source, point=point), name)
+        source = self._check().source
+        point = evolve(point, etcd_version="3.5.30", without_leased=source.without_leased)
+        self.feed(e.BackupChecked(source=source, point=point), name)
 
     def do_damaged(self, age: str = "0") -> None:
         """The backup of that age was read back, and is not what it should be."""

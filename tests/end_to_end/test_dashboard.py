@@ -9,7 +9,7 @@ import pytest
 
 from tests.browser import browser, needs_browser
 from tests.end_to_end import schedulers
-from tests.end_to_end.json_api import keys, put
+from tests.end_to_end.json_api import call, coded, keys, put
 from tests.end_to_end.schedulers import OF_SESSION, healthy, stand
 from tests.end_to_end.stand import BIN, get, local, until
 from tests.free_ports import free_port
@@ -60,6 +60,9 @@ def test_a_time_picked_on_the_timeline_is_restored(tmp_path):
 
         until(logged_until, "the change log has started")
         put(url, "/key", "good")
+        call(url, "/v3/lease/grant", {"TTL": 3600, "ID": 7})
+        lock = {"key": coded("/key<b>lock</b>"), "lease": 7}
+        call(url, "/v3/kv/put", {**lock, "value": coded("former")})
         written = time.time()
         until(lambda: logged_until() > written + 8, "there is a window to click in", 0.5)
         window.look()
@@ -68,9 +71,17 @@ def test_a_time_picked_on_the_timeline_is_restored(tmp_path):
         window.wait(SHOWN.format("timeline"), status()["backups"]["newest"]["name"])
         window.click(".window rect", 0.7)
         put(url, "/key", "a mistake")
+        call(url, "/v3/kv/put", {**lock, "value": coded("current")})
         window.press("Preview restore")
         window.fill("#action [pattern]", "c")
         window.fill("#action [type=password]", (tmp_path / "run/admin-token").read_text())
+        window.press("Restore to a point in time")
+        window.wait(SHOWN.format("dialog"), "review the leased keys, then confirm again")
+        assert window.texts(".leases code") == ["/key<b>lock</b>"]
+        assert status()["restore"] is None
+        window.picture(tmp_path / "leases.png")
+        window.run("document.querySelector('[name=without_leased]').click()")
+        window.wait(SHOWN.format("dialog"), "Leased keys that would be deleted")
         window.press("Restore to a point in time")
         until(lambda: status()["restores"], "it is restored")
         assert until(lambda: keys(url, "/key"), "it serves") == {"/key": "good"}

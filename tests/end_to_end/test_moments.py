@@ -38,9 +38,13 @@ def test_a_mistake_is_found_and_undone(tmp_path: Path) -> None:
         assert "'soon' is not a point in time" in json.loads(answer)["refused"]
         said = here.ctl("restore", "-over-living", f"-at={moment}", "-dry-run")
         assert f"revision {good} as of {moment}" in said
+        assert "no leased key would change" in said
+        assert get(admin, "/v1/operations/restore/leased-keys")[0] == 401
         assert here.healthy()["generation"] == 1
 
         hint = here.ctl("changes", "-prefix=key-", "-since=1h").rpartition("etcd-mesos-ctl ")[2]
+        here.ctl("restore", "-key=key-1", f"-at={moment}", "-without-backup")
+        assert wanted.keys() - keys(url, "key-").keys() == deleted - {"key-1"} != deleted
         here.ctl(*(word for word in shlex.split(hint) if word != "-dry-run"))
         assert keys(url, "key-") == wanted
 

@@ -9,6 +9,7 @@ from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.keys import Keys
 from etcdmesos.backups.keys import Difference, Entry
 from tests.end_to_end.clusters import local_cluster
+from tests.end_to_end.json_api import call, coded, keys
 from tests.end_to_end.proxies import Proxy, proxy, watching
 from tests.end_to_end.schedulers import PROBES, VERSION
 from tests.end_to_end.stand import until
@@ -29,6 +30,9 @@ def test_deleted_keys_come_back(tmp_path: Path) -> None:
     ):
         write(Keys([Gateway(url, LIMIT) for url in here.endpoints()]))
         until(lambda: here.stats()["backups"]["count"], "the first backup")
+        take_lock(here.endpoints()[0], "former-secret")
+        for url in here.endpoints():  # any member may give the backup
+            assert keys(url, "/lock")
         said = here.ctl("backup", "now", "-wait")
         full = said.splitlines()[-1].split(" ")[0]
         through.put("begun", "yes")
@@ -43,13 +47,25 @@ def test_deleted_keys_come_back(tmp_path: Path) -> None:
             assert events == (COUNT // 2, COUNT // 2)
 
             delete_half(through)
-            here.ctl("restore", full, "-over-living", "-wait")
+            take_lock(here.endpoints()[0], "current-secret")
+            preview = here.ctl("restore", full, "-over-living", "-dry-run")
+            assert "an earlier value (a former holder may take over): 1\n  /lock" in preview
+            assert "secret" not in preview
+            result = here.ctl("restore", full, "-over-living", "-without-leased", "-wait")
+            assert "leases and their keys were left out" in result
             until(lambda: count(through) == COUNT, "all keys are there")
+            assert keys(here.endpoints()[0], "/lock") == {}
             until(lambda: b"has been compacted" in seen.read_bytes(), "the watch is told")
         until(lambda: here.stats()["phase"] == "healthy", "the others have joined")
         before = here.stats()["restores"][-1]["before"]
         here.ctl("restore", before, "-over-living", "-wait")
         until(lambda: count(through) == COUNT // 2, "all is as it was before")
+        assert keys(here.endpoints()[0], "/lock") == {"/lock": "current-secret"}
+
+
+def take_lock(url: str, holder: str) -> None:
+    lease = call(url, "/v3/lease/grant", {"TTL": 3600})["ID"]
+    call(url, "/v3/kv/put", {"key": coded("/lock"), "value": coded(holder), "lease": lease})
 
 
 def write(keys: Keys) -> None:

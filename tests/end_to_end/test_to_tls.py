@@ -101,6 +101,7 @@ def test_from_plain_to_tls_and_back_under_load(tmp_path, version, back) -> None:
             assert "etcd_mvcc_put_total" in get(target["targets"][0], "/metrics")[1]
         has_every_write(here)
         if here.user:
+            assert "no leased key would change" in here.ctl("restore", "-over-living", "-dry-run")
             finish(here, "restore", "-over-living")
             first = here.writers[0].acknowledged[0].key
             assert here.value(first) == first

@@ -47,6 +47,41 @@ paths:
         "404": {$ref: "#/components/responses/Problem"}
         "409": {$ref: "#/components/responses/Problem"}
         "502": {$ref: "#/components/responses/Problem"}
+  /v1/operations/restore/leased-keys:
+    get:
+      summary: The leased keys, such as locks, that a restore over the running cluster would change
+      operationId: restore-leased-keys
+      description: >
+        The parameters are those of the restore.  The scheduler reads the backup and all keys of the cluster, which can
+        take minutes.  A key counts if it has a lease in either.  Values are never returned.
+      security: [{token: []}]
+      parameters:
+        - {name: source, in: query, schema: {type: string, default: latest}}
+        - {name: at, in: query, schema: {type: string, default: ""}}
+        - {name: without_leased, in: query, schema: {type: boolean, default: false}}
+      responses:
+        "200":
+          description: Nothing is changed by this request
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  backup: {type: string}
+                  revision: {type: integer, description: The revision that would be restored}
+                  overwritten: {$ref: "#/components/schemas/KeyNames"}
+                  created: {$ref: "#/components/schemas/KeyNames"}
+                  deleted: {$ref: "#/components/schemas/KeyNames"}
+                  lines: {type: array, items: {type: string}, description: The same as text.  Keys are indented}
+                required: [backup, revision, overwritten, created, deleted, lines]
+        "400": {$ref: "#/components/responses/Problem"}
+        "401": {$ref: "#/components/responses/Problem"}
+        "403": {$ref: "#/components/responses/Problem"}
+        "404": {$ref: "#/components/responses/Problem"}
+        "409": {$ref: "#/components/responses/Problem"}
+        "502": {$ref: "#/components/responses/Problem"}
+        "503": {$ref: "#/components/responses/Problem"}
+        "504": {$ref: "#/components/responses/Problem"}
   /v1/logs:
     get:
       summary: The end of a member's log
@@ -465,6 +500,7 @@ components:
                 revision: {type: [integer, "null"]}
                 as_of: {$ref: "#/components/schemas/Moment", description: When the cluster had that revision}
                 caveat: {type: string, description: How the result will differ from the cluster at that moment}
+                without_leased: {type: boolean, description: Present if leases and their keys are left out}
                 generation: {type: integer}
                 attempts: {type: integer}
                 failure: {type: string}
@@ -814,7 +850,14 @@ components:
         refused: {type: string, description: Why nothing would be done}
         lines: {type: array, items: {type: string}, description: What would be done}
         already_restored: {type: string, description: "A warning if this restore repeats an earlier one; also in `lines`"}
+        over_living: {type: boolean, description: Whether this restore would replace a running cluster}
       required: [refused, lines]
+    KeyNames:
+      type: object
+      properties:
+        count: {type: integer}
+        first: {type: array, items: {type: string}, description: Up to 1000 keys.  Bytes that are not UTF-8 are escaped}
+      required: [count, first]
     Moment: {type: string, format: date-time}
     MomentOrNone:
       anyOf: [{type: string, format: date-time}, {const: ""}]

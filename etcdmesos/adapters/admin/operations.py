@@ -196,6 +196,7 @@ OPERATIONS = (
             "older": "use the previous backup if the newest is damaged",
             "over_living": "restore over a running cluster, after taking an undo backup",
             "at": f"the moment to restore: {moments.FORMS}; a time without a zone is in UTC",
+            "without_leased": "leave out leases and their keys, so that applications elect again",
         },
         dry_run=lambda model, now, told: restore_dry_run(
             model,
@@ -203,6 +204,7 @@ OPERATIONS = (
             over_living=told["over_living"],
             now=now,
             at=moment_in(told["at"]),
+            without_leased=told["without_leased"],
         ),
     ),
     Operation(

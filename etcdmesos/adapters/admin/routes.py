@@ -21,6 +21,7 @@ from starlette.responses import Response
 from starlette.routing import Mount, Route
 
 from etcdmesos.adapters.admin.event_log import EventLog
+from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.metrics import Metrics
 from etcdmesos.adapters.admin.operations import Operator, moment_in
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, posts, refusal
@@ -213,13 +214,15 @@ def admin_app(
     busy_seconds: Callable[[], float] = lambda: 0.0,
     logs: MemberLogs | None = None,
     measured: Callable[[], dict[str, Any]] = lambda: {"measurements": []},
+    leased: LeasedKeys | None = None,
 ) -> Starlette:
     """The ASGI application that serves what `snapshot` returns at each request.
 
     POST requests go to `operator` and need one of `tokens`; with no tokens, all are rejected.
     `phases` lists all phases of a cluster.  With `who`, schedulers use HTTPS.  `busy_seconds` is
     how long the scheduler has been handling the current event.  Without `logs`, members' logs are
-    not served.  `measured` returns the body of GET /v1/measurements.
+    not served.  `measured` returns the body of GET /v1/measurements.  Without `leased`, leased
+    keys are not compared.
     """
     metrics = Metrics(snapshot, events, phases)
 
@@ -277,7 +280,9 @@ def admin_app(
             Route("/metrics", scraped),
             Route("/logs", written),
             Route("/backups", backups),
-            Mount("/v1", v1_app(snapshot, operator, tokens, events, phases, logs, measured)),
+            Mount(
+                "/v1", v1_app(snapshot, operator, tokens, events, phases, logs, measured, leased)
+            ),
             *_dry_runs(snapshot),
             *posts(snapshot, operator, tokens),
         ],

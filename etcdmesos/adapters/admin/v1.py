@@ -25,6 +25,7 @@ from starlette.types import Receive, Scope, Send
 
 from etcdmesos.adapters.admin.event_log import Entry, EventLog
 from etcdmesos.adapters.admin.incidents import incidents
+from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.leftovers import snapshot_response
 from etcdmesos.adapters.admin.operations import OPERATIONS, NoMoment, Operation, Operator, document
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, answered, who_asks
@@ -153,6 +154,7 @@ def v1_app(
     phases: Sequence[str],
     logs: MemberLogs | None = None,
     measured: Callable[[], dict[str, Any]] = lambda: {"measurements": []},
+    leased: LeasedKeys | None = None,
 ) -> Starlette:
     """The application behind /v1; it takes what `admin_app` takes."""
 
@@ -181,6 +183,13 @@ def v1_app(
         return snapshot_response(
             logs.sandboxes, snapshot()[0], request.query_params.get("member", "")
         )
+
+    def leased_keys(request: Request) -> Response:
+        who_asks(request, tokens, "keys are not shown")
+        restore = _told(request, next(entry for entry in OPERATIONS if entry.name == "restore"))
+        if leased is None:
+            raise Refused(404, "this scheduler does not read backups")
+        return Json(leased.answer(*snapshot(), restore))
 
     def known(request: Request) -> Response:
         return Json({"name": who_asks(request, tokens)})
@@ -243,6 +252,7 @@ def v1_app(
             Route("/operations", lambda _: Json({"operations": list(map(_described, OPERATIONS))})),
             *(Route(_path(one), asking_for(one), methods=["POST"]) for one in OPERATIONS),
             *(Route(f"{_path(one)}/dry-run", trying(one)) for one in OPERATIONS if one.dry_run),
+            Route("/operations/restore/leased-keys", leased_keys),
             Route("/openapi.json", lambda _: Json(described())),
         ],
         exception_handlers={HTTPException: _problem, Refused: _refused, 500: _broken},

@@ -12,7 +12,7 @@ import os
 import sqlite3
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
-from itertools import takewhile
+from itertools import chain, takewhile
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
@@ -31,6 +31,8 @@ UNKNOWN_TTL = 60
 """Seconds for a lease whose TTL is unknown: enough for its client to reconnect and renew it."""
 _LEASE_ID, _LEASE_TTL = 1, 2
 """The fields of etcd's Lease."""
+_KEY = 1
+"""The field of etcd's KeyValue."""
 _LEASES_IN_MEMORY = 10_000
 _BLOCK_BYTES = 256 * 1024
 
@@ -106,6 +108,18 @@ def rewrite(
     except BaseException:
         to.unlink(missing_ok=True)
         raise
+
+
+def remove_leased(source: Path, to: Path) -> Written:
+    """Write `source` as the snapshot `to`, without its leases, their keys and its history.
+
+    A client whose lease survived would believe that it still has its lock.  Raises NotReadable and
+    OSError.
+    """
+    with _verified(source) as database, _create(to) as file:
+        revision = database.facts.revision
+        size = _write_compacted(file, database.reader, revision, leased=False)
+        return Written(revision, size + HASH_BYTES, _append_hash(file, size), compacted=True)
 
 
 def _create(path: Path) -> BinaryIO:
@@ -266,17 +280,32 @@ class _Log:
 # Without history
 
 
-def _write_compacted(file: BinaryIO, source: Reader, revision: int) -> int:
+def _write_compacted(file: BinaryIO, source: Reader, revision: int, *, leased: bool = True) -> int:
     """Keep each key's last entry, and all of the last revision, from which a watch may start.
-    Returns the size."""
+    Leases and their keys are kept only if `leased`.  Returns the size."""
     writer = Writer(file, source.meta.page_size)
     mark = buckets.first_name(revision)
     keys = Tree(writer)
-    keys.extend(takewhile(lambda entry: entry[0] < mark, live_entries(source, revision)))
-    keys.extend(entry for entry in source.entries(buckets.KEYS) if entry[0] >= mark)
+    entries = chain(
+        takewhile(lambda entry: entry[0] < mark, live_entries(source, revision)),
+        (entry for entry in source.entries(buckets.KEYS) if entry[0] >= mark),
+    )
+    keys.extend(entries if leased else _unleased(entries, mark))
     writer.add_bucket(buckets.KEYS, keys)
     meta = dict(source.entries(buckets.META))
     meta[buckets.SCHEDULED_COMPACTION] = meta[buckets.FINISHED_COMPACTION] = mark
     writer.add_entries(buckets.META, sorted(meta.items()))
-    _copy_buckets(source, writer, source.buckets - {buckets.KEYS, buckets.META})
+    for name in sorted(source.buckets - {buckets.KEYS, buckets.META}):
+        writer.add_entries(name, source.entries(name) if leased or name != buckets.LEASES else ())
     return writer.finish()
+
+
+def _unleased(entries: Iterable[tuple[bytes, bytes]], mark: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """`entries` without leased keys.  From `mark` on those become deletions, because the restore
+    tool takes the snapshot's revision from its last entry."""
+    for name, value in entries:
+        entry = entry_in(value)
+        if not entry.lease:
+            yield name, value
+        elif name >= mark:
+            yield name + buckets.DELETED, encoded({_KEY: entry.key})

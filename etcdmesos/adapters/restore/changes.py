@@ -113,7 +113,7 @@ class ChangesPort(Port):
         keys: age.PrivateKeys = age.NO_KEYS,
         certificate: bytes = b"",
     ) -> None:
-        """The arguments are those of RestorePort."""
+        """The arguments are those of RestorePort and Snapshots."""
         stored = OrderedWorker("stored-changes")
         super().__init__(post, OrderedWorker("changes"), {FindStoredChanges: stored})
         self._relay = relay

@@ -5,57 +5,18 @@ One thing after the other, on a thread of its own; each ends within a limit.
 
 from __future__ import annotations
 
-import contextlib
-import logging
-import threading
-import time
-from collections.abc import Callable, Iterator
-from functools import partial
-from pathlib import Path
-from urllib.parse import unquote
-
-from attrs import evolve
-
-from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.drill import Tools as Tools
-from etcdmesos.adapters.backups.drill import rehearse, try_snapshot
-from etcdmesos.adapters.backups.library import Library, named
-from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild
-from etcdmesos.adapters.backups.scratch_etcd import private_folder
-from etcdmesos.adapters.backups.target import DirectoryTarget, Target
-from etcdmesos.adapters.backups.timeline import Route, Timeline
-from etcdmesos.adapters.http.artifacts import Reading, Relay
+from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.pinned import pinned
-from etcdmesos.adapters.restore.checking import checked, moved
-from etcdmesos.adapters.restore.saved import (
-    NotSaved,
-    Snapshot,
-    backup_at,
-    open_saved,
-    set_back,
-    source_at,
-)
-from etcdmesos.backups.changes import Segment
-from etcdmesos.backups.drill import NotRestorable, NotTried
-from etcdmesos.backups.manifest import SNAPSHOT, Manifest, is_name
-from etcdmesos.backups.moment import END, Moment
-from etcdmesos.backups.source import (
-    NoSuchBackup,
-    Source,
-    Unsound,
-)
-from etcdmesos.cluster.restore.record import Point
-from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, Trial, UnpublishSnapshot
-from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged, SnapshotPublished
-from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.adapters.restore.snapshots import Snapshots
+from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, UnpublishSnapshot
+from etcdmesos.cluster.state.events import SnapshotPublished
+from etcdmesos.errors import EtcdMesosError
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
-log = logging.getLogger(__name__)
-
 CLOSE_SECONDS = 3.0
-_wall_clock = time.time  # noqa: TID251
 
 
 class RestorePort(Port):
@@ -73,39 +34,24 @@ class RestorePort(Port):
         *,
         relay: Relay,
         address: str,
-        tools: Tools,
-        opener: Callable[[], Target] | None,
-        cluster: str,
-        elsewhere: Callable[[str], Target] | None = None,
-        keys: age.PrivateKeys = age.NO_KEYS,
+        snapshots: Snapshots,
         certificate: bytes = b"",
-        recent: Callable[[], Segment | None] = lambda: None,
     ) -> None:
-        """`relay` is served at `address` (http://host:port); `opener` opens the folder of that
-        cluster at the target, and may raise TargetFailed; None: there is no target.  `elsewhere`
-        opens the folder at an address, and may raise BadUsage, too.  `keys` decrypt backups.  With
-        a `certificate`, the relay is also served with TLS under that one.  `recent` gives the
-        part of the change log that is in memory."""
+        """`relay` is served at `address` (http://host:port).  With a `certificate`, it is also
+        served with TLS."""
         super().__init__(post, OrderedWorker("restore"))
         self._relay = relay
         self._address = address
-        self._tools = tools
-        self._opener = opener
-        self._cluster = cluster
-        self._elsewhere = elsewhere
-        self._keys = keys
+        self._snapshots = snapshots
         self._certificate = certificate
-        self._recent = recent
-        self._saved: Snapshot | None = None
-        self._cancelled = threading.Event()
 
     def close(self) -> None:
         """End what is under way, and let go of what was made."""
         super().close()
-        self._keep(None)
+        self._snapshots.close()
 
     def _break_off(self) -> None:
-        self._cancelled.set()
+        self._snapshots.cancel()
         self._relay.end()
 
     def submit(self, command: Command, /) -> None:
@@ -117,196 +63,9 @@ class RestorePort(Port):
             super().submit(command)
 
     def _carry_out(self, command: Command) -> Event:
-        match command:
-            case CheckBackup():
-                return self._check(command)
-            case PublishSnapshot(point=point) if point.path or point.moment is not None:
-                return self._lend_saved(command)
-            case _:
-                assert isinstance(command, PublishSnapshot)
-                source, seconds = Source(name=command.point.name), command.seconds
-                return self._publish(command.point, lambda: self._read(source, seconds), seconds)
-
-    def _publish(self, point: Point, read: Reading, seconds: float) -> Event:
-        url = self._address + self._relay.lend(read, seconds=seconds)
+        if isinstance(command, CheckBackup):
+            return self._snapshots.check(command)
+        assert isinstance(command, PublishSnapshot)
+        point, read = self._snapshots.reading(command.point, command.seconds, command.room)
+        url = self._address + self._relay.lend(read, seconds=command.seconds)
         return SnapshotPublished(point=point, url=pinned(url, self._certificate))
-
-    @contextlib.contextmanager
-    def _read(self, source: Source, seconds: float) -> Iterator[Iterator[bytes]]:
-        # Opened for each reading: a target is used from one thread at a time.
-        target, name = self._target(source.folder), source.there.name
-        with target.read(name + SNAPSHOT, seconds=seconds) as blocks:
-            yield age.plaintext(blocks, self._keys, name)
-
-    # Found and read back
-
-    def _check(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
-        source = command.source
-        if source.path:
-            return self._check_saved(command)
-        try:
-            folder = source.folder
-            cluster = unquote(folder).rpartition("/")[2] or self._cluster
-            library = Library(self._target(folder), cluster, _wall_clock, self._keys)
-            answer = self._check_in(library, command)
-        except (NoSuchBackup, BadUsage) as error:
-            return BackupDamaged(source=source, name="", reason=str(error))
-        self._call_it(answer)
-        return answer
-
-    def _check_in(self, library: Library, command: CheckBackup) -> BackupChecked | BackupDamaged:
-        self._keep(None)
-        tried = partial(self._try_backup, command, library)
-        built = partial(self._build, command, library)
-        return checked(command, library, tried, built, self._recent())
-
-    def _call_it(self, answer: BackupChecked | BackupDamaged) -> None:
-        """Know the snapshot that was made by the point that the controller will ask for."""
-        if self._saved is not None and isinstance(answer, BackupChecked):
-            self._saved = evolve(self._saved, point=answer.point)
-
-    def _build(
-        self,
-        command: CheckBackup,
-        library: Library,
-        timeline: Timeline,
-        route: Route,
-        seconds: float,
-    ) -> Rebuilt:
-        base = route.base
-        with private_folder(self._tools.folder, base.size) as folder:
-            path = folder / "snapshot.db"
-            made = rebuild(library, timeline, route, path, seconds=seconds, room=command.room)
-            saved = Snapshot(point=moved(route, made), content=path.open("rb"))
-        self._keep(saved)
-        expected = base.data_hash if command.source.newest and not route.exact else None
-        trial = partial(
-            try_snapshot, saved.content, made.size, self._tools, self._cancelled, expected
-        )
-        self._try(command, base.etcd_version, trial)
-        return made
-
-    def _try_backup(
-        self, command: CheckBackup, library: Library, manifest: Manifest, seconds: float
-    ) -> bool:
-        if not command.source.newest:
-            # An operator who names a backup may want it although its data differs.
-            manifest = evolve(manifest, data_hash=None)
-        trial = partial(
-            rehearse, library, manifest, self._tools, self._cancelled, seconds, with_log=False
-        )
-        return self._try(command, manifest.etcd_version, trial)
-
-    def _try(self, command: CheckBackup, etcd_version: str, trial: Callable[[], object]) -> bool:
-        """Whether `trial` was run.  The core refuses a backup of a newer etcd, and says why."""
-        if command.trial is Trial.NONE or self._tools.too_old_for(etcd_version):
-            return False
-        try:
-            trial()
-        except NotTried as error:
-            if command.trial is Trial.REQUIRED:
-                raise
-            log.warning(
-                "restoring the backup without testing it first", extra={"reason": str(error)}
-            )
-            return False
-        return True
-
-    def _target(self, folder: str) -> Target:
-        if folder and self._elsewhere is not None:
-            return self._elsewhere(folder)
-        if self._opener is None:
-            raise NoSuchBackup("this scheduler has no -backup-url")
-        return self._opener()
-
-    # What was saved on this host
-
-    def _check_saved(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
-        source, file = command.source, named(command.source.path)
-        try:
-            if str(file) in command.refused:
-                raise NoSuchBackup("there is no older backup")
-            if (logged := self._check_with_log(command, file)) is not None:
-                return logged
-            backup = backup_at(file, _wall_clock, command.refused)
-            if backup is not None:
-                file = file.with_name(backup.name + SNAPSHOT)
-            saved = self._open(file, backup, source.at)
-            point = saved.point
-            trial = partial(try_snapshot, saved.content, point.size, self._tools, self._cancelled)
-            self._try(command, point.etcd_version, trial)
-            return BackupChecked(source=source, point=point)
-        except (NotSaved, NotRestorable) as error:
-            return BackupDamaged(source=source, name=str(file), reason=str(error))
-        except Unsound as error:
-            file = file.with_name(error.name + SNAPSHOT)
-            return BackupDamaged(source=source, name=str(file), reason=error.reason)
-        except NoSuchBackup as error:
-            return BackupDamaged(source=source, name="", reason=f"{file}: {error}")
-
-    def _check_with_log(
-        self, command: CheckBackup, file: Path
-    ) -> BackupChecked | BackupDamaged | None:
-        """The answer if `file` is in a cluster's folder, and its change log matters; else None."""
-        source, there = command.source, source_at(file)
-        if there is None or not command.with_log or (source.at is None and not there.newest):
-            return None
-        library = Library(DirectoryTarget(file.parent), file.parent.name, _wall_clock, self._keys)
-        backups = [one for one in library.catalogue().backups if there.name in ("", one.name)]
-        if not any(source.at or library.log.extents(one.name) for one in backups):
-            return None
-        answer = self._check_in(library, evolve(command, source=evolve(there, at=source.at)))
-        if isinstance(answer, BackupDamaged):
-            name = answer.name + SNAPSHOT if is_name(answer.name) else answer.name
-            return evolve(answer, source=source, name=name and str(file.parent / name))
-        path = str(file.with_name(answer.point.name + SNAPSHOT))
-        answer = BackupChecked(source=source, point=evolve(answer.point, name=path, path=path))
-        self._call_it(answer)
-        return answer
-
-    def _open(self, file: Path, backup: Manifest | None, at: Moment | None = None) -> Snapshot:
-        if self._tools.restorer is None:
-            raise NotSaved("cannot be checked without etcdutl (before etcd 3.5: etcdctl)")
-        opened = open_saved(
-            file,
-            etcd=self._tools.etcd,
-            tool=self._tools.restorer,
-            cancelled=self._cancelled,
-            keys=self._keys,
-            recipients=backup.encryption.recipients if backup and backup.encryption else (),
-        )
-        if backup is not None:
-            point = evolve(opened.point, etcd_version=backup.etcd_version)
-            opened = evolve(opened, point=point)
-        self._keep(opened)
-        if at is not None and at != END:
-            with private_folder(self._tools.folder, opened.point.size) as folder:
-                opened = set_back(opened, at, folder)
-            self._keep(opened)
-        return opened
-
-    def _lend_saved(self, command: PublishSnapshot) -> Event:
-        """Another scheduler may have checked it; then it is made again."""
-        saved, point = self._saved, command.point
-        if saved is None or (saved.point.name, saved.point.moment) != (point.name, point.moment):
-            saved = self._made_again(command)
-        return self._publish(evolve(saved.point, closed=point.closed), saved.read, command.seconds)
-
-    def _made_again(self, command: PublishSnapshot) -> Snapshot:
-        point = command.point
-        if point.moment is None:
-            return self._open(Path(point.path), backup_at(Path(point.path), _wall_clock))
-        source = Source(name="" if point.path else point.name, path=point.path, at=point.moment)
-        again = CheckBackup(
-            source=source, origin="", refused=(), seconds=command.seconds, room=command.room
-        )
-        answer = self._check(again)
-        if isinstance(answer, BackupDamaged):
-            raise NoSuchBackup(f"{answer.name} {answer.reason}".strip())
-        assert self._saved is not None
-        return self._saved
-
-    def _keep(self, saved: Snapshot | None) -> None:
-        before, self._saved = self._saved, saved
-        if before is not None:
-            before.content.close()

@@ -38,6 +38,7 @@ def failure_of(damage: BackupDamaged, *, living: bool = False) -> str:
         return said + (OLDER if damage.name and source.own else "")
     what = [] if source.own else [str(evolve(source, at=None))]
     flags = [f"-at={damage.sound_until}", *(["-over-living"] if living else [])]
+    flags += ["-without-leased"] if source.without_leased else []
     return f"{said}; to restore that moment, run: etcd-mesos-ctl restore {join([*what, *flags])}"
 
 

@@ -55,6 +55,8 @@ class Point:
     """The cluster was stopped for good at this revision, so no write is missing."""
     caveat: str = ""
     """How it differs from the cluster at that moment; "" if it does not."""
+    without_leased: bool = False
+    """Its leases and their keys were removed.  The size and the hash describe the result."""
 
 
 @frozen(kw_only=True)
@@ -120,7 +122,9 @@ def with_caveat(why: str, point: Point) -> str:
     """`why`, followed by whether the change log was used, and how `point` differs from the cluster
     at its moment.  They have no fields in `Restored`, which earlier versions have to read."""
     moved = MOVED if point.moment is not None else ""
-    return f"{why}{moved}{CAVEAT}{point.caveat}" if point.caveat else why + moved
+    unleased = "leases and their keys were left out" if point.without_leased else ""
+    caveat = "; ".join(filter(None, [point.caveat, unleased]))
+    return f"{why}{moved}{CAVEAT}{caveat}" if caveat else why + moved
 
 
 def with_refused(why: str, refused: Mapping[str, str]) -> str:

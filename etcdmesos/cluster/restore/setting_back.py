@@ -125,17 +125,20 @@ def plan_setting_back(context: Context) -> Context:
 def _check(context: Context, order: SettingBack) -> Context:
     if awaits_answer(context.model):
         return context
-    return context.ask(
-        CheckBackup(
-            source=order.source,
-            origin=origin_wanted(context.model, order.source),
-            refused=tuple(order.refused),
-            seconds=context.model.settings.restore.check_limit,
-            room=room(context.model),
-            trial=Trial.REQUIRED,
-            with_log=order.source.at is not None,
-            living=True,
-        )
+    return context.ask(backup_check(context.model, order.source, tuple(order.refused)))
+
+
+def backup_check(model: Model, source: Source, refused: tuple[str, ...] = ()) -> CheckBackup:
+    """The command that finds and checks `source` for a restore over a running cluster."""
+    return CheckBackup(
+        source=source,
+        origin=origin_wanted(model, source),
+        refused=refused,
+        seconds=model.settings.restore.check_limit,
+        room=room(model),
+        trial=Trial.REQUIRED,
+        with_log=source.at is not None,
+        living=True,
     )
 
 

@@ -459,7 +459,9 @@ def _asked_for(context: Context) -> tuple[Source | str, bool]:
     event, model = event_of(context, e.RestoreAsked), context.model
     older = event.older or model.settings.restore.older
     try:
-        source = evolve(source_of(model, event.source), at=event.at)
+        source = evolve(
+            source_of(model, event.source), at=event.at, without_leased=event.without_leased
+        )
     except BadUsage as error:
         return str(error), older
     return unfit(model, source) or outside_the_log(model, source, context.now) or source, older

@@ -555,3 +555,4 @@ class RestoreAsked(OperatorAsked):
     older: bool = False
     over_living: bool = False
     at: Moment | None = None
+    without_leased: bool = False

@@ -572,11 +572,13 @@ _converter.register_unstructure_hook(
     Rollout, make_dict_unstructure_fn(Rollout, _converter, without_backup=_later)
 )
 _converter.register_unstructure_hook(
-    Source, make_dict_unstructure_fn(Source, _converter, at=_later)
+    Source, make_dict_unstructure_fn(Source, _converter, at=_later, without_leased=_later)
 )
 _converter.register_unstructure_hook(
     Point,
-    make_dict_unstructure_fn(Point, _converter, moment=_later, closed=_later, caveat=_later),
+    make_dict_unstructure_fn(
+        Point, _converter, moment=_later, closed=_later, caveat=_later, without_leased=_later
+    ),
 )
 _converter.register_unstructure_hook(
     Reseed,

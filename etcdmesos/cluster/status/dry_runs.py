@@ -172,6 +172,15 @@ def _warning(model: Model, learners: tuple[Member, ...]) -> str:
 
 # A restore
 
+_WITH_LEASED = (
+    "locks and other leased keys are restored too, so a former leader of an application can take "
+    "over without an election; -without-leased prevents that"
+)
+_WITHOUT_LEASED = (
+    "leases and their keys are left out, so applications lose their locks and elect their leaders "
+    "again"
+)
+
 
 def dry_run_of_restore(
     model: Model,
@@ -180,12 +189,15 @@ def dry_run_of_restore(
     over_living: bool = False,
     now: float = 0.0,
     at: Moment | None = None,
+    without_leased: bool = False,
 ) -> dict[str, Any]:
     """What a restore from what `text` names would do; `lines` is for people."""
     refused, steps = objection_to_restore(model), _steps_of_a_restore(model)
     living = over_living and bool(refused_in(model.phase, RestoreAsked))
     if living:
         refused, steps = objection_to_setting_back(model, now), _steps_of_setting_back()
+    if living or without_leased:
+        steps.append(_WITHOUT_LEASED if without_leased else _WITH_LEASED)
     try:
         source = evolve(source_of(model, text), at=at)
         # Which backup leads to a moment is decided at the target.
@@ -197,7 +209,8 @@ def dry_run_of_restore(
     refused = refused or unfit(model, source) or outside_the_log(model, source, now)
     found = _of_the_source(model, source, backup, living=living)
     lines = [*found, *([_nothing(refused)] if refused else steps)]
-    told = {"refused": refused, "backup": backup.name if backup else None, "lines": lines}
+    name = backup.name if backup else None
+    told = {"refused": refused, "backup": name, "over_living": living, "lines": lines}
     repeat = repeat_warning(model.record.restores, source, backup)
     return {**told, "lines": [*lines, repeat], "already_restored": repeat} if repeat else told
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from attrs import asdict, evolve
 
+from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.undo import repeat_note
 from etcdmesos.cluster.cutover import left_behind
 from etcdmesos.cluster.health.assessment import (
@@ -424,6 +425,7 @@ def restore_stats(model: Model) -> dict[str, Any]:
             "backup": restore.point.name if restore.point else "",
             "revision": restore.point.revision if restore.point else None,
             **_as_of(restore.point),
+            **_leases(restore.source),
             "generation": restore.generation,
             "attempts": restore.attempts,
             "failure": restore.failure,
@@ -442,6 +444,10 @@ def restore_stats(model: Model) -> dict[str, Any]:
     }
 
 
+def _leases(restored: Source | Point) -> dict[str, Any]:
+    return {"without_leased": True} if restored.without_leased else {}
+
+
 def _as_of(point: Point | None) -> dict[str, str]:
     """When the cluster had the chosen revision, and how the result will differ from it."""
     return {} if point is None else {"as_of": iso_ms(point.taken_at), "caveat": point.caveat}
@@ -456,7 +462,7 @@ def _setting_back(model: Model) -> dict[str, Any] | None:
         assert point is not None
         stage = "fetching" if reseed.stage is ReseedStage.COPYING else reseed.stage.value
         known = {"backup": point.name, "revision": point.revision, "generation": reseed.generation}
-        known |= _as_of(point)
+        known |= _as_of(point) | _leases(point)
         return {"source": point.name, "stage": stage, "began": iso(reseed.began), **told, **known}
     if order is None:
         return None
@@ -469,6 +475,7 @@ def _setting_back(model: Model) -> dict[str, Any] | None:
         "began": iso(model.unix_time(order.since)),
         **told,
         **known,
+        **_leases(order.source),
         "failure": order.failure,
         "refused": dict(order.refused),
     }

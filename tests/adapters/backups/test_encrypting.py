@@ -27,6 +27,7 @@ from etcdmesos.adapters.http.intake import Intake
 from etcdmesos.adapters.http.pinned import pinned
 from etcdmesos.adapters.http.server import ANSWERS, HttpServer
 from etcdmesos.adapters.restore.port import RestorePort, Tools
+from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.state.commands import AbandonBackup, PrepareUpload, VerifyBackup
 from etcdmesos.cluster.state.events import BackupDamaged, BackupVerified, UploadPrepared
@@ -88,16 +89,18 @@ def stand(target: Target, patience: Patience = ANSWERS) -> Iterator[Stand]:
     server = HttpServer(app, "127.0.0.1", 0, patience=patience, optional_tls=identity.serving())
     server.start()
     said, private = queue.SimpleQueue[Event](), list[str]()
+    place = {"opener": lambda: target, "cluster": CLUSTER}
     common = {
-        "opener": lambda: target,
-        "cluster": CLUSTER,
         "address": f"http://127.0.0.1:{server.port}",
         "certificate": identity.certificate,
     }
     recipients, keys = (KEY.public, SECOND.public), age.PrivateKeys(read=lambda: private)
     tools = Tools(etcd=Path("/nonexistent"), restorer=None)
-    backups = ForwardingBackupPort(said.put, recipients=recipients, intake=intake, **common)
-    restores = RestorePort(said.put, relay=relay, tools=tools, keys=keys, **common)
+    backups = ForwardingBackupPort(
+        said.put, recipients=recipients, intake=intake, **place, **common
+    )
+    snapshots = Snapshots(tools=tools, keys=keys, **place)
+    restores = RestorePort(said.put, relay=relay, snapshots=snapshots, **common)
     with contextlib.closing(server), contextlib.closing(backups), contextlib.closing(restores):
         yield Stand(Scheduler(backups, said), Scheduler(restores, said), private, server.port)
 

@@ -17,6 +17,7 @@ from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.adapters.restore.port import RestorePort, Tools
+from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.adapters.sandbox.data_copy import download
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.source import Source
@@ -85,10 +86,9 @@ def scheduler(
             said.put,
             relay=relay,
             address=address,
-            tools=tools or nothing,
-            opener=opener,
-            cluster=CLUSTER,
-            elsewhere=elsewhere,
+            snapshots=Snapshots(
+                tools=tools or nothing, opener=opener, cluster=CLUSTER, elsewhere=elsewhere
+            ),
         )
         try:
             yield Scheduler(port, said)

@@ -59,7 +59,7 @@ def test_wait_follows_the_restore_in_progress(story, arguments, then, status, re
     assert not running.requests
 
 
-@pytest.mark.parametrize("other", [name_at(60), "-at=5"])
+@pytest.mark.parametrize("other", [name_at(60), "-at=5", "-without-leased"])
 def test_wait_does_not_take_another_restore_for_its_own(other):
     with cluster(BEGUN) as running, pytest.raises(Refused, match=f"{BACKUP} is already in progr"):
         ctl.run(["restore", other, "-over-living", "-wait"], running.environment)

@@ -1,6 +1,7 @@
 // The operator's commands.  Each button opens a dialog, which shows the dry run if there is one.
 // Commands that can lose data also send for the cluster's name.
 import { h } from "./dom.js";
+import { compareLeases, leaseList } from "./leases.js";
 import { account, authorization, logIn, tokenField } from "./login.js";
 import { fixed, polled, request } from "./source.js";
 import { verdictOf } from "./verdict.js";
@@ -128,6 +129,7 @@ export function dialog({ status }, redraw) {
     h("p", {}, `${operation.summary}.`),
     fields.map(([name, schema]) => field(name, schema, status, redraw)),
     h("ul", { class: `preview${refused ? " refused" : ""}` }, preview?.lines.map((line) => h("li", {}, capital(line)))),
+    changesLeases() && leaseList(preview.leases),
     DANGEROUS.includes(operation.name) && !refused && h("label", { key: CONFIRMED }, `Type ${status.cluster_name} to confirm`,
       h("input", { name: CONFIRMED, required: true, pattern: literally(status.cluster_name), autocomplete: "off", autocapitalize: "off", spellcheck: "false" })),
     account.name === null && !refused && tokenField(),
@@ -229,8 +231,21 @@ async function dryRun(redraw) {
   }
   const found = await request(`v1/operations/${operation.name}/dry-run?${query}`);
   if (asked !== chosen || number !== dryRuns) return;
-  preview = found.ok ? found.body : { refused: true, lines: [found.body.detail] };
+  preview = found.ok ? { ...found.body, query } : { refused: true, lines: [found.body.detail] };
   redraw();
+  if (changesLeases() && account.name !== null) reviewLeases(redraw);
+}
+
+const changesLeases = () => Boolean(preview?.over_living && !preview.refused);
+
+/** Adds the leased keys to the preview.  Returns whether the dialog is unchanged, and has no keys to review. */
+async function reviewLeases(redraw) {
+  const shown = preview;
+  const current = () => shown === preview && panel().open;
+  redraw();
+  shown.leases = await (shown.comparison ??= compareLeases(shown.query, current));
+  redraw();
+  return current() && shown.leases.harmless;
 }
 
 async function send(status, redraw) {
@@ -239,6 +254,12 @@ async function send(status, redraw) {
   busy = true;
   redraw();
   const wrong = token === undefined ? "" : await logIn(token);
+  if (!wrong && changesLeases() && !preview.leases && !(await reviewLeases(redraw))) {
+    if (preview?.leases) answer = { kind: "bad", text: "nothing was restored yet: review the leased keys, then confirm again" };
+    busy = false;
+    redraw();
+    return;
+  }
   const found = wrong ? { ok: false, body: { detail: wrong } } : await request(`v1/operations/${chosen.operation.name}`, {
     method: "POST",
     headers: { ...authorization(), "Content-Type": "application/json" },

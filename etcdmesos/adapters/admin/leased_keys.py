@@ -1,0 +1,101 @@
+"""Compares the leased keys of a backup with those of the running cluster, before a restore.
+
+The scheduler does this because it has the credentials for both.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing
+from typing import Any
+
+from attrs import Factory, evolve, frozen
+
+from etcdmesos.adapters.admin.operations import moment_in
+from etcdmesos.adapters.admin.posts import Refused
+from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.etcd.database import Database
+from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.keys import Keys
+from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.restore.snapshots import Snapshots
+from etcdmesos.backups.keys import Entry, names_of
+from etcdmesos.backups.leases import describe, leased_changes
+from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.restore.permission import failure_of, source_of
+from etcdmesos.cluster.restore.setting_back import backup_check
+from etcdmesos.cluster.state.commands import CheckBackup, Trial
+from etcdmesos.cluster.state.events import BackupDamaged
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.errors import BadUsage, EtcdMesosError
+
+PAGE_SECONDS = 10.0
+CLUSTER_SECONDS = 120.0
+"""The time limit for reading all keys of the cluster."""
+QUEUE_SECONDS = 10.0
+"""How long a request waits for the previous one.  Each needs disk space for the backup."""
+
+
+@frozen
+class LeasedKeys:
+    """Safe to use from any thread.  `user` and `identity` are the scheduler's, for etcd."""
+
+    open_snapshots: Callable[[], Snapshots]
+    user: EtcdUser | None
+    identity: Who | None
+    _busy: threading.Lock = Factory(threading.Lock)
+
+    def answer(self, model: Model, now: float, restore: Mapping[str, Any]) -> dict[str, Any]:
+        """The response for a restore with these parameters.  Raises Refused."""
+        try:
+            source = evolve(source_of(model, restore["source"]), at=moment_in(restore["at"]))
+        except BadUsage as error:
+            raise Refused(409, str(error)) from None
+        check = evolve(backup_check(model, source), trial=Trial.NONE)
+        keys = self._cluster(model, now)
+        if not self._busy.acquire(timeout=QUEUE_SECONDS):
+            raise Refused(503, "another comparison is running: try again", {"Retry-After": "10"})
+        try:
+            return self._compare(check, keys, without_leased=restore["without_leased"])
+        except Refused:
+            raise
+        except (EtcdMesosError, OSError) as error:
+            raise Refused(502, str(error)) from None
+        finally:
+            self._busy.release()
+
+    def _cluster(self, model: Model, now: float) -> Keys:
+        serving = assess(model, now).agreeing
+        urls = [member.client_url for member in model.record.members if member.name in serving]
+        if not urls:
+            raise Refused(409, "this scheduler sees no member that serves: check its status")
+        return Keys([Gateway(url, PAGE_SECONDS, self.user, self.identity) for url in urls])
+
+    def _compare(self, check: CheckBackup, keys: Keys, *, without_leased: bool) -> dict[str, Any]:
+        with closing(self.open_snapshots()) as snapshots:
+            found = snapshots.check(check)
+            if isinstance(found, BackupDamaged):
+                raise Refused(409, failure_of(found, living=True))
+            with (
+                snapshots.copy(found.point, check.seconds, check.room) as path,
+                Database(path) as database,
+            ):
+                changes = leased_changes(
+                    database.newest(b""), _in_time(keys.below(b"")), without_leased=without_leased
+                )
+        return {
+            "backup": found.point.name,
+            "revision": database.facts.revision,
+            **{effect: names_of(names) for effect, names in changes.items()},
+            "lines": list(describe(changes)),
+        }
+
+
+def _in_time(entries: Iterable[Entry]) -> Iterator[Entry]:
+    deadline = time.monotonic() + CLUSTER_SECONDS
+    for entry in entries:
+        if time.monotonic() > deadline:
+            raise Refused(504, f"reading the cluster's keys took more than {CLUSTER_SECONDS:g} s")
+        yield entry

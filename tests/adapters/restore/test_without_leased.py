@@ -1,0 +1,56 @@
+"""A restore without leased keys: what a member gets, also from the next scheduler."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.backups.target import DirectoryTarget
+from etcdmesos.adapters.etcd.grpc_call import encoded
+from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.source import Source
+from tests.adapters.backups.places import CLUSTER
+from tests.adapters.etcd.recorded_etcd import running
+from tests.adapters.etcd.test_rewrite_on_etcd import assert_usable
+from tests.adapters.restore.lending import Backups, fetch_of, fetched, scheduler
+from tests.adapters.restore.test_saved import tools_of
+from tests.real_etcd import VERSIONS, etcdctl
+
+pytestmark = pytest.mark.real
+
+LEASE = 7
+
+
+def save_with_locks(version: str, file: Path) -> None:
+    """Revision 5 has the data.  Revision 6 deletes a lock and takes it again."""
+    with running(version, file.with_suffix(".etcd")) as etcd:
+        etcd.call("Lease/LeaseGrant", {1: 1000, 2: LEASE})
+        for key, lease in (b"lock", 0), (b"lock", LEASE), (b"data", LEASE), (b"data", 0):
+            etcd.call("KV/Put", {1: key, 2: b"holder" if lease else b"plain", 3: lease})
+        steps = {3: encoded({1: b"lock", 2: b"\0"})}, {2: encoded({1: b"lock", 3: LEASE})}
+        etcd.call("KV/Txn", b"".join(encoded({2: encoded(step)}) for step in steps))
+        etcdctl(version, etcd.url, "snapshot", "save", str(file))
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_the_next_scheduler_serves_the_same_snapshot(version: str, tmp_path: Path) -> None:
+    file, target = tmp_path / "saved.db", DirectoryTarget(tmp_path / CLUSTER)
+    save_with_locks(version, file)
+    Backups(target).add(file.read_bytes(), revision=6)
+    for source, revision in (Source(), 6), (Source(path=str(file), at=Moment(revision=5)), 5):
+        with scheduler(lambda: target, tools_of(version)) as first:
+            point = first.sound(evolve(source, without_leased=True))
+        sandbox = tmp_path / str(revision)
+        with scheduler(lambda: target, tools_of(version)) as second:
+            second.sound(source)  # it must not reuse this snapshot, which has the locks
+            published = second.lends(point)
+            assert published.point == point
+            snapshot = sandbox / fetched(fetch_of(published), sandbox).path
+        assert b"holder" not in snapshot.read_bytes()
+        with running(version, sandbox / "etcd", snapshot) as etcd:
+            assert (etcd.revision(), etcd.keys()) == (revision, [(b"data", b"plain", 4, 5, 2, 0)])
+            assert "found 0 leases" in etcdctl(version, etcd.url, "lease", "list")
+            etcd.call("KV/Put", {1: b"lock", 2: b"new"})
+            assert_usable(etcd)

@@ -1,0 +1,61 @@
+"""What a restore of the whole cluster says and saves about leased keys."""
+
+import pytest
+
+from etcdmesos.backups.keys import Entry
+from etcdmesos.backups.leases import describe, leased_changes
+from etcdmesos.cli import ctl
+from etcdmesos.cluster.state.record import decode, encode
+from tests.cli.ctl.operating import BACKED_UP, LOST, QUESTION, cluster, on_a_terminal
+from tests.cli.ctl.test_restore_again import FINISH
+
+PLAIN, OTHER = (Entry(key=b"k", value=value) for value in (b"a", b"b"))
+LOCK, TAKEN = (Entry(key=b"k", value=value, lease=7) for value in (b"a", b"b"))
+
+
+@pytest.mark.parametrize(
+    ("backup", "present", "effect", "effect_without_leased"),
+    [
+        ([LOCK], [TAKEN], "overwritten", "deleted"),
+        ([LOCK], [OTHER], "overwritten", "deleted"),
+        ([PLAIN], [TAKEN], "overwritten", "overwritten"),
+        ([LOCK], [LOCK], "", "deleted"),
+        ([LOCK], [], "created", ""),
+        ([], [LOCK], "deleted", "deleted"),
+        ([PLAIN], [OTHER], "", ""),
+    ],
+)
+def test_the_effect_on_a_key(backup, present, effect, effect_without_leased):
+    for without_leased, expected in (False, effect), (True, effect_without_leased):
+        changes = leased_changes(backup, present, without_leased=without_leased)
+        assert "".join(name for name, keys in changes.items() if keys.count) == expected
+
+
+def test_many_events_do_not_hide_a_lock():
+    events = [Entry(key=b"event\xff\n%05d" % n, value=b"", lease=1) for n in range(5000)]
+    lines = list(describe(leased_changes([LOCK], [*events, TAKEN], without_leased=False)))
+    assert (lines[1], lines[3], lines[-1]) == ("  k", r"  event\xff\n00000", "  … and 4980 more")
+
+
+def test_says_why_there_is_no_comparison(capsys):
+    with cluster(BACKED_UP) as running:
+        _, screen = on_a_terminal(running.environment, "restore -over-living")
+        del running.environment["ETCD_MESOS_TOKEN"]
+        ctl.run(["restore", "-over-living", "-dry-run"], running.environment)
+    assert QUESTION in screen
+    assert "could not be compared: this scheduler does not read backups" in screen
+    assert "take over without an election" in screen
+    assert "could not be compared: this command needs the token" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("wanted", [False, True])
+@pytest.mark.parametrize("story", [BACKED_UP, LOST], ids=["running", "lost"])
+def test_the_choice_is_saved_only_if_it_is_made(story, wanted):
+    """Older schedulers refuse a record that has the field."""
+    with cluster(story) as running:
+        ctl.run(["restore", "-over-living", f"-without-leased={wanted}"], running.environment)
+        running.play("tick 1\n" + ("checked 60" if story == LOST else FINISH.split("report")[0]))
+    stored = encode(running.model.record)
+    record = decode(stored)
+    assert (record.reseed or record.restore).point.without_leased == wanted
+    assert (b"without_leased" in stored) == wanted
