@@ -22,6 +22,6 @@ export function compareLeases(query, wanted) {
 /** Shows the result of `compareLeases`, or why there is none yet. */
 export function leaseList(result) {
   const waiting = account.name === null ? "After you enter the token, you can review any leased keys that would change." : "Comparing the leased keys…";
-  return h("ul", { key: "leases", class: "preview leases", "aria-live": "polite" }, (result?.lines ?? [waiting]).map((line) =>
+  return h("ul", { class: "leases", "aria-live": "polite" }, (result?.lines ?? [waiting]).map((line) =>
     h("li", {}, line.startsWith("  ") ? h("code", {}, line.slice(2)) : capital(line))));
 }
