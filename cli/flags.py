@@ -110,6 +110,8 @@ class Flag:
     """Given several times, the values add up (in the environment: separated by spaces)."""
     one_variable: bool = False
     """Repeatable, but a value may hold spaces: the environment gives one."""
+    once: bool = False
+    """Giving it twice is an error.  Otherwise the last value counts."""
     without_effect: bool = False
     """Taken because scripts give it; -help does not show it."""
     needs: str = ""
@@ -262,13 +264,13 @@ def named(word: str) -> str:
 def _spread(flag: Flag, said: str) -> str | list[str]:
     """What a variable says, as the command line would give it."""
     if not flag.repeatable:
-        return said
+        return [said] if flag.once else said
     return [said] if flag.one_variable else said.split()
 
 
 def _add(parser: argparse.ArgumentParser, flag: Flag) -> None:
     options: dict[str, Any] = {"dest": flag.key, "default": argparse.SUPPRESS}
-    if flag.repeatable:
+    if flag.repeatable or flag.once:
         options["action"] = "append"
     elif flag.kind is boolean:
         options |= {"nargs": "?", "const": "true"}
@@ -279,7 +281,9 @@ def _convert(flag: Flag, raw: Any, origin: str) -> Any:
     try:
         if flag.repeatable:
             return tuple(flag.kind(value) for value in raw)
-        return flag.kind(raw)
+        if flag.once and len(raw) > 1:
+            raise ValueError("can be given only once")
+        return flag.kind(raw[0] if flag.once else raw)
     except ValueError as error:
         raise BadUsage(f"{origin}: {error}") from None
 

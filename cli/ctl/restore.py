@@ -42,16 +42,15 @@ FLAGS = (
            "backup; the cluster is unavailable for several seconds"),
     f.Flag("without-leased", f.boolean, False, "restore the whole cluster without leases and "
            "their keys, so that applications elect again"),
-    f.Flag("key", f.text, (), "restore exactly one key; otherwise the same as -prefix",
-           repeatable=True, one_variable=True),
+    f.Flag("key", f.text, None, "restore exactly one key; otherwise the same as -prefix",
+           once=True, takes="KEY"),
     f.Flag("prefix", f.text, "", "restore only the keys with this prefix, without an outage; "
            "the flags below apply to this mode"),
     f.Flag("delete-newer", f.boolean, False, "delete keys that the backup does not have"),
     f.Flag("overwrite-leased", f.boolean, False, "also change or delete keys that have a lease "
            "now; this can take a lock from its holder"),
-    f.Flag("skip-leased", f.boolean, None, "skip keys that had or have a lease, such as locks; "
-           "with false, keys that no longer have their lease are restored and never expire",
-           unset="true"),
+    f.Flag("skip-leased", f.boolean, None, "skip keys that had or have a lease, which is the "
+           "default; with false, keys that have lost their lease are restored and never expire"),
     f.Flag("without-backup", f.boolean, False, "do not take a backup before keys are changed"),
     *ACCESS_FLAGS,
 )  # fmt: skip
@@ -59,7 +58,7 @@ FLAGS = (
 
 def restore(client: AdminClient, values: Values, output: Output) -> None:
     """Restore the cluster, or the keys of -prefix or -key.  Raises EtcdMesosError."""
-    if values["prefix"] or values["key"]:
+    if values["prefix"] or values["key"] is not None:
         _put_back(client, values, output)
         return
     for name in ("delete_newer", "overwrite_leased", "skip_leased", "without_backup"):
@@ -121,12 +120,12 @@ def _short(source: str) -> str:
 
 def _wanted(values: Values) -> Wanted:
     """The keys that the flags choose.  Raises BadUsage."""
-    keys = values["key"]
-    if keys and values["prefix"]:
+    key = values["key"]
+    if key and values["prefix"]:
         raise BadUsage("set only one of -key and -prefix")
-    if len(keys) > 1 or "" in keys:
-        raise BadUsage("-key takes exactly one key: to restore several keys, use -prefix")
-    flag = "-key" if keys else "-prefix"
+    if key == "":
+        raise BadUsage("-key is empty: name the key to restore")
+    flag = "-key" if key else "-prefix"
     if values["over_living"] or values["older"]:
         raise BadUsage(f"{flag} cannot be used with -over-living or -older")
     if values["without_leased"]:
@@ -134,8 +133,8 @@ def _wanted(values: Values) -> Wanted:
     if values["skip_leased"] and values["overwrite_leased"]:
         raise BadUsage("set only one of -skip-leased and -overwrite-leased")
     return Wanted(
-        prefix=os.fsencode(keys[0] if keys else values["prefix"]),
-        exact=bool(keys),
+        prefix=os.fsencode(key or values["prefix"]),
+        exact=bool(key),
         delete_newer=values["delete_newer"],
         overwrite_leased=values["overwrite_leased"],
         drop_leases=values["skip_leased"] is False,

@@ -7,8 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl.client import Refused
 from etcdmesos.protocol.orders import CheckLog, Discard, encode
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.json_api import keys, put
@@ -33,10 +31,6 @@ def test_a_released_cluster_is_taken_over_healed_and_restored(tmp_path: Path) ->
         healthy(released)
         etcds = here.etcds(*names(released))
         [oldest] = until(lambda: list(backups.rglob("*.json")), "a backup that counts")
-        for flag in ("-dry-run", "-yes"):
-            words = ["restore", "-over-living", "-without-leased", flag, f"-admin={released.admin}"]
-            with pytest.raises(Refused, match="too old for -without-leased"):
-                ctl.run(words, {})
         released.kill()
 
         scheduler = here.scheduler(*flags)

@@ -1,10 +1,16 @@
 """What a restore of the whole cluster says and saves about leased keys."""
 
-import pytest
+from contextlib import closing
 
+import pytest
+from starlette.applications import Starlette
+from starlette.routing import Route
+
+from etcdmesos.adapters.http.server import HttpServer, Json
 from etcdmesos.backups.keys import Entry
 from etcdmesos.backups.leases import describe, leased_changes
 from etcdmesos.cli import ctl
+from etcdmesos.cli.ctl.client import Refused
 from etcdmesos.cluster.state.record import decode, encode
 from tests.cli.ctl.operating import BACKED_UP, LOST, QUESTION, cluster, on_a_terminal
 from tests.cli.ctl.test_restore_again import FINISH
@@ -59,3 +65,20 @@ def test_the_choice_is_saved_only_if_it_is_made(story, wanted):
     record = decode(stored)
     assert (record.reseed or record.restore).point.without_leased == wanted
     assert (b"without_leased" in stored) == wanted
+
+
+def test_an_older_scheduler_cannot_ignore_the_flag(capsys):
+    restore = {"name": "restore", "parameters": {"properties": {"over_living": {}}}}
+    answers = {
+        "/stats": {"role": "leader", "why": ""},
+        "/v1/operations": {"operations": [restore]},
+        "/v1/operations/restore/dry-run": {"refused": "", "lines": []},
+    }
+    app = Starlette(routes=[Route(path, Json(body)) for path, body in answers.items()])
+    with closing(HttpServer(app, "127.0.0.1", 0)) as server:
+        server.start()
+        words = ["restore", "-over-living", "-dry-run", f"-admin=127.0.0.1:{server.port}"]
+        with pytest.raises(Refused, match="too old for -without-leased"):
+            ctl.run([*words, "-without-leased"], {})
+        ctl.run(words, {})
+    assert "could not be compared: this scheduler is too old" in capsys.readouterr().out
