@@ -49,8 +49,8 @@ FLAGS = (
     f.Flag("delete-newer", f.boolean, False, "delete keys that the backup does not have"),
     f.Flag("overwrite-leased", f.boolean, False, "also change or delete keys that have a lease "
            "now; this can take a lock from its holder"),
-    f.Flag("skip-leased", f.boolean, None, "skip keys that had or have a lease, which is the "
-           "default; with false, keys that have lost their lease are restored and never expire"),
+    f.Flag("skip-leased", f.boolean, False, "also skip keys that had a lease in the backup, which "
+           "would otherwise never expire"),
     f.Flag("without-backup", f.boolean, False, "do not take a backup before keys are changed"),
     *ACCESS_FLAGS,
 )  # fmt: skip
@@ -129,7 +129,7 @@ def _wanted(values: Values) -> Wanted:
     if values["over_living"] or values["older"]:
         raise BadUsage(f"{flag} cannot be used with -over-living or -older")
     if values["without_leased"]:
-        raise BadUsage(f"-without-leased is for a whole cluster: {flag} skips leased keys anyway")
+        raise BadUsage(f"-without-leased is for a whole cluster: with {flag}, use -skip-leased")
     if values["skip_leased"] and values["overwrite_leased"]:
         raise BadUsage("set only one of -skip-leased and -overwrite-leased")
     return Wanted(
@@ -137,7 +137,7 @@ def _wanted(values: Values) -> Wanted:
         exact=bool(key),
         delete_newer=values["delete_newer"],
         overwrite_leased=values["overwrite_leased"],
-        drop_leases=values["skip_leased"] is False,
+        skip_leased=values["skip_leased"],
         dry_run=values["dry_run"],
     )
 
@@ -205,9 +205,12 @@ def _lines(outcome: Progress, asked: Wanted) -> Iterator[Line]:
         for kind, verb in _VERBS.items():
             yield from named_keys(outcome.written[kind], f"keys to {verb}", colour="")
     yield from named_keys(outcome.unleased, f"{put} without the lease that they had")
+    if outcome.unleased.count:
+        remedy = "use -skip-leased" if asked.dry_run else "delete them"
+        yield Line(f"these keys never expire: if they are locks, {remedy}")
     yield from named_keys(outcome.skipped, "skipped because they had or have a lease")
-    if outcome.skipped.count:
-        yield Line("they may be locks; to restore them, see -overwrite-leased and -skip-leased")
+    if outcome.skipped.count and not asked.skip_leased:
+        yield Line("they may be locks; to restore them anyway, use -overwrite-leased")
     yield from named_keys(outcome.left, "skipped because a client changed them during the restore")
     yield from named_keys(
         outcome.too_large, "skipped because they exceed etcd's request size limit"

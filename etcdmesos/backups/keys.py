@@ -134,15 +134,15 @@ class Wanted:
     """Whether keys that the backup does not have are deleted."""
     overwrite_leased: bool = False
     """Whether keys that have a lease now may be changed or deleted."""
-    drop_leases: bool = False
-    """Whether keys that had a lease, and have none now, are restored.  They never expire."""
+    skip_leased: bool = False
+    """Whether keys that had a lease, and have none now, are skipped too."""
     dry_run: bool = False
 
     def protects(self, difference: Difference) -> bool:
         """Whether the key is skipped because it may be a lock."""
         if difference.present is not None and difference.present.lease:
             return not self.overwrite_leased
-        return difference.loses_lease and not self.drop_leases
+        return difference.loses_lease and self.skip_leased
 
 
 @define

@@ -70,7 +70,7 @@ def restore_a_lock(here: Cluster, url: str) -> None:
     here.ctl(*words, "-overwrite-leased")
     assert keys(url, "key-") == WRITTEN
     call(url, "/v3/lease/revoke", {"ID": LEASE})
-    here.ctl(*words, "-overwrite-leased")
+    here.ctl(*words, "-skip-leased")
     assert keys(url, "key-0") == {}
-    here.ctl(*words, "-skip-leased=false")
+    assert "these keys never expire" in here.ctl(*words)
     assert keys(url, "key-") == WRITTEN

@@ -101,13 +101,14 @@ def test_leases(keys, cluster):
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     etcdctl(VERSION, url, "put", "/living", "new", f"--lease={lease}")
     backup = entries({"/dead": "old", "/living": "old"}, lease=7)
-    skipped = put_back(backup, keys, Wanted(prefix=b"/"), told)
+    skipped = put_back(backup, keys, Wanted(prefix=b"/", skip_leased=True), told)
     assert texts_below(keys) == {"/living": "new"}
     assert skipped.skipped.first == [b"/dead", b"/living"]
-    put_back(backup, keys, Wanted(prefix=b"/", overwrite_leased=True), told)
-    assert texts_below(keys) == {"/living": "old"}
-    outcome = put_back(backup, keys, Wanted(prefix=b"/", drop_leases=True), told)
+    outcome = put_back(backup, keys, Wanted(prefix=b"/"), told)
     assert outcome.unleased.first == [b"/dead"]
+    assert texts_below(keys) == {"/dead": "old", "/living": "new"}
+    put_back(backup, keys, Wanted(prefix=b"/", overwrite_leased=True), told)
+    assert texts_below(keys) == {"/dead": "old", "/living": "old"}
     found = {one.key: one.lease for one in keys.below(b"/")}
     assert found == {b"/dead": 0, b"/living": int(lease, 16)}
 
@@ -118,7 +119,7 @@ def test_keeps_keys_that_have_a_lease_now(keys, cluster):
     for key in ("/lock", "/owner"):
         etcdctl(VERSION, url, "put", key, "held", f"--lease={lease}")
     write(keys, {"/newer": "1"})
-    wanted = Wanted(prefix=b"/", delete_newer=True, drop_leases=True)
+    wanted = Wanted(prefix=b"/", delete_newer=True)
     outcome = put_back(entries({"/owner": "old"}), keys, wanted, told)
     assert texts_below(keys) == {"/lock": "held", "/owner": "held"}
     assert outcome.skipped.first == [b"/lock", b"/owner"]
