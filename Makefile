@@ -142,6 +142,12 @@ sim-planted: $(VENV) ## check that the simulation finds every planted bug
 test-long: all run-mesos ## run the slow tests that `make test-all` skips
 	@.venv/bin/pytest -n $(TEST_JOBS) -m long $(PYTEST_FLAGS)
 
+.PHONY: test-apps
+test-apps: all etcd mesos ## run kube-apiserver and Patroni on a real cluster through failures (PYTEST_FLAGS=)
+	@$(PYTHON) packaging/debian.py ip nft
+	@for app in kubernetes postgresql patroni; do .venv/bin/python packaging/fetch_apps.py $$app >/dev/null || exit; done
+	@.venv/bin/python -m tests.apps.run $(PYTEST_FLAGS)
+
 .PHONY: chaos
 chaos: all etcd mesos zookeeper ## inject faults into a real cluster and check what its clients see (MINUTES= SEED= FLIP=no)
 	@$(PYTHON) packaging/debian.py ip nft

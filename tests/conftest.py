@@ -22,6 +22,8 @@ from hypothesis.internal.conjecture import providers
 from tests import parallel
 
 pytest_plugins = ["tests.fetching", "tests.flaky", "tests.suites"]
+# `make test-apps` runs this folder by name.
+collect_ignore = ["apps"]
 
 # As in the scheduler.  gRPC would restart its threads in a forked child, which can abort it.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"

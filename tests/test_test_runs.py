@@ -199,6 +199,17 @@ def test_each_test_is_in_one_suite_and_can_be_named(tmp_path, flags, expected):
     assert done.stdout.endswith(f"{suites.THE_REST}\n") == (expected == ["core"])
 
 
+@pytest.mark.parametrize("flags", ["", "--suite=rest", "-m real", "-k test_it", "tests"])
+def test_no_suite_includes_the_applications(tmp_path, flags):
+    (tmp_path / "tests" / "apps").mkdir(parents=True)
+    files = {
+        "apps/test_events.py": "@pytest.mark.real\ndef test_it(): first_run('apps')",
+        "test_other.py": "@pytest.mark.real\ndef test_it(): first_run('other')",
+    }
+    done = run(tmp_path, files, *flags.split())
+    assert (done.returncode, runs(tmp_path)) == (0, ["other"]), done.stdout
+
+
 def test_the_core_suite_names_existing_tests():
     assert [pattern for pattern in suites.CORE if not any(HERE.glob(pattern))] == []
 

@@ -1,0 +1,92 @@
+"""One cluster with TLS and both applications.  Each application process has its own proxy.
+
+A run can create the hosts' network only once, so all tests must be in one module.
+"""
+
+from contextlib import contextmanager
+
+import pytest
+
+from tests import real_mesos
+from tests.apps.apiserver import apiserver
+from tests.apps.background import repeating
+from tests.apps.database import Database
+from tests.apps.etcd import Etcd
+from tests.apps.kubernetes import Kubernetes
+from tests.apps.patroni import patroni
+from tests.apps.run import isolated
+from tests.chaos.hosts import machines
+from tests.end_to_end.credentials import Certificates
+from tests.end_to_end.proxies import proxy
+from tests.end_to_end.schedulers import on
+
+HOSTS = 7
+"""Three for the members, one for a replacement, and three that vanish."""
+
+
+@pytest.fixture(scope="module")
+def etcd(tmp_path_factory):
+    if not isolated():
+        pytest.fail("these tests need their own network: run `make test-apps`", pytrace=False)
+    if not real_mesos.here():
+        pytest.fail("these tests need Apache Mesos: run `make mesos`", pytrace=False)
+    folder = tmp_path_factory.mktemp("apps")
+    print(f"\nafter a failure, the logs are in {folder}")
+    (folder / "backups").mkdir()
+    flags = (
+        f"-backup-url=file://{folder}/backups",
+        "-member-timeout=20",
+        "-reseed-timeout=20",
+        "-sandbox-disk-limit=1024",
+    )
+    with machines(folder, HOSTS, apart=True) as hosts, on(folder, hosts.master) as stand:
+        yield Etcd(stand, hosts, *flags, tls=Certificates.create(folder / "tls")).start()
+        lines = [line for scheduler in stand.started for line in scheduler.daemon.drain()]
+        (folder / "scheduler.log").write_text("\n".join(lines))
+
+
+@contextmanager
+def proxy_for(application, etcd):
+    flags = ("-front=tcp", f"-cluster-name={etcd.name}", *etcd.tls.client_flags)
+    with proxy(etcd.stand.master, etcd.version, *flags) as started:
+        try:
+            started.put("/started", application)
+            yield started
+        finally:
+            (etcd.folder / f"proxy-{application}.log").write_text(started.said())
+
+
+@pytest.fixture(scope="module")
+def kubernetes(etcd):
+    address = f"--advertise-address={etcd.stand.master.partition(':')[0]}"
+    with (
+        proxy_for("kubernetes", etcd) as front,
+        apiserver(etcd.folder / "kubernetes", f"--etcd-servers={front.url}", address) as server,
+    ):
+        clients = Kubernetes(server, etcd)
+        with repeating(clients.writes.step), repeating(clients.informer.step):
+            yield clients
+            server.process.kill()  # closes the informer's watch
+
+
+@pytest.fixture(scope="module")
+def database(etcd):
+    with (
+        proxy_for("pg1", etcd) as first_proxy,
+        proxy_for("pg2", etcd) as second_proxy,
+        patroni(etcd.folder / "pg1", first_proxy.address) as first,
+        patroni(etcd.folder / "pg2", second_proxy.address) as second,
+    ):
+        client = Database([first, second], etcd)
+        with repeating(client.writes.step):
+            yield client
+
+
+@pytest.fixture(autouse=True)
+def report(kubernetes, database):
+    """Prints what the applications' clients saw during each test."""
+    lists = kubernetes.informer.lists
+    yield
+    lists = kubernetes.informer.lists - lists
+    print(f"\n  Kubernetes: {kubernetes.writes.report()}, {lists} expired watches")
+    print(f"  PostgreSQL: {database.writes.report()}")

@@ -1,0 +1,89 @@
+"""A client of Patroni's PostgreSQL cluster, and checks against PostgreSQL and etcd."""
+
+import json
+from itertools import count
+
+from tests import waiting
+from tests.apps.background import Writes
+from tests.apps.patroni import SCOPE, SqlError, sql
+
+PREFIX = f"/service/{SCOPE}/"
+
+
+def until(condition, what):
+    return waiting.until(condition, what, 0.5, (SqlError,))
+
+
+class Database:
+    def __init__(self, nodes, etcd):
+        self.nodes, self.etcd, self._markers = nodes, etcd, count(5000)
+        self.wait_for_replica()
+        self.sql("CREATE TABLE writes (number integer)")
+        self.writes = Writes(self._insert, SqlError)
+
+    def sql(self, statement):
+        return sql(self.nodes, statement, "read-write")
+
+    def primaries(self):
+        return [node for node in self.nodes if node.is_primary()]
+
+    def wait_for_replica(self):
+        """Patroni ignores new settings while it starts PostgreSQL, so wait for its own report."""
+
+        def streaming():
+            members = [json.loads(m["value"]) for m in self.etcd.read(f"{PREFIX}members/").values()]
+            states = {(member["state"], member.get("replication_state")) for member in members}
+            return states == {("running", None), ("running", "streaming")}
+
+        until(streaming, "a primary and a replica run")
+
+    def switch_over(self):
+        [old] = self.primaries()
+        [new] = (node for node in self.nodes if node is not old)
+        old.patronictl("switchover", "--force", f"--candidate={new.name}")
+        until(lambda: self.primaries() == [new], f"{new.name} is the primary")
+
+    def state(self):
+        """What a failover, a demotion or a restart of PostgreSQL would change."""
+        return {
+            "primaries": [node.name for node in self.primaries()],
+            "timeline": self.sql("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"),
+            "postmasters": [node.postmaster() for node in self.nodes],
+        }
+
+    def lock(self):
+        """The leader key, with its lease and revisions."""
+        return self.etcd.read(PREFIX).get("leader")
+
+    def configure(self, **settings):
+        """Changes the settings in etcd, and waits until each node's watch has delivered them."""
+        marker = str(next(self._markers))
+        settings["postgresql"] = {"parameters": {"work_mem": marker}}
+        self.etcd.write(f"{PREFIX}config", json.dumps(self._stored("config") | settings))
+        query = "SELECT setting FROM pg_settings WHERE name = 'work_mem'"
+        until(
+            lambda: all(node.sql(query) == marker for node in self.nodes),
+            "both nodes apply a setting from etcd",
+        )
+
+    def check(self):
+        """The first Patroni processes read from etcd and write to it.  The only primary holds the
+        lock, and both nodes have every committed row."""
+        self.writes.wait_for_more()
+        self.wait_for_replica()
+        position = int(self.sql("SELECT pg_current_wal_lsn() - '0/0'"))
+        self.configure()
+        until(lambda: self._stored("status")["optime"] >= position, "the primary writes to etcd")
+        names = [node.name for node in self.primaries()]
+        assert names == [self.lock()["value"].decode()], f"primaries: {names}, lock: {self.lock()}"
+        rows = set(map(str, self.writes.acknowledged.copy()))
+        until(
+            lambda: all(rows.issubset(node.sql("TABLE writes").split()) for node in self.nodes),
+            "both nodes have every committed row",
+        )
+
+    def _insert(self, number):
+        self.sql(f"INSERT INTO writes VALUES ({number:d})")  # noqa: S608 - an integer
+
+    def _stored(self, key):
+        return json.loads(self.etcd.read(PREFIX)[key]["value"])

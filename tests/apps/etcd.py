@@ -1,0 +1,63 @@
+"""The cluster under the applications: direct access to its keys, and faults of its machines."""
+
+import json
+from base64 import b64decode
+from contextlib import contextmanager
+
+from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.stand import until
+
+
+class Etcd(Cluster):
+    def __init__(self, stand, machines, *flags, **options):
+        super().__init__(stand, *flags, **options)
+        self.machines = machines
+
+    def read(self, prefix):
+        """The entries with this prefix, by the rest of their key.  No proxy is involved."""
+        entries = json.loads(self.etcdctl("get", "--prefix", prefix, "-w=json")).get("kvs", [])
+        for entry in entries:
+            entry["value"] = b64decode(entry.get("value", ""))
+        return {b64decode(entry["key"]).decode().removeprefix(prefix): entry for entry in entries}
+
+    def write(self, key, value):
+        """Returns the revision."""
+        return json.loads(self.etcdctl("put", key, value, "-w=json"))["header"]["revision"]
+
+    def make_leader(self, member):
+        if self.healthy()["leader"] != member:
+            self.ctl("move-leader", member, "-wait")
+        until(lambda: self.stats()["leader"] == member, f"{member} is the leader")
+
+    @contextmanager
+    def paused(self):
+        """The scheduler repairs nothing during the block, so a fault lasts."""
+        self.ctl("pause", "-wait")
+        yield
+        self.ctl("resume")
+
+    @contextmanager
+    def cut_off(self, member):
+        """The member cannot reach its peers.  Proxies, Mesos and the scheduler still reach it."""
+        host = self._host(member)
+        host.cut(self._other_addresses(host), hears=False, speaks=False)
+        self._wait_until_down(member)
+        yield
+        host.mend()
+
+    def vanish(self, member):
+        """Its machine stops without closing any connection."""
+        host, ours = self._host(member), self.machines.master.partition(":")[0]
+        host.cut([ours, *self._other_addresses(host)], hears=False, speaks=False)
+        self.machines.switch_off([host])
+        self._wait_until_down(member)
+
+    def _host(self, member):
+        address = self.members()[member]["hostname"]
+        return next(host for host in self.machines.hosts if host.address == address)
+
+    def _other_addresses(self, host):
+        return [other.address for other in self.machines.hosts if other is not host]
+
+    def _wait_until_down(self, member):
+        until(lambda: not self.members()[member]["serving"], f"{member} does not serve")

@@ -1,0 +1,36 @@
+"""Runs this folder's tests in private network, mount and process namespaces:
+
+    python -m tests.apps.run [PYTEST_FLAG]...
+
+The firewall rules cannot affect the machine, and no process outlives the run.
+"""
+
+import os
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.chaos import apart
+
+COMMAND = ("-m", "tests.apps.run", "--isolated")
+
+
+def isolated():
+    """Whether this process is in the namespaces that `main` creates."""
+    return "\0".join(COMMAND) in Path("/proc/1/cmdline").read_text()
+
+
+def main():
+    if isolated():
+        os.environ["CI"] = "true"  # a missing server fails the tests instead of skipping them
+        # The tests share a cluster, so the results after a failure would mean nothing.
+        flags = ["--exitfirst", "--no-retry", "--verbose", "--capture=no", *sys.argv[2:]]
+        apart.run(lambda: sys.exit(pytest.main([str(Path(__file__).parent), *flags])))
+    if reason := apart.why_not():
+        sys.exit(f"test-apps: cannot create network namespaces: {reason}")
+    apart.become(sys.executable, *COMMAND, *sys.argv[1:])
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,137 @@
+"""kube-apiserver and Patroni keep working through each event, and are never restarted."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.apps.apiserver import CONFIG_MAPS
+from tests.apps.database import until
+from tests.apps.kubernetes import PREFIX
+
+
+@pytest.fixture
+def check_undisturbed(kubernetes, database):
+    """For events in which etcd keeps its quorum.  Failsafe mode would hide an outage."""
+    database.configure(failsafe_mode=False)
+    before = database.state(), database.lock()
+
+    def check():
+        kubernetes.check()
+        database.check()
+        assert (database.state(), database.lock()) == before
+
+    return check
+
+
+def test_all_members_are_replaced(etcd, check_undisturbed):
+    """The applications follow the cluster when none of its first addresses is left."""
+    for member in etcd.members():
+        etcd.ctl("replace", member)
+        etcd.healthy(without=[member])
+    check_undisturbed()
+
+
+def test_rollout(etcd, check_undisturbed):
+    """The applications work after the scheduler and every member have restarted."""
+    etcd.start("-etcd-option=snapshot-count=4321")
+    etcd.ctl("rollout", "start", "-wait")
+    etcd.healthy()
+    for pid in etcd.etcds().values():
+        assert "--snapshot-count=4321" in Path(f"/proc/{pid}/cmdline").read_text()
+    check_undisturbed()
+
+
+def test_a_follower_is_cut_off(etcd, check_undisturbed):
+    """The applications work while the fault lasts.  Each member has a turn, so every connection
+    is affected, whichever member a proxy chose for it."""
+    members = list(etcd.members())
+    for index, member in enumerate(members):
+        etcd.make_leader(members[index - 1])
+        with etcd.paused():
+            with etcd.cut_off(member):
+                check_undisturbed()
+            until(lambda: len(etcd.endpoints()) == etcd.size, f"{member} serves again")
+    etcd.healthy()
+
+
+def test_the_leaders_machine_vanishes(etcd, check_undisturbed):
+    """The applications work before the member is replaced.  Each member has a turn as leader."""
+    for member in etcd.members():
+        etcd.make_leader(member)
+        with etcd.paused():
+            etcd.vanish(member)
+            check_undisturbed()
+        etcd.healthy(without=[member])
+    check_undisturbed()
+
+
+def test_one_deleted_object_is_restored(etcd, kubernetes, check_undisturbed):
+    """`app` returns as it was.  `app-2`, whose key has the same prefix, keeps a later change."""
+    server = kubernetes.server
+    server.create("app-2", "old")
+    revision = server.create("app", "old")
+    deleted = server.get(f"{CONFIG_MAPS}/app")
+    server.request("DELETE", f"{CONFIG_MAPS}/app")
+    changed = {"metadata": {"name": "app-2"}, "data": {"value": "new"}}
+    server.request("PUT", f"{CONFIG_MAPS}/app-2", changed)
+    neighbour = server.get(f"{CONFIG_MAPS}/app-2")
+
+    etcd.ctl("restore", f"-key={PREFIX}app", f"-at={revision}", *etcd.tls.client_flags)
+
+    restored = server.get(f"{CONFIG_MAPS}/app")
+    assert restored["metadata"].pop("resourceVersion") != deleted["metadata"].pop("resourceVersion")
+    assert restored == deleted
+    assert server.get(f"{CONFIG_MAPS}/app-2") == neighbour
+    check_undisturbed()
+
+
+def reseed(etcd, kubernetes, outage_is_noticed):
+    """Destroys the leader and a follower.  The outage lasts until Patroni has reacted to it."""
+    before = etcd.healthy()
+    lost = [before["leader"], min(etcd.members().keys() - {before["leader"]})]
+    with etcd.paused():
+        etcd.destroy(*lost)
+        until(outage_is_noticed, "Patroni reacts to the outage")
+    after = etcd.healthy(without=lost)
+    report = after["reseeds"][-1]
+    assert report["generation"] > before["generation"]
+    kubernetes.allow_loss(report)
+
+
+def test_reseed(etcd, kubernetes, database):
+    """PostgreSQL is read-only while etcd has no quorum.  Then both applications recover."""
+    database.configure(failsafe_mode=False)
+    reseed(etcd, kubernetes, lambda: not database.primaries())
+    kubernetes.check()
+    database.check()
+
+
+def test_reseed_in_failsafe_mode(etcd, kubernetes, database):
+    """With `failsafe_mode`, PostgreSQL keeps its primary even while etcd has no quorum."""
+    database.configure(failsafe_mode=True)
+    database.check()
+    before, [primary] = database.state(), database.primaries()
+    start = len(primary.log.read_text())
+    reseed(etcd, kubernetes, lambda: "failsafe mode is enabled" in primary.log.read_text()[start:])
+    kubernetes.check()
+    database.check()
+    assert database.state() == before
+
+
+def test_restore_over_the_running_cluster(etcd, kubernetes, database):
+    """Kubernetes forgets the newer objects.  The backup predates a switchover, but without its
+    leader key the former primary stays a replica."""
+    database.configure(failsafe_mode=True)
+    backup = etcd.back_up()
+    kubernetes.server.create("newer")
+    database.switch_over()
+    database.check()
+    before = database.state()
+
+    etcd.ctl("restore", backup, "-over-living", "-without-leased", "-wait")
+
+    kubernetes.allow_loss(etcd.healthy()["restores"][-1])
+    assert "newer" not in kubernetes.stored()
+    kubernetes.check()
+    database.check()
+    assert database.state() == before
