@@ -74,8 +74,8 @@ def database(etcd):
     with (
         proxy_for("pg1", etcd) as first_proxy,
         proxy_for("pg2", etcd) as second_proxy,
-        patroni(etcd.folder / "pg1", first_proxy.address) as first,
-        patroni(etcd.folder / "pg2", second_proxy.address) as second,
+        patroni(etcd.folder / "pg1", first_proxy) as first,
+        patroni(etcd.folder / "pg2", second_proxy) as second,
     ):
         client = Database([first, second], etcd)
         with repeating(client.writes.step):

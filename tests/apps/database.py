@@ -38,10 +38,12 @@ class Database:
         until(streaming, "a primary and a replica run")
 
     def switch_over(self):
+        """Returns the former primary and the new primary."""
         [old] = self.primaries()
         [new] = (node for node in self.nodes if node is not old)
         old.patronictl("switchover", "--force", f"--candidate={new.name}")
         until(lambda: self.primaries() == [new], f"{new.name} is the primary")
+        return old, new
 
     def state(self):
         """What a failover, a demotion or a restart of PostgreSQL would change."""

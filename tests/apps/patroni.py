@@ -1,5 +1,6 @@
 """One real Patroni with its PostgreSQL."""
 
+import re
 import sys
 from contextlib import contextmanager
 
@@ -34,14 +35,19 @@ def sql(nodes, statement, role="any"):
 
 
 class Node:
-    def __init__(self, folder):
+    def __init__(self, folder, proxy):
         self.name, self.folder, self.log = folder.name, folder, folder / "log"
         self.address, self.api = (f"127.0.0.1:{free_port()}" for _ in range(2))
-        self.process = None
+        self.proxy, self.process = proxy, None
 
     def sql(self, statement):
         assert self.process.poll() is None, f"Patroni has exited: see {self.log}"
         return sql([self], statement)
+
+    def will_log(self, pattern):
+        """A condition that is true once new lines of the log match `pattern`."""
+        start = len(self.log.read_text())
+        return lambda: re.search(pattern, self.log.read_text()[start:], re.DOTALL)
 
     def patronictl(self, *words):
         return run(programs("patroni") / "patronictl", "-c", self.folder / "patroni.yaml", *words)
@@ -54,13 +60,13 @@ class Node:
 
 
 @contextmanager
-def patroni(folder, proxy_address):
+def patroni(folder, proxy):
     """A node that is starting.  Its PostgreSQL runs until the tests' namespaces are removed."""
-    node = Node(folder)
+    node = Node(folder, proxy)
     settings = {
         "scope": SCOPE,
         "name": node.name,
-        "etcd3": {"host": proxy_address, "use_proxies": True},
+        "etcd3": {"host": proxy.address, "use_proxies": True},
         "restapi": {"listen": node.api, "connect_address": node.api},
         "bootstrap": {"dcs": {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}},
         "watchdog": {"mode": "off"},

@@ -7,6 +7,7 @@ import pytest
 from tests.apps.apiserver import CONFIG_MAPS
 from tests.apps.database import until
 from tests.apps.kubernetes import PREFIX
+from tests.end_to_end.reseeds import stopped
 
 
 @pytest.fixture
@@ -111,8 +112,7 @@ def test_reseed_in_failsafe_mode(etcd, kubernetes, database):
     database.configure(failsafe_mode=True)
     database.check()
     before, [primary] = database.state(), database.primaries()
-    start = len(primary.log.read_text())
-    reseed(etcd, kubernetes, lambda: "failsafe mode is enabled" in primary.log.read_text()[start:])
+    reseed(etcd, kubernetes, primary.will_log("leader because failsafe mode is enabled"))
     kubernetes.check()
     database.check()
     assert database.state() == before
@@ -120,15 +120,19 @@ def test_reseed_in_failsafe_mode(etcd, kubernetes, database):
 
 def test_restore_over_the_running_cluster(etcd, kubernetes, database):
     """Kubernetes forgets the newer objects.  The backup predates a switchover, but without its
-    leader key the former primary stays a replica."""
+    lock the former primary stays a replica, even if it is the first to find the lock free."""
     database.configure(failsafe_mode=True)
     backup = etcd.back_up()
     kubernetes.server.create("newer")
-    database.switch_over()
+    replica, primary = database.switch_over()
     database.check()
     before = database.state()
+    database.writes.report()  # leave out the switchover
 
-    etcd.ctl("restore", backup, "-over-living", "-without-leased", "-wait")
+    decided = replica.will_log("Cluster ID changed.*(following|promoted self)")
+    with stopped(primary.proxy.daemon.process.pid):
+        etcd.ctl("restore", backup, "-over-living", "-without-leased", "-wait")
+        until(decided, "the replica has seen the restored cluster")
 
     kubernetes.allow_loss(etcd.healthy()["restores"][-1])
     assert "newer" not in kubernetes.stored()
