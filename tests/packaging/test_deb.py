@@ -50,11 +50,13 @@ def test_units_start_what_is_installed(installed):
         assert (installed / settings).is_file()
 
 
-def test_every_setting_is_a_flag_of_the_scheduler(installed):
-    """Also those that are only suggested."""
-    program = installed / "usr/bin/etcd-mesos-scheduler"
-    told = subprocess.run([program, "-help"], capture_output=True, text=True, timeout=30).stdout
-    settings = (installed / "etc/default/etcd-mesos").read_text()
+@pytest.mark.parametrize(("daemon", "other"), [("scheduler", "proxy"), ("proxy", "scheduler")])
+def test_every_setting_is_a_flag_of_its_daemon(installed, daemon, other):
+    """Also those that are only suggested.  A section without a heading applies to both daemons."""
+    program = installed / f"usr/bin/etcd-mesos-{daemon}"
+    usage = subprocess.run([program, "-help"], capture_output=True, text=True, timeout=30).stdout
+    sections = (installed / "etc/default/etcd-mesos").read_text().split("\n\n")
+    settings = "\n".join(text for text in sections if not text.startswith(f"# The {other}"))
     names = re.findall(r"^(?:# )?(ETCD_MESOS_\w+)=", settings, re.MULTILINE)
-    assert len(names) > 5
-    assert [name for name in names if f"${name}" not in told] == []
+    assert len(names) > (5 if daemon == "scheduler" else 2)
+    assert [name for name in names if f"${name}" not in usage] == []
