@@ -1,4 +1,4 @@
-"""Checks that only the gate creates commands that stop a member or discard data: `make check`."""
+"""Checks that only the gate stops a member, discards data or disarms an alarm: `make check`."""
 
 from __future__ import annotations
 
@@ -13,13 +13,16 @@ DESTRUCTIVE = frozenset(
     (
         # Commands
         *("Defragment", "DeleteBackup", "DeleteRecord", "DestroyVolumes", "Kill", "RemoveMember"),
-        *("Shutdown", "Teardown", "StopWrites", "AllowWrites"),
+        *("Shutdown", "Teardown", "StopWrites", "AllowWrites", "DisarmAlarm"),
         # Orders to executors
         *("Discard", "Hold", "Seed"),
         # The note that a task is being killed, which makes the gate repeat the KILL
         "KillAsked",
     )
 )
+RECORD = CLUSTER / "state" / "record.py"
+GUARDED_FIELDS = frozenset(("leftovers", "released"))
+"""Setting these can remove a copy from the record, after which its task is killed."""
 
 
 def created_in(source: str) -> Iterator[tuple[int, str]]:
@@ -33,13 +36,27 @@ def created_in(source: str) -> Iterator[tuple[int, str]]:
                 yield call.lineno, name
 
 
+def set_in(source: str) -> Iterator[tuple[int, str]]:
+    """The line and name of each guarded field that `source` sets."""
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.keyword) and node.arg in GUARDED_FIELDS:
+            yield node.lineno, node.arg
+
+
+def _violations(path: Path) -> Iterator[tuple[int, str]]:
+    source = path.read_text(encoding="utf-8")
+    yield from ((line, f"creates {name}") for line, name in created_in(source))
+    if path != RECORD:
+        yield from ((line, f"sets {name}") for line, name in set_in(source))
+
+
 def main() -> int:
     """Run in the project's folder."""
     found = [
-        f"{path}:{line}: only the gate creates {name}: propose an act to {GATE}"
+        f"{path}:{line}: only the gate {action}: propose an act to {GATE}"
         for path in sorted(CLUSTER.rglob("*.py"))
         if path != GATE
-        for line, name in created_in(path.read_text(encoding="utf-8"))
+        for line, action in _violations(path)
     ]
     sys.stderr.writelines(f"{line}\n" for line in found)
     return 1 if found else 0

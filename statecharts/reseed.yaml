@@ -14,7 +14,7 @@ states:
   none: No reseed is in progress.
   measuring: Each survivor that responds saves a snapshot.  The cluster is not changed.
   holding: Every reachable member stops etcd and keeps its data.
-  copying: The best candidate has no snapshot.  It takes one from a copy of its data, or fetches the backup.
+  copying: The best candidate has no snapshot of its whole log.  It takes one from a copy of its data, or fetches the backup.
   extending: The best candidate applies the missing revisions from the change log to its snapshot.
   seeding: The seed member restores its snapshot as a new cluster.  The scheduler waits for that cluster to serve.
   releasing: The reseed was abandoned.  Members restart with their original data.
@@ -35,6 +35,7 @@ events:
   seed_failed: The seed member failed to restore its snapshot, lost its data, or timed out without accepting any writes.
   seed_verified: The seed member is the only member and the leader of a new cluster, and commits writes.
   quorum_returned: The old cluster has regained quorum.
+  majority_intact: A majority of the voters is held with its data, and has not been restarted since quorum was lost.
   given_up: No member can become the seed member.
   release_unconfirmed: Some executors have not confirmed in time that etcd may run again.
   released: All members have been released.
@@ -61,6 +62,7 @@ transitions:
   - {trigger: seed_failed, source: seeding, dest: holding, before: put_seed_back, why: the scheduler tries the next candidate in a new generation}
 
   - {trigger: quorum_returned, source: [measuring, holding, copying, extending], dest: releasing, before: [release, quorum_is_back], why: the cluster has recovered without a reseed}
+  - {trigger: majority_intact, source: holding, dest: releasing, before: [note_restart, release], why: "a restart cures an etcd that hangs, and loses no writes"}
   - {trigger: given_up, source: [measuring, holding, copying, extending], dest: releasing, before: [release, count_failure], why: members may form a quorum again}
   - {trigger: release_unconfirmed, source: releasing, before: leave_alone, why: a member that never responds is replaced as usual}
   - {trigger: released, source: releasing, dest: none, before: start_anew, why: the cluster is back in its state from before the reseed}
@@ -72,7 +74,7 @@ impossible:
   - {trigger: ordered, source: [none, releasing], why: the request starts a new reseed instead}
   - {trigger: ordered, source: seeding, why: "the request is rejected, or the seed member is abandoned first"}
   - {trigger: measured, source: [none, holding, copying, extending, seeding, releasing], why: no member was asked for a snapshot}
-  - {trigger: [hold_unconfirmed, backup_preferred, copy_needed, extension_needed, seed_chosen], source: [none, measuring, copying, extending, seeding, releasing], why: a seed member is chosen only while all members are held}
+  - {trigger: [hold_unconfirmed, majority_intact, backup_preferred, copy_needed, extension_needed, seed_chosen], source: [none, measuring, copying, extending, seeding, releasing], why: a seed member is chosen only while all members are held}
   - {trigger: candidate_failed, source: [none, measuring, seeding, releasing], why: a seed member is chosen only while all members are held}
   - {trigger: [copied, backup_dropped], source: [none, measuring, holding, extending, seeding, releasing], why: no copy was requested}
   - {trigger: extended, source: [none, measuring, holding, copying, seeding, releasing], why: no extension was requested}

@@ -64,6 +64,8 @@ def succeed(context: Context, seed: Member, generation: int, **recorded: Any) ->
         joining_since={},
         attempts=Attempts(),
         quorum_watch=None,
+        unread_backup=None,
+        restarted_intact=frozenset(),
         reports={} if report is None else {report.task_id: report},
         setback=(),
         comparison=ComparisonView(),

@@ -97,6 +97,11 @@ class Code(enum.Enum):
         "{members} provided no snapshot, but may have writes that {seed} lacks: run etcd-mesos-ctl "
         "reseed to continue without those writes"
     )
+    NEWER_COPY_UNREADABLE = (
+        "{holder} has revision {has} and {member} only {kept}, but it cannot be read ({said}): fix "
+        "that, or accept the loss with etcd-mesos-ctl reseed -member={member}"
+    )
+    MAJORITY_INTACT = "a majority has its data: restarting etcd on {members} first"
     COPY_JUST_LOST = "{members} just exited or became unreachable, and may have the newest data"
     BACKUP_NEWER = (
         "verifying backup {backup}, whose revision {revision} is newer than any survivor's"
@@ -123,11 +128,11 @@ class Code(enum.Enum):
     )
     WRITES_LOST = (
         "{member} had {count:# write|# writes} that this cluster lacks: run etcd-mesos-ctl "
-        "lost-writes before {until}[ (the upload of its snapshot failed: {said})]"
+        "lost-writes[ before {until}][ (the upload of its snapshot failed: {said})]"
     )
     WRITES_MAY_BE_LOST = (
-        "{member} may have writes that this cluster lacks: run etcd-mesos-ctl lost-writes before "
-        "{until}[ (the upload of its snapshot failed: {said})]"
+        "{member} may have writes that this cluster lacks: run etcd-mesos-ctl lost-writes"
+        "[ before {until}][ (the upload of its snapshot failed: {said})]"
     )
     LEFTOVER_AWAITED = (
         "{member} may have writes that this cluster lacks: waiting for {hostname} to return"

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from attrs import field, frozen
 
+from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.executor.model import Update
 from etcdmesos.protocol.orders import ExtendSnapshot, Kept, SavedSnapshot, Tool, UploadTarget
 from etcdmesos.statemachine.step import Command, Paced
@@ -231,6 +232,8 @@ class RunCopy(Paced):
     tls: tuple[str, ...] = ()
     """etcd's options for it; none where the member has none."""
     room: Room = Room()
+    tail: Tail | None = None
+    """The part up to `applied_index` that is not known to be committed."""
 
 
 @frozen(kw_only=True)

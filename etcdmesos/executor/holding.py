@@ -44,7 +44,7 @@ def begin_holding(context: Context) -> Context:
 
     Without quorum a graceful end waits up to 7 s for proposals that cannot be committed.  A kill
     loses the commit index that etcd buffers until its next synced write (server/storage/wal:
-    `MustSync`), and with it, in a copy, the last write that was acknowledged: a snapshot has that.
+    `MustSync`), which proves that the last writes are committed.  A snapshot proves that, too.
     """
     model, reseed = context.model, context.model.reseed
     assert model.spec is not None

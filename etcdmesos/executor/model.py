@@ -209,6 +209,8 @@ class LogEnd:
     commit_index: int = 0
     cluster_id: str = ""
     member_id: str = ""
+    revision: int = 0
+    """The revision of the member's database, which may lag behind; 0 if it cannot be read."""
 
 
 @frozen(kw_only=True)

@@ -210,7 +210,7 @@ def _take_extend(context: Context, order: ExtendSnapshot) -> Context:
         return refused(context, ExtendSnapshot, "not held")
     if reseed.snapshot is None or reseed.measuring or reseed.own is not None:
         return refused(context, ExtendSnapshot, "there is no snapshot to extend")
-    if (reseed.extended or reseed.snapshot).revision >= order.revision:
+    if (reseed.extended or reseed.snapshot).committed >= order.revision:
         return context  # done
     if reseed.extend is not None and reseed.extend.url == order.url:
         return context  # in progress
@@ -223,7 +223,7 @@ def _measured(reseed: Reseed) -> bool:
     taken, end = reseed.snapshot, reseed.log_end
     if taken is None:
         return False
-    return end is None or taken.applied_index == 0 or taken.applied_index >= end.commit_index
+    return end is None or taken.reaches(max(end.commit_index, end.last_index))
 
 
 def _take_seed(context: Context, order: Seed) -> Context:
@@ -298,6 +298,8 @@ def _report(model: Model) -> Report:
         member_id=model.member_id,
         term=end.term,
         commit_index=end.commit_index,
+        last_index=end.last_index,
+        last_term=end.last_term,
         snapshot=reseed.snapshot,
         extended=reseed.extended,
         failed=reseed.failed,

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.executor.certificates import lacking
 from etcdmesos.executor.commands import (
     WORK,
@@ -22,10 +23,16 @@ from etcdmesos.executor.commands import (
 )
 from etcdmesos.executor.events import CommandFailed, SeedRestored, SnapshotExtended, SnapshotSaved
 from etcdmesos.executor.holding import FOLDER, aside_path, old_snapshots, plan_cancel, room_of
-from etcdmesos.executor.model import Context, Crashes, Own, Process
+from etcdmesos.executor.model import Context, Crashes, LogEnd, Own, Process
 from etcdmesos.executor.orders import refused
 from etcdmesos.executor.plans import tls_arguments
-from etcdmesos.protocol.orders import ExtendSnapshot, FetchBackup, MeasureCopy, TakeSnapshot
+from etcdmesos.protocol.orders import (
+    ExtendSnapshot,
+    FetchBackup,
+    MeasureCopy,
+    SavedSnapshot,
+    TakeSnapshot,
+)
 from etcdmesos.statemachine.context import event_of
 
 
@@ -33,6 +40,8 @@ def take_saved(context: Context) -> Context:
     """A snapshot is there, and stands for the member's data unless that has gone on since."""
     event, model, reseed = event_of(context, SnapshotSaved), context.model, context.model.reseed
     snapshot = event.snapshot
+    if isinstance(context.ended, RunCopy):
+        snapshot = evolve(snapshot, tail=context.ended.tail)
     kept = (*(path for path in reseed.kept if path != snapshot.path), snapshot.path)
     said = f"saved a snapshot of revision {snapshot.revision}, {snapshot.size} bytes"
     context = context.with_reseed(kept=kept).update(remark=said)
@@ -56,7 +65,9 @@ def take_extended(context: Context) -> Context:
     command = context.ended
     if not isinstance(command, WriteExtended) or command.order != reseed.extend:
         return context
-    return context.with_reseed(extend=None, extended=snapshot)
+    tail = command.snapshot.tail
+    tail = tail and evolve(tail, after_revision=command.order.revision)
+    return context.with_reseed(extend=None, extended=evolve(snapshot, tail=tail))
 
 
 def extension_failed(context: Context, order: ExtendSnapshot, reason: str) -> Context:
@@ -122,20 +133,30 @@ def plan_copy(context: Context) -> Context:
         return _plan_fetch(context, reseed.fetch)
     if working or lacking(model):
         return context
-    generation = model.record.generation
+    generation, end = model.record.generation, reseed.log_end or LogEnd()
     return context.ask(
         RunCopy(
             generation=generation,
             data_directory=model.data_directory,
             copy_directory=f"{FOLDER}/{generation}/copy",
             name=model.spec.name,
-            applied_index=reseed.log_end.commit_index if reseed.log_end else 0,
+            applied_index=max(end.commit_index, end.last_index),
+            tail=_tail(end, reseed.snapshot),
             path=f"{FOLDER}/{generation}/copy.db",
             ports=(model.spec.client_port, model.spec.peer_port),
             tls=tls_arguments(model.spec, model.certificate.key_file, model.etcd_version),
             room=room_of(model),
         )
     )
+
+
+def _tail(end: LogEnd, live: SavedSnapshot | None) -> Tail | None:
+    """What a copy gets from the log without proof that it is committed.  etcd applies only
+    committed entries, so its database and its own snapshot are such proof."""
+    index = max(end.commit_index, live.applied_index if live else 0)
+    revision = max(1, end.revision, live.revision if live else 0)
+    tail = Tail(after_index=index, after_revision=revision, term=end.last_term)
+    return tail if end.last_index > index else None
 
 
 def _extend(context: Context, order: ExtendSnapshot) -> Context:

@@ -17,6 +17,7 @@ from typing import Any
 from attrs import field, frozen
 
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.etcd.raft_log import LogPosition, Tail, committed_revision
 from etcdmesos.foreign_text import cut
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.statemachine.plain_values import plain, structured
@@ -377,10 +378,21 @@ class SavedSnapshot:
     revision: int
     """The key space's revision in it."""
     applied_index: int
-    """raft's, of the member it was taken from, right before; of a copy, the commit index of the
+    """raft's, of the member it was taken from, right before; of a copy, the last index of the
     member's own log (a copy's own index goes on beyond it).  0 when not known."""
     path: str
     """Below the sandbox."""
+    tail: Tail | None = None
+
+    @property
+    def committed(self) -> int:
+        """Its newest revision that is known to be committed."""
+        return committed_revision(self.revision, self.tail)
+
+    def reaches(self, index: int) -> bool:
+        """Whether it has the log up to `index`.  One without a known index is used as it is: there
+        may be no other."""
+        return not 0 < self.applied_index < index
 
 
 @frozen(kw_only=True)
@@ -399,6 +411,9 @@ class Report:
     """raft's, as the stopped member's log has it; 0 unless held."""
     commit_index: int = 0
     """raft's, as the stopped member's log has it; 0 unless held."""
+    last_index: int = 0
+    last_term: int = 0
+    """Of the last entry in the stopped member's log; 0 unless held."""
     snapshot: SavedSnapshot | None = None
     """The last one taken in this generation, or in an earlier one if the member's data has not
     been run since (a hold that is renewed keeps it)."""
@@ -410,6 +425,21 @@ class Report:
     """Why it failed, in one line."""
     kept: tuple[str, ...] = ()
     """Data directories and snapshots set aside, below the sandbox, oldest first."""
+
+    @property
+    def position(self) -> LogPosition:
+        """The end of the member's log.  Its snapshot may show more, as the file lags behind."""
+        commit, taken = self.commit_index, self.snapshot
+        if taken is not None:
+            commit = max(commit, taken.tail.after_index if taken.tail else taken.applied_index)
+        last = max(commit, self.last_index)
+        return LogPosition(commit_index=commit, last_index=last, last_term=self.last_term)
+
+    @property
+    def complete_snapshot(self) -> SavedSnapshot | None:
+        """`snapshot`, if it has all of the member's log."""
+        taken = self.snapshot
+        return taken if taken is not None and taken.reaches(self.position.last_index) else None
 
 
 Message = Order | Report | BackupReport | LogReport | CopyReport | CertificateRequest
@@ -446,15 +476,22 @@ def name_of(kind: type[Order]) -> str:
     return _NAMES[kind]
 
 
-_LEFT_OUT_WHILE_EMPTY = ("user_token", "at_once", "extended")
+_LEFT_OUT_WHILE_EMPTY = ("user_token", "at_once", "extended", "last_index", "last_term", "tail")
 """Fields that came later: earlier versions refuse messages with a field that they do not know."""
 
 
 def encode(message: Message) -> bytes:
     """`message` as it travels."""
-    fields = {k: v for k, v in plain(message).items() if v or k not in _LEFT_OUT_WHILE_EMPTY}
-    body = {"type": _NAMES[type(message)], **fields}
+    body = {"type": _NAMES[type(message)], **_without_empty(plain(message))}
     return json.dumps(body, sort_keys=True).encode()
+
+
+def _without_empty(fields: dict[str, Any]) -> dict[str, Any]:
+    return {
+        name: _without_empty(value) if isinstance(value, dict) else value
+        for name, value in fields.items()
+        if value or name not in _LEFT_OUT_WHILE_EMPTY
+    }
 
 
 def decode(data: bytes) -> Message:

@@ -39,9 +39,6 @@ if TYPE_CHECKING:
 
 __all__ = ["CopyWatch"]
 
-ACCEPT_A_LOSS = (e.ReseedAsked, e.RestoreAsked, e.DeclareDeadAsked, e.UninstallAsked)
-"""The requests with which an operator accepts that writes may be lost."""
-
 
 @frozen
 class _Stored:
@@ -92,7 +89,7 @@ class CopyWatch:
     def stepped(self, fact: f.Stepped) -> None:
         """A scheduler has taken an event in."""
         if fact.before.settings.run_mode is RunMode.UNINSTALL and fact.step.save is not None:
-            self._world.see(f.LossAccepted(request="-uninstall"))
+            self._world.see(f.LossAccepted(request="uninstall"))
         answers = (one for one in fact.step.commands if isinstance(one, c.AnswerOperator))
         if any(one.accepted for one in answers):
             self._accepted(fact.event)
@@ -100,15 +97,21 @@ class CopyWatch:
             self._look_at_members(fact)
         if fact.step.model.phase == "healthy":
             self._forgotten_since = math.inf
+            self.reach.recovered()
 
     def _accepted(self, request: Event) -> None:
-        if isinstance(request, ACCEPT_A_LOSS):
-            self._world.see(f.LossAccepted(request=type(request).__name__))
-        elif isinstance(request, e.ReleaseAsked):
+        if isinstance(request, e.ReseedAsked):
+            self._world.see(f.LossAccepted(request="reseed", member=request.member))
+        elif isinstance(request, e.RestoreAsked):
+            living = request.over_living
+            self._world.see(f.LossAccepted(request="restore -over-living" if living else "restore"))
+        elif isinstance(request, e.UninstallAsked):
+            self._world.see(f.LossAccepted(request="uninstall"))
+        elif isinstance(request, e.ReleaseAsked | e.DeclareDeadAsked):
             stored = list(self._on_disks())
             # All that lies beside a member's own data directory goes with it.
             named = "|".join(map(re.escape, request.members))
-            own = (one for one in stored if re.search(f"/({named})(-[0-9]+)?$", one.path))
+            own = (one for one in stored if re.search(rf"/({named})(-[0-9]+|\.etcd)?$", one.path))
             folders = {sandbox_of(one.path) for one in own}
             self._declared_gone |= {one.data for one in stored if sandbox_of(one.path) in folders}
 
@@ -134,6 +137,13 @@ class CopyWatch:
             census = self.census()
             logged = tuple(self._with_the_log())
             self._choices[order.token] = evolve(census, copies=(*census.copies, *logged))
+        if isinstance(order, orders.Release):
+            for executor in self._world.executors.running:
+                if (
+                    executor.container.executor_id == order.task_id
+                    and executor.core.model.record.held
+                ):
+                    self.reach.restarted(executor.container.host)
         for task in command.tasks if isinstance(command, c.Launch) else ():
             if (token := MemberSpec.from_json(task.data).token) not in self._launched:
                 self._launched.append(token)
@@ -212,19 +222,13 @@ class CopyWatch:
         stored = _Stored(host, path, content, destroyed=True)
         in_use = self._in_use(content)
         needed = in_use and not self._others_are_a_quorum(content)
-        if not needed and not volume:
+        if in_use and not needed and not volume:
             return
-        copy, others = self._copy(stored), tuple(self._durable_copies())
+        former = (self._copy(one) for one in self._on_disks() if not self._in_use(one.data))
+        copy, others = self._copy(stored), (*self._durable_copies(), *(() if in_use else former))
         self._destroyed += [stored] if needed else []
         self._world.see(
-            f.CopyDestroyed(
-                copy=copy,
-                volume=volume,
-                in_use=in_use,
-                needed=needed,
-                others=others,
-                now=self._world.clock.now,
-            )
+            f.CopyDestroyed(copy=copy, volume=volume, in_use=in_use, needed=needed, others=others)
         )
 
     def _others_are_a_quorum(self, data: DataDirectory) -> bool:
@@ -311,22 +315,25 @@ class CopyWatch:
         log, target = self._world.observer.log, self.reach.absence(BACKUPS)
         for copy, cluster in self._copies_by_cluster():
             keys = log.extended(copy.keys, hexadecimal(cluster), stored=False)
-            yield evolve(copy, name=f"{copy.name} with the scheduler's change log", keys=keys)
+            name = f"{copy.name} with the scheduler's change log"
+            yield evolve(copy, name=name, keys=keys, member="")
             yield evolve(
                 copy,
                 name=f"{copy.name} with the stored change log",
                 keys=log.extended(copy.keys, hexadecimal(cluster), stored=True),
                 reachable=copy.reachable and not target.lasts,
                 away=max(copy.away, target.seconds),
+                member="",
             )
 
     def _copy(self, stored: _Stored) -> f.Copy:
-        """A member holds only what it knows to be committed: no seed gets more from it."""
-        keys, holder = set(stored.data.state().keys), stored.data.holder
+        """A member holds all that is in its log, whether or not it knows it to be committed."""
+        keys, holder = set(stored.data.logged_keys()), stored.data.holder
         if isinstance(holder, EtcdProcess) and holder.serving_peers:
             keys.update(holder.raft.state.keys)
         name = f"{stored.path.removeprefix(sandbox_of(stored.path) + '/')} on {stored.host.name}"
-        return evolve(self._at(stored.host.name, name, frozenset(keys)), destroyed=stored.destroyed)
+        copy = self._at(stored.host.name, name, frozenset(keys))
+        return evolve(copy, destroyed=stored.destroyed, member=stored.path.rpartition("/")[2])
 
     def _at(self, place: str, name: str, keys: frozenset[str]) -> f.Copy:
         absence = self.reach.absence(place)

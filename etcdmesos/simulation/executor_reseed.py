@@ -239,6 +239,9 @@ class ReseedPort:
         end = LogEnd(
             term=data.hard_state.term,
             commit_index=data.hard_state.commit,
+            last_index=data.log.last_index,
+            last_term=data.log.last_term,
+            revision=data.backend().revision,
             cluster_id=hexadecimal(data.cluster_id),
             member_id=hexadecimal(data.member_id),
         )
@@ -258,6 +261,7 @@ class ReseedPort:
             raise OfflineFailure("the copy's etcd ended: removed all voters")
         if self._watcher is not None:
             self._watcher.forced(self._host, self._path(command.data_directory), own=own)
+        copy.commit_up_to(command.applied_index)
         copy.force_new_cluster()
         snapshot = Snapshot(copy.state(), copy.member_id, copy.cluster_id)
         saved = self.keep(command.path, snapshot, command.applied_index)
@@ -280,9 +284,13 @@ class ReseedPort:
         own = self._host.disk.read(self._path(command.snapshot.path))
         if not isinstance(own, Snapshot):
             raise OfflineFailure(f"{command.snapshot.path} cannot be read")
-        if list(written) != list(range(own.revision + 1, order.revision + 1)):
+        committed = command.snapshot.committed
+        if list(written) != list(range(committed + 1, order.revision + 1)):
             raise OfflineFailure(f"the change log broke off before revision {order.revision}")
-        extended = evolve(own, state=own.state.moved_to(order.revision, written))
+        state = own.state
+        if any(state.keys.get(key) != revision for revision, key in written.items()):
+            state = state.moved_to(committed, {}).moved_to(order.revision, written)
+        extended = evolve(own, state=state)
         saved = self.keep(command.path, extended, command.snapshot.applied_index)
         self.tell(SnapshotExtended(snapshot=saved))
 

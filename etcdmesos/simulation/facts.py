@@ -6,6 +6,7 @@ A trace of facts is all an oracle needs, so each is tested on traces written by 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Literal
 
 from attrs import frozen
 
@@ -338,6 +339,8 @@ class Copy:
     """The longest such time in this world."""
     destroyed: bool = False
     """It would still exist if the product had not deleted it, or let its task end."""
+    member: str = ""
+    """The name of the member, if this is its own data and nothing else."""
 
 
 @frozen(kw_only=True)
@@ -374,15 +377,16 @@ class CopyDestroyed(Fact):
     needed: bool = True
     """It is in use, and the other members with data are no quorum."""
     others: tuple[Copy, ...] = ()
-    """The copies that are left."""
-    now: float = 0.0
+    """The copies that are left, also those of former members."""
 
 
 @frozen(kw_only=True)
 class LossAccepted(Fact):
     """A scheduler has accepted an operator's request that may lose writes."""
 
-    request: str
+    request: Literal["reseed", "restore", "restore -over-living", "uninstall"]
+    member: str = ""
+    """The member whose data the operator has chosen for a reseed."""
 
 
 @frozen(kw_only=True)

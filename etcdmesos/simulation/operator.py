@@ -381,8 +381,8 @@ class Operator:
         world.clock.call_after(LOOKS_EVERY, self.look_after)
         if waits & RESEED_WAITED_FOR:
             self.reseed()
-        if Code.ONLY_CORRUPT_LEFT in waits:
-            self._accept_corrupt_data()
+        if waits & {Code.ONLY_CORRUPT_LEFT, Code.NEWER_COPY_UNREADABLE}:
+            self._name_the_seed()
         if Code.NO_MAJORITY_AGREES in waits:
             self._remove_damaged()
         if Code.DATA_TAKES_ROOM in waits:
@@ -391,12 +391,15 @@ class Operator:
             assert world.outsiders is not None
             world.outsiders.declare_dead()
 
-    def _accept_corrupt_data(self) -> None:
-        """`POST /reseed` with one of the corrupt members that the status names."""
+    def _name_the_seed(self) -> None:
+        """`POST /reseed` with a member that the status names.  A newer copy is given up only if
+        the end of all faults has not made it readable."""
         model, now = self._world.scheduler.model, self._world.scheduler.now
         for reason in reasons(model, now) if model is not None else ():
             if reason.code is Code.ONLY_CORRUPT_LEFT:
                 self.reseed(self._random.choice(reason.about["members"]))
+            elif reason.code is Code.NEWER_COPY_UNREADABLE and self._world.healed:
+                self.reseed(reason.about["member"])
 
     def _remove_damaged(self) -> None:
         """Find a voter whose data is wrong, and remove it while all voters run."""

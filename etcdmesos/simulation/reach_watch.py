@@ -9,7 +9,6 @@ from __future__ import annotations
 import itertools
 import math
 from collections import defaultdict
-from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from attrs import define
@@ -72,6 +71,7 @@ class ReachWatch:
         self._absences: defaultdict[str, Absence] = defaultdict(Absence)
         self._frozen: defaultdict[str, Absence] = defaultdict(Absence)
         self._cuts: defaultdict[tuple[str, str], Absence] = defaultdict(Absence)
+        self._restarted: set[Host] = set()
         world.clock.call_after(LOOKS_EVERY, self._tick)
 
     def absence(self, place: str) -> Absence:
@@ -94,8 +94,7 @@ class ReachWatch:
         watched = now - self._looked if self.scheduler_can_act() else 0.0
         self._looked = now
         schedulers = [one.host for one in world.schedulers]
-        frozen = {process.host for process in world.etcd.processes if process.paused}
-        frozen |= {host for host in self._held() if self._frozen[host.name].lasts}
+        frozen = self._hanging_again()
         for host in world.hosts.all():
             if host in schedulers:
                 continue
@@ -108,12 +107,22 @@ class ReachWatch:
         for pair in impaired | self._cuts.keys():
             self._cuts[pair].note(now, absent=pair in impaired, watched=watched)
 
-    def _held(self) -> Iterator[Host]:
-        """The machines where a reseed has stopped etcd.  One that hung until then has not shown
-        that it can run again."""
-        for one in self._world.executors.running:
-            if one.core.model.record.held is not None:
-                yield one.container.host
+    def restarted(self, host: Host) -> None:
+        """The scheduler has the held etcd on this machine started again."""
+        self._restarted.add(host)
+
+    def recovered(self) -> None:
+        """The cluster is healthy, so earlier restarts excuse nothing."""
+        self._restarted.clear()
+
+    def _hanging_again(self) -> set[Host]:
+        """The machines where a restart has not kept etcd from hanging.  Any other etcd that hangs
+        could run if it were restarted."""
+        world = self._world
+        held = {one.container.host for one in world.executors.running if one.core.model.record.held}
+        paused = {process.host for process in world.etcd.processes if process.paused}
+        still = {host for host in held if self._frozen[host.name].lasts}
+        return (paused & self._restarted) | still
 
     def scheduler_can_act(self) -> bool:
         """Whether a scheduler runs, and so do the master and ZooKeeper."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from etcdmesos.protocol import orders
+from etcdmesos.simulation.etcd.world import EtcdClient
 from etcdmesos.simulation.faults.base import at_order
 from etcdmesos.simulation.faults.masters import MasterAway
 from etcdmesos.simulation.faults.outages import MINUTES, ORDER_ARRIVES, SurvivorOlderThanBackup
@@ -15,6 +16,7 @@ from etcdmesos.simulation.faults.records import FlagForgotten, RecordLost, Recor
 from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
+from tests.simulation.leftover_moments import the_power_returns
 from tests.simulation.worst_moments import by_name, durable, healthy, phase, reach
 
 RESTORES = {"backup_interval": 1800.0, "restore_automatic": True}
@@ -65,9 +67,9 @@ def the_power_fails_after_a_rebuild(cores: Cores | None = None) -> World:
     return world
 
 
-def the_survivor_is_older_than_the_backup(cores: Cores | None = None) -> World:
+def the_survivor_is_older_than_the_backup(cores: Cores | None = None, **options: Any) -> World:
     """The others are unreachable for longer than the reseed waits."""
-    world = _written_to(cores, agents=3, keeps_sandboxes=True, backup_interval=1800.0)
+    world = _written_to(cores, agents=3, keeps_sandboxes=True, backup_interval=1800.0, **options)
     world.inject(SurvivorOlderThanBackup(pick=0, seconds=0.0))
     world.run(200.0)
     return world
@@ -90,7 +92,92 @@ def a_successor_lacks_the_flag(cores: Cores | None = None) -> World:
     return world
 
 
+def the_operator_reseeds_beside_a_newer_backup(cores: Cores | None = None) -> World:
+    """The request accepts only the loss of what is unreachable."""
+    return the_survivor_is_older_than_the_backup(cores, auto_reseed=False)
+
+
+def _right_after_a_write(world: World) -> None:
+    written = world.workload.acknowledged
+    reach(world, lambda: world.workload.acknowledged > written)
+
+
+def all_members_hang(cores: Cores | None = None) -> World:
+    """Their executors still answer."""
+    world = _written_to(cores, agents=3)
+    _right_after_a_write(world)
+    for process in world.etcd.processes:
+        process.pause()
+    world.run(200.0)
+    return world
+
+
+def the_last_write_is_above_the_commit_index(cores: Cores | None = None) -> World:
+    """The survivor is killed before it has stored that the write is committed."""
+    world = _written_to(cores, agents=4)
+    _right_after_a_write(world)
+    world.run(0.05)
+    world.executors.running[2].etcd.kill()
+    lose_data(world, 2)
+    world.run(100.0)
+    return world
+
+
+def a_deposed_leader_survives(cores: Cores | None = None, **options: Any) -> World:
+    """Its log ends in many proposals.  The others have given those revisions to a few other writes,
+    which only the backup target has."""
+    world = _written_to(cores, agents=3, backup_interval=1800.0, **options)
+    leader = next(process for process in world.etcd.processes if process.raft.leadership)
+    others = [one for one in world.executors.running if one.etcd is not leader]
+    for other in others:
+        world.network.cut(leader.host.name, other.container.host.name)
+    client = EtcdClient(world.network, leader.host.name, 5.0)
+    for number in range(50):
+        client.put(leader.options.client_url, f"proposal-{number}", lambda _: None)
+    world.run(10.0)
+    _right_after_a_write(world)
+    if not world.options.change_log_interval:
+        world.operator.back_up()
+    world.run(5.0)
+    for other in others:
+        other.container.host.disk.delete(other.etcd.options.data_directory)
+        other.kill()
+    world.run(100.0)
+    return world
+
+
+def the_change_log_contradicts_the_tail(cores: Cores | None = None) -> World:
+    """The same, but the change log has the other writes."""
+    return a_deposed_leader_survives(cores, change_log_interval=10.0)
+
+
+def nobody_looks_at_the_lost_writes(cores: Cores | None = None) -> World:
+    """There is no backup target, and two days pass."""
+    world = the_power_returns(cores, volume_size=4096.0)
+    world.restart_schedulers(wall_clock=world.settings.wall_clock + 2 * 86400.0)
+    world.run(100.0)
+    return world
+
+
+def the_survivors_task_dies_twice(cores: Cores | None = None) -> World:
+    """By then the outage has lasted for longer than -reseed-timeout, and the backup is older."""
+    world = _written_to(cores, agents=4, keeps_sandboxes=True, auto_reseed=False, **RESTORES)
+    lose_data(world, 2)
+    for _ in range(2):
+        world.run(100.0)
+        world.executors.running[0].kill()
+    world.run(100.0)
+    return world
+
+
 ALL = (
+    the_operator_reseeds_beside_a_newer_backup,
+    all_members_hang,
+    the_last_write_is_above_the_commit_index,
+    a_deposed_leader_survives,
+    the_change_log_contradicts_the_tail,
+    nobody_looks_at_the_lost_writes,
+    the_survivors_task_dies_twice,
     a_successor_lacks_the_flag,
     an_old_record_returns,
     the_master_is_away_while_a_seed_serves,

@@ -10,10 +10,11 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.closing.alarm import is_closing
+from etcdmesos.cluster.corruption.agreement import majority_agrees, no_difference
 from etcdmesos.cluster.corruption.comparing import comparable, mark_corrupt, request
 from etcdmesos.cluster.health.assessment import CORRUPT, assess, has_quorum, voters
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.state.commands import DisarmAlarm
+from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.etcd.members import Alarm
 
@@ -39,8 +40,7 @@ def plan_corrupt_alarm(context: Context) -> Context:
         return _mark_named(context, alarms)
     if alarms:
         through = next(m for m in voters(model.record) if m.name in assess(model, now).agreeing)
-        disarm = DisarmAlarm(member=through.name, alarm=alarms[0], **through.reached)
-        return context.ask(disarm, every=DISARM_AGAIN)
+        return gate.disarm(context, alarms[0], through, DISARM_AGAIN)
     return context.update_record(corrupt_removed="") if assess(model, now).healthy else context
 
 
@@ -63,24 +63,9 @@ def _note_change(context: Context, alarms: tuple[Alarm, ...]) -> Context:
 def _compare(context: Context) -> Context:
     """Writes may be waiting, so a voter that gave no hash is soon asked again."""
     since = context.model.comparison.changed_at
-    if _majority_agrees(context.model):
+    if majority_agrees(context.model):
         since = max(since, context.now - COMPARE_AGAIN)
     return request(context, since)
-
-
-def no_difference(model: Model) -> bool:
-    """Whether all voters have agreed since the alarm was raised.  One that gave no hash may be the
-    corrupt one."""
-    hashes = model.comparison.last.hashes
-    return _majority_agrees(model) and all(one.name in hashes for one in voters(model.record))
-
-
-def _majority_agrees(model: Model) -> bool:
-    """Whether a majority has agreed since the alarm was raised, and no member has differed."""
-    view = model.comparison
-    recent = view.last_asked_at >= view.changed_at
-    differs = any(model.record.member(name) for name in view.last.differing)
-    return recent and view.last.agreed is not None and not differs
 
 
 def _mark_named(context: Context, alarms: tuple[Alarm, ...]) -> Context:

@@ -135,7 +135,7 @@ def _disarm(context: Context, run: DefragRun, state: Assessment) -> Context:
     ours = voters(context.model.record)
     # Best the leader; a member that somebody else has added may lead, too.
     through = next((m for m in ours if m.id == state.leader), ours[0])
-    return context.ask(DisarmAlarm(member=through.name, alarm=raised[0], **through.reached))
+    return gate.disarm(context, raised[0], through)
 
 
 def _done(context: Context, run: DefragRun) -> Context:

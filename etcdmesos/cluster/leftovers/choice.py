@@ -16,15 +16,9 @@ from etcdmesos.cluster.safety import copies
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover, Member
 
-MOST = 14
-"""Leftovers in the record: two clusters of the largest size.  The oldest are dropped."""
-AWAITED = 7
-"""How many times longer a leftover is awaited than it is kept after its return.  That is a week,
-after which Mesos deletes a sandbox by default."""
-
 
 def after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ...]:
-    """The record's leftovers once the seed is the cluster."""
+    """The new leftovers once the seed is the cluster."""
     assert reseed.chosen is not None
     others = [member for member in model.record.members if member.name != reseed.seed]
     # A restore over a living cluster has an undo backup instead.
@@ -32,11 +26,8 @@ def after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ..
     corrupt = (m for m in others if m.corrupt and m not in newer and candidate_of(model, m))
     # Clients may have written to an abandoned seed, whose data has another member ID.
     members = (evolve(m, id="") if m.name in reseed.failed_seeds else m for m in newer)
-    return _with(
-        model,
-        *_corrupt(model, corrupt, now),
-        *_awaited(model, members, reseed.chosen.revision, now),
-    )
+    awaited = _awaited(model, members, reseed.chosen.revision, now)
+    return (*_corrupt(model, corrupt, now), *(evolve(x, tail=reseed.chosen.tail) for x in awaited))
 
 
 def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
@@ -44,26 +35,21 @@ def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
     assert chosen is not None
     if held is None or copies.of_member(model, member).revision > chosen.revision:
         return True
-    # A backup was chosen because it is newer than every member that is held.
-    return reseed.point is None and not 0 < held.commit_index <= chosen.commit_index
+    if reseed.point is not None:
+        return False  # the backup was chosen because it is newer than every member that is held
+    return not held.position.commit_index or held.position.ahead_of(chosen.position)
 
 
 def after_restore(model: Model, point: Point, now: float) -> tuple[Leftover, ...]:
-    """The record's leftovers once the member that restored `point` is the cluster."""
+    """The new leftovers once the member that restored `point` is the cluster."""
     record, name = model.record, parts_of(point.name)
     related = (name.origin, name.generation) == (origin_of(record.framework_id), record.generation)
-    return _with(
-        model, *_awaited(model, record.lost_members, point.revision if related else 0, now)
-    )
+    return tuple(_awaited(model, record.lost_members, point.revision if related else 0, now))
 
 
 def after_corruption(model: Model, member: Member, now: float) -> tuple[Leftover, ...]:
-    """The record's leftovers once the corrupt `member` is removed."""
-    return _with(model, *_corrupt(model, [member], now))
-
-
-def _with(model: Model, *new: Leftover) -> tuple[Leftover, ...]:
-    return (*model.record.leftovers, *new)[-MOST:]
+    """The new leftovers once the corrupt `member` is removed."""
+    return tuple(_corrupt(model, [member], now))
 
 
 def _corrupt(model: Model, members: Iterable[Member], now: float) -> Iterator[Leftover]:
@@ -81,7 +67,7 @@ def _awaited(model: Model, members: Iterable[Member], base: int, now: float) -> 
             generation=record.generation,
             base=base,
             since=unix,
-            until=unix + AWAITED * model.settings.keep_for,
+            until=unix + model.settings.keep_for,
         )
         for member in members
         if member.tasks and (member.sandbox or member.volume) and not member.data_gone

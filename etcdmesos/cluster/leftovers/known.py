@@ -16,7 +16,7 @@ from etcdmesos.protocol.orders import Report, SavedSnapshot
 
 def view_of(model: Model, leftover: Leftover) -> LeftoverView:
     """What was observed about the present task of `leftover`."""
-    return model.leftovers.get(leftover.task.id, LeftoverView())
+    return model.leftover_views.get(leftover.task.id, LeftoverView())
 
 
 def runs(model: Model, leftover: Leftover) -> bool:
@@ -43,9 +43,7 @@ def held(model: Model, leftover: Leftover) -> Report | None:
 def snapshot_of(model: Model, leftover: Leftover) -> SavedSnapshot | None:
     """The snapshot in its sandbox that has all of its data; None if there is none yet."""
     report = held(model, leftover)
-    if report is None or report.snapshot is None:
-        return None
-    return None if 0 < report.snapshot.applied_index < report.commit_index else report.snapshot
+    return None if report is None else report.complete_snapshot
 
 
 def ignores_hold(model: Model, leftover: Leftover) -> bool:
@@ -59,16 +57,17 @@ def ignores_hold(model: Model, leftover: Leftover) -> bool:
 def with_view(context: Context, leftover: Leftover, **changes: Any) -> Context:
     """With these fields of its view replaced."""
     model = context.model
-    others = {task: one for task, one in model.leftovers.items() if model.record.leftover_of(task)}
+    others = {
+        task: one for task, one in model.leftover_views.items() if model.record.leftover_of(task)
+    }
     view = evolve(view_of(model, leftover), **changes)
-    return context.update(leftovers={**others, leftover.task.id: view})
+    return context.update(leftover_views={**others, leftover.task.id: view})
 
 
-def with_leftover(context: Context, leftover: Leftover) -> Context:
-    """With the leftover of that name replaced in the record, if it differs."""
-    before = context.model.record.leftovers
-    after = tuple(leftover if one.name == leftover.name else one for one in before)
-    return context if after == before else context.update_record(leftovers=after)
+def with_leftovers(context: Context, *leftovers: Leftover) -> Context:
+    """With these leftovers added to the record, or replaced in it."""
+    record = context.model.record.with_leftovers(*leftovers)
+    return context if record is context.model.record else context.update(record=record)
 
 
 def returned(model: Model, leftover: Leftover, now: float) -> Leftover:

@@ -10,7 +10,7 @@ from etcdmesos.cluster.leftovers.known import (
     ignores_hold,
     snapshot_of,
     view_of,
-    with_leftover,
+    with_leftovers,
     with_view,
 )
 from etcdmesos.cluster.reseed.members import failed
@@ -20,6 +20,7 @@ from etcdmesos.cluster.state.events import ExecutorSaid
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.etcd.raft_log import shared_revision
 from etcdmesos.protocol import orders
 from etcdmesos.statemachine.context import event_of
 
@@ -55,11 +56,12 @@ def hold_and_measure(context: Context, leftover: Leftover) -> Context:
     if report is None:
         return _hold(context, leftover)
     if snapshot is not None:
-        measured = evolve(leftover, revision=snapshot.revision, failure="", launches=0)
-        return with_leftover(context, measured)
+        base = shared_revision(leftover.base, leftover.tail, report.last_term or report.term)
+        measured = evolve(leftover, base=base, revision=snapshot.revision, failure="", launches=0)
+        return with_leftovers(context, measured)
     pause = model.settings.order_again
     if failure := failed(report, orders.MeasureCopy):
-        context, pause = with_leftover(context, evolve(leftover, failure=failure)), MEASURE_AGAIN
+        context, pause = with_leftovers(context, evolve(leftover, failure=failure)), MEASURE_AGAIN
     measure = orders.MeasureCopy(
         task_id=leftover.task.id, epoch=record.epoch, generation=record.generation
     )

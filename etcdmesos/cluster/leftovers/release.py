@@ -6,7 +6,6 @@ from collections.abc import Collection
 
 from attrs import evolve
 
-from etcdmesos.cluster.leftovers.known import with_leftover
 from etcdmesos.cluster.leftovers.room import with_kept_data
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.safety import gate
@@ -23,16 +22,11 @@ def release_if_due(context: Context, leftover: Leftover) -> Context:
     model, now = context.model, context.now
     verdict = gate.permit(model, DropLeftover(leftover), now)
     if not isinstance(verdict, Wait):
-        return _drop(context, [leftover.name])
+        return give_up_volumes(gate.drop_leftover(context, DropLeftover(leftover)), [leftover.name])
     if not leftover.released and gate.allows(model, EvictLeftover(leftover), now):
-        context = with_leftover(context, evolve(leftover, released=True))
+        context = gate.evict_leftover(context, EvictLeftover(leftover))
         context = give_up_volumes(context, [leftover.name])
     return context if verdict.until is None else context.wake_by(verdict.until)
-
-
-def _drop(context: Context, names: Collection[str]) -> Context:
-    kept = tuple(one for one in context.model.record.leftovers if one.name not in names)
-    return give_up_volumes(context, names).update_record(leftovers=kept)
 
 
 def objection_to_release(model: Model, names: Collection[str]) -> str:
@@ -54,7 +48,9 @@ def take_release(context: Context) -> Context:
     if objection := not_now(context) or objection_to_release(context.model, names):
         return refused(context, objection)
     context = leave_volumes(context, (lost for lost in record.lost_members if lost.name in names))
-    context = _drop(context, names).update_record(
+    for leftover in filter(None, map(record.leftover, names)):
+        context = gate.drop_leftover(context, DropLeftover(leftover, by_operator=True))
+    context = give_up_volumes(context, names).update_record(
         lost_members=tuple(
             evolve(lost, volume=0.0, data_gone=True) if lost.name in names else lost
             for lost in record.lost_members

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.leftovers.known import returned, runs, view_of, with_leftover, with_view
+from etcdmesos.cluster.leftovers.known import returned, runs, view_of, with_leftovers, with_view
 from etcdmesos.cluster.membership.restart_terms import image_for, to_go_on
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
@@ -49,7 +49,9 @@ def take_leftover_status(context: Context) -> Context:
             return context  # a late update of a task that has ended
         task = evolve(leftover.task, ended="")
         member = evolve(member, tasks=(task,), sandbox=said.get("sandbox", member.sandbox))
-        return with_leftover(context, evolve(returned(model, leftover, context.now), member=member))
+        return with_leftovers(
+            context, evolve(returned(model, leftover, context.now), member=member)
+        )
     context = with_view(context, leftover, holds=0, sent_at=None)
     if not status.over or leftover.task.ended:
         return context
@@ -62,7 +64,7 @@ def take_leftover_status(context: Context) -> Context:
     )
     failure = status.explanation if leftover.launches >= LAUNCHES else leftover.failure
     context = with_view(context, leftover, report=None, ended_at=context.now)
-    return with_leftover(context, evolve(leftover, member=member, failure=failure))
+    return with_leftovers(context, evolve(leftover, member=member, failure=failure))
 
 
 def needs_task(model: Model, leftover: Leftover) -> bool:
@@ -97,7 +99,7 @@ def launch_task(context: Context, leftover: Leftover) -> Context:
     settings = _settings(model, leftover)
     place = _place(model, leftover, offers, settings)
     if place is None:
-        return with_leftover(context, leftover)
+        return with_leftovers(context, leftover)
     member = evolve(
         leftover.member,
         tasks=(evolve(leftover.task, ended=leftover.task.ended or TaskState.UNKNOWN.value),),
@@ -106,7 +108,7 @@ def launch_task(context: Context, leftover: Leftover) -> Context:
         client_port=place.client_port,
     )
     member = with_task(member, place, model.unix_time(context.now), leftover.member.given)
-    context = with_leftover(
+    context = with_leftovers(
         context, evolve(leftover, member=member, launches=leftover.launches + 1)
     )
     task = leftover_task(member, place, model.record, settings)

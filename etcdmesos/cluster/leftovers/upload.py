@@ -8,7 +8,7 @@ from etcdmesos.cluster.leftovers.known import (
     held,
     snapshot_of,
     view_of,
-    with_leftover,
+    with_leftovers,
     with_view,
 )
 from etcdmesos.cluster.state.model import Context
@@ -46,7 +46,7 @@ def note_upload(context: Context, member: str, name: str) -> Context:
     """Save that the snapshot of that former member was verified at the target."""
     for leftover in context.model.record.leftovers:
         if leftover.name == member and context.model.in_charge:
-            return with_leftover(context, evolve(leftover, backup=name))
+            return with_leftovers(context, evolve(leftover, backup=name))
     return context
 
 

@@ -14,6 +14,7 @@ from attrs import evolve
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.health.assessment import Assessment, statuses
 from etcdmesos.cluster.leftovers.choice import after_corruption
+from etcdmesos.cluster.leftovers.known import with_leftovers
 from etcdmesos.cluster.membership.departure import may_leave
 from etcdmesos.cluster.membership.failures import reason_to_replace
 from etcdmesos.cluster.membership.newcomers import barred
@@ -74,7 +75,7 @@ def forget(context: Context, member: Member) -> Context:
         context = _learn_from(context, member)
     if member.corrupt:
         kept = after_corruption(model, member, context.now)
-        context = context.update_record(leftovers=kept, corrupt_removed=member.name)
+        context = with_leftovers(context, *kept).update_record(corrupt_removed=member.name)
     return (
         dismiss(context, [member])
         .update_record(members=members, change=None)

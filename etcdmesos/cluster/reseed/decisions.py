@@ -11,6 +11,7 @@ from etcdmesos.cluster.backups.schedule import send_survivor
 from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind, succeed
 from etcdmesos.cluster.decisions import Decision, Machine
 from etcdmesos.cluster.leftovers.choice import after_reseed
+from etcdmesos.cluster.leftovers.known import with_leftovers
 from etcdmesos.cluster.membership.changes import dismiss
 from etcdmesos.cluster.reseed.members import Candidate, candidates, held, report_of
 from etcdmesos.cluster.reseed.record import Chosen, Reseed, Reseeded, ReseedStage
@@ -20,6 +21,7 @@ from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.state.model import Context, Model, ProgressView, without
 from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member
 from etcdmesos.cluster.state.views import SettingBack
+from etcdmesos.etcd.raft_log import committed_revision
 from etcdmesos.statemachine.context import event_of
 
 
@@ -141,6 +143,11 @@ class QuorumReturned(Ended):
 
 
 @frozen(kw_only=True)
+class MajorityIntact(Ended):
+    """The held members may form a quorum once they are restarted."""
+
+
+@frozen(kw_only=True)
 class GivenUp(Ended):
     """No member can become the seed."""
 
@@ -190,11 +197,12 @@ def flip(context: Context, reseed: Reseed, seed: Member) -> Context:
     keep = 0.0 if reseed.living else model.settings.keep_for
     others = [member for member in record.members if member.name != seed.name]
     return succeed(
-        dismiss(context, others, keep=keep),
+        with_leftovers(
+            dismiss(context, others, keep=keep), *after_reseed(model, reseed, context.now)
+        ),
         seed,
         reseed.generation,
         highest_revision=max(record.highest_revision, view.latest.revision),
-        leftovers=after_reseed(model, reseed, context.now),
         **history,
     )
 
@@ -202,14 +210,15 @@ def flip(context: Context, reseed: Reseed, seed: Member) -> Context:
 def _told(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
     chosen = reseed.chosen
     assert chosen is not None
+    revision = committed_revision(chosen.revision, chosen.tail)
     return Reseeded(
         generation=reseed.generation,
         at=model.unix_time(now),
         why=reseed.why,
         member=seed.name,
-        revision=chosen.revision,
+        revision=revision,
         bump=chosen.bump,
-        highest_revision=max(model.record.highest_revision, chosen.revision),
+        highest_revision=max(model.record.highest_revision, revision),
         proven=reseed.proven,
         by_operator=reseed.by_operator,
         past=_past(model, seed),
@@ -265,7 +274,7 @@ def record_attempt(context: Context) -> Context:
         before=begun.before,
     )
     highest = highest_revision(model)
-    return context.update_record(
+    return context.update(unread_backup=None).update_record(
         reseed=reseed, attempted_generation=generation, highest_revision=highest
     )
 
@@ -339,11 +348,15 @@ def choose_seed(context: Context) -> Context:
     chosen = Chosen(
         sha256=taken.sha256,
         revision=taken.revision,
-        commit_index=best.commit_index,
+        commit_index=best.position.commit_index,
+        last_index=best.position.last_index,
+        last_term=best.position.last_term,
+        tail=taken.tail if taken.committed < taken.revision else None,
         bump=bump_beyond(model, taken.revision, _reseed(context).generation),
     )
     report = report_of(model, best.member)
-    if _reseed(context).point is None:
+    # A backup must have only committed writes, as the change log may continue it.
+    if _reseed(context).point is None and chosen.tail is None:
         context = send_survivor(context, best.member, taken, report.term if report else 0)
     context = context.update_reseed(seed=best.member.name, proven=event.proven, chosen=chosen)
     return _asking_for_progress_anew(context)
@@ -356,7 +369,7 @@ def _note_the_log(context: Context, best: Candidate) -> Context:
     if reseed.living:
         return context
     if reseed.point is None:
-        extended = best.snapshot.revision > best.own_revision
+        extended = best.snapshot.committed > best.own_revision
         context = context.update_reseed(survivor_revision=best.own_revision if extended else 0)
     highest = max(model.record.highest_revision, change_log.end(model))
     fault = change_log.fault(model, best.member)
@@ -405,6 +418,12 @@ def release(context: Context) -> Context:
         context = context.update(views=without(context.model.views, *stopped))
     context = _in_a_new_generation(stop_watching(context))
     return context.update_reseed(disobedient=(), seed="", chosen=None, why=why)
+
+
+def note_restart(context: Context) -> Context:
+    """Note which members are restarted, so that the next attempt does not repeat that."""
+    model = context.model
+    return context.update(restarted_intact=model.restarted_intact | held(model))
 
 
 def count_failure(context: Context) -> Context:
@@ -474,6 +493,7 @@ RESEED: Machine[Context] = Machine(
             put_seed_back,
             release,
             quorum_is_back,
+            note_restart,
             count_failure,
             leave_alone,
             start_anew,

@@ -13,10 +13,11 @@ from attrs import frozen
 
 from etcdmesos.cluster.health.assessment import STOPPED, copying, last_report, statuses
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.record import ReseedStage
-from etcdmesos.cluster.restore.record import Point, RestoreStage
+from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
+from etcdmesos.cluster.restore.record import RestoreStage
 from etcdmesos.cluster.state.model import TAKES_ORDERS, Model
 from etcdmesos.cluster.state.record import Member, Record, Role, Step, number_of
+from etcdmesos.etcd.raft_log import LogPosition
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import COPIED, ExecutorState, Order, Report, SavedSnapshot
@@ -184,9 +185,8 @@ def addressed(model: Model, member: Member) -> dict[str, Any]:
 
 # Which member becomes the seed: the held ones, in the order in which they are tried.
 #
-# The member with the highest commit index has the most acknowledged writes, so it comes first.
-# The index is read from the stopped member's log, or from its snapshot if that shows a higher one,
-# as the log may lag behind.  Ties are decided by the applied index, then by the revision.
+# The member with the most up-to-date log has the most acknowledged writes, so it comes first.  Ties
+# are decided by the applied index, then by the revision.
 
 
 @frozen(kw_only=True)
@@ -194,22 +194,22 @@ class Candidate:
     """A held member, and what a cluster started from it would contain."""
 
     member: Member
-    commit_index: int
+    position: LogPosition
     snapshot: SavedSnapshot | None
     """None if it gave none, or one that lacks entries of its log; where a backup is to be restored,
     if it has yet to fetch that.  It is the extended one if the change log has added to it."""
     own_revision: int = 0
-    """The revision of its snapshot without the change log; 0 if it gave none."""
+    """The committed revision of its snapshot without the change log; 0 if it gave none."""
 
     learns: bool
     """It is a learner: it is tried last, and etcd can't run on a copy of its data."""
 
-    @property
-    def order(self) -> tuple[bool, int, int, int]:
+    def rank(self, among: Iterable[Candidate]) -> tuple[bool, int, int, int]:
         """Smallest first."""
         taken = self.snapshot
         applied, revision = (taken.applied_index, taken.revision) if taken else (0, 0)
-        return (self.learns, -self.commit_index, -applied, -revision)
+        ahead = sum(other.position.ahead_of(self.position) for other in among)
+        return (self.learns, ahead, -applied, -revision)
 
 
 def candidates(model: Model) -> list[Candidate]:
@@ -225,7 +225,7 @@ def candidates(model: Model) -> list[Candidate]:
         and (not member.corrupt or reseed.member or reseed.point is not None)
         and (candidate := candidate_of(model, member)) is not None
     ]
-    return sorted(found, key=lambda one: one.order)
+    return sorted(found, key=lambda candidate: candidate.rank(found))
 
 
 def candidate_of(model: Model, member: Member) -> Candidate | None:
@@ -235,23 +235,25 @@ def candidate_of(model: Model, member: Member) -> Candidate | None:
         return None
     if report.cluster_id not in ("", model.record.cluster_id):
         return None
-    return _candidate(member, report, learns(model, member), reseed.point)
+    return _candidate(member, report, learns(model, member), reseed)
 
 
-def _candidate(member: Member, report: Report, learns: bool, point: Point | None) -> Candidate:
-    taken = report.snapshot
+def _candidate(member: Member, report: Report, learns: bool, reseed: Reseed) -> Candidate:
+    taken, point = report.snapshot, reseed.point
     if point is not None:
         # Its own data does not matter: whoever has the backup comes first.
         fetched = taken if taken is not None and taken.sha256 == point.sha256 else None
-        return Candidate(member=member, commit_index=0, snapshot=fetched, learns=learns)
-    shown = taken.applied_index if taken is not None else 0
-    # A snapshot without a known index is used as it is: there may be no other.
-    whole = taken is not None and (shown == 0 or shown >= report.commit_index)
+        return Candidate(member=member, position=LogPosition(), snapshot=fetched, learns=learns)
+    position = report.position
+    if learns or (reseed.member and failed(report, orders.MeasureCopy)):
+        # Only a copy has the log's tail.  The operator has accepted this member without it.
+        position = LogPosition(commit_index=position.commit_index, last_index=position.commit_index)
+    whole = taken is not None and taken.reaches(position.last_index)
     return Candidate(
         member=member,
-        commit_index=max(report.commit_index, shown),
+        position=position,
         snapshot=(report.extended or taken) if whole else None,
-        own_revision=taken.revision if taken is not None else 0,
+        own_revision=taken.committed if taken is not None else 0,
         learns=learns,
     )
 

@@ -1,6 +1,6 @@
 """Looks for copies that are newer than every survivor: the change log, and backups.
 
-This asks for them and takes the answers in.  The gate (`safety/recovery.py`) decides which is used.
+This asks for them and takes the answers in.  `safety/seed_choice.py` decides which is used.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from etcdmesos.cluster.reseed.members import Candidate, candidates, copy_limit, 
 from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.restore.permission import awaits_answer, room
 from etcdmesos.cluster.safety import change_log
-from etcdmesos.cluster.safety.recovery import newer_backup
+from etcdmesos.cluster.safety.seed_choice import newer_backup, revision_beyond
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.views import LogSearch
+from etcdmesos.cluster.state.views import LogSearch, UnreadBackup
 from etcdmesos.statemachine.context import event_of
 
 
@@ -41,6 +41,25 @@ def _best(model: Model) -> Candidate | None:
         return None
     best = next(iter(candidates(model)), None)
     return best if best is not None and best.snapshot is not None else None
+
+
+def is_reading(model: Model) -> bool:
+    """Whether a copy that is known to be newer is being read, and that has not failed yet."""
+    search = change_log.last_search(model)
+    if model.under_way(c.FindStoredChanges) and search is not None and not search.failure:
+        return change_log.end(model) > search.found.last
+    return bool(model.under_way(c.CheckBackup)) and model.unread_backup is None
+
+
+def retry_failed_reads(context: Context) -> Context:
+    """Between attempts, find out when the backup or the stored log can be read again."""
+    model, search = context.model, change_log.failed_search(context.model)
+    if model.unread_backup is not None:
+        context = _check(context, model.unread_backup.source)
+    if search is None:
+        return context
+    cluster_id = model.record.cluster_id
+    return context.ask(c.FindStoredChanges(cluster_id=cluster_id, after=search.found.after))
 
 
 # The change log
@@ -60,14 +79,6 @@ def search_log(context: Context) -> Context:
     return context.ask(c.FindStoredChanges(cluster_id=cluster_id, after=best.own_revision))
 
 
-def retry_failed_search(context: Context) -> Context:
-    """Between attempts, find out when the stored log can be read again."""
-    search, cluster_id = change_log.failed_search(context.model), context.model.record.cluster_id
-    if search is None:
-        return context
-    return context.ask(c.FindStoredChanges(cluster_id=cluster_id, after=search.found.after))
-
-
 def take_changes_found(context: Context) -> Context:
     """Note how far the change log extends the best candidate.  During an extension the answer is
     dropped, and asked for again afterwards."""
@@ -79,7 +90,8 @@ def take_changes_found(context: Context) -> Context:
         return context
     assert record.reseed is not None
     attempt = record.epoch, record.reseed.generation
-    return context.update(log_search=LogSearch(attempt=attempt, found=event.found))
+    search = LogSearch(attempt=attempt, member=best.member.name, found=event.found)
+    return context.update(log_search=search)
 
 
 def take_search_failure(context: Context, _command: c.Command) -> Context:
@@ -123,7 +135,7 @@ def _better_backup(model: Model) -> Manifest | None:
         return None
     if change_log.applies(model, best.member) and not change_log.search_for(model, best.member):
         return None
-    return newer_backup(model, best.member, best.snapshot.revision)
+    return newer_backup(model, best.member, best.snapshot)
 
 
 def _source(model: Model, backup: Manifest) -> Source:
@@ -135,12 +147,16 @@ def _source(model: Model, backup: Manifest) -> Source:
 
 def check_backup(context: Context) -> Context:
     """Have the backup read back that is better than every survivor."""
+    backup = _better_backup(context.model)
+    return context if backup is None else _check(context, _source(context.model, backup))
+
+
+def _check(context: Context, source: Source) -> Context:
     model, settings = context.model, context.model.settings.restore
-    backup = _better_backup(model)
-    if backup is None or awaits_answer(model):
+    if awaits_answer(model):
         return context
     check = c.CheckBackup(
-        source=_source(model, backup),
+        source=source,
         origin="",
         refused=change_log.damaged_segments(model),
         seconds=settings.check_limit,
@@ -155,12 +171,32 @@ def wants_backup(model: Model, source: Source) -> bool:
     return backup is not None and source == _source(model, backup)
 
 
+def take_check_failure(context: Context, source: Source, reason: str) -> Context:
+    """Note why a backup that is known to be newer was not read."""
+    model = context.model
+    best, backup, unread = _best(model), _better_backup(model), model.unread_backup
+    if unread is not None and unread.source == source:
+        return context.update(unread_backup=evolve(unread, failure=reason))
+    if best is None or best.snapshot is None or backup is None or source != _source(model, backup):
+        return context
+    if not (revision := revision_beyond(model, backup, best.snapshot)):
+        return context
+    unread = UnreadBackup(
+        source=source,
+        revision=revision,
+        survivor=best.member.name,
+        survivor_revision=best.snapshot.committed,
+        failure=reason,
+    )
+    return context.update(unread_backup=unread)
+
+
 def take_backup(context: Context, event: e.BackupChecked) -> Context:
     """Prefer the backup, unless its change log ends too early to be of use."""
     best, point = _best(context.model), event.point
     assert best is not None
     assert best.snapshot is not None
-    too_short = point.revision < max(best.snapshot.revision, best.own_revision + 1)
+    too_short = point.revision < max(best.snapshot.committed, best.own_revision + 1)
     if event.source.at is not None and too_short:
         why = f"reaches only revision {point.revision}"
         return decide(RESEED, context, CandidateFailed(member=change_log.NOT_RESTORED, why=why))

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from attrs import frozen
 
 from etcdmesos.cluster.restore.record import Point
+from etcdmesos.etcd.raft_log import LogPosition, Tail
 
 
 class ReseedStage(enum.Enum):
@@ -41,6 +42,17 @@ class Chosen:
     """raft's commit index: the snapshot has everything up to here."""
     bump: int
     """By how much revisions are raised when it is restored."""
+    last_index: int = 0
+    last_term: int = 0
+    """Of the last entry in the member's log."""
+    tail: Tail | None = None
+    """None if all of its revisions are known to be committed."""
+
+    @property
+    def position(self) -> LogPosition:
+        return LogPosition(
+            commit_index=self.commit_index, last_index=self.last_index, last_term=self.last_term
+        )
 
 
 @frozen(kw_only=True)
@@ -103,7 +115,7 @@ class Reseeded:
     member: str
     """The seed."""
     revision: int
-    """The revision of the seed's snapshot.  Acknowledged writes after it may be missing."""
+    """The seed's last committed revision.  Acknowledged writes after it may be missing."""
     bump: int
     highest_revision: int
     """The highest revision ever seen before."""

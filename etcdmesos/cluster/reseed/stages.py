@@ -38,8 +38,9 @@ from etcdmesos.cluster.reseed.members import (
 )
 from etcdmesos.cluster.reseed.newer import (
     check_backup,
+    is_reading,
     publish_changes,
-    retry_failed_search,
+    retry_failed_reads,
     search_log,
 )
 from etcdmesos.cluster.reseed.orders import send_orders, unanswered, was_sent
@@ -184,6 +185,8 @@ def _holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     due = next_in_hold(model, reseed, context.now)
     if isinstance(due, Decision):
         return due
+    if due.until is None and is_reading(model):
+        return NotYet()  # a download has its own timeout
     # A living cluster is out of service for this: then there is nothing to wait for.
     patience = 0.0 if reseed.living else model.settings.reseed_timeout
     ends_at = due.until or _ends_at(model, limit + patience)
@@ -198,7 +201,8 @@ def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
     gave no snapshot, and its snapshot is extended if the change log has more."""
     stopped = gate.permit(model, StopOldCluster(), now)
     if isinstance(stopped, Wait):
-        return stopped
+        intact = stopped.reason.code is Code.MAJORITY_INTACT
+        return d.MajorityIntact(why=str(stopped.reason)) if intact else stopped
     if not in_reach(model):
         return Wait(stopped.reason or Reason(Code.NO_SECOND_CLUSTER))
     proven = not stopped.unproven
@@ -212,7 +216,7 @@ def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
     if best.learns and not reseed.by_operator:
         return d.GivenUp(why=str(only_left([best.member])))
     if best.snapshot is not None:
-        verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.commit_index), now)
+        verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.position), now)
         if isinstance(verdict, Wait) and verdict.reason.code is Code.LOG_NEWER:
             return d.ExtensionNeeded(member=best.member.name)
         return verdict if isinstance(verdict, Wait) else d.SeedChosen(candidate=best, proven=proven)
@@ -243,10 +247,10 @@ def _copying(context: Context, reseed: Reseed) -> Decision | NotYet:
         why = "exited while its data was being copied"
     elif not stands(model, member, *STOPPED) and member not in in_reach(model):
         why = "became unreachable while its data was being copied"
-    elif said := failed(report_of(model, member), order):
-        why = f"{'could not be copied' if reseed.point is None else 'has no backup'}: {said}"
     elif stands(model, member, ExecutorState.HELD) and _has_snapshot(model, member):
         return d.Copied()
+    elif said := failed(report_of(model, member), order):
+        why = f"{'could not be copied' if reseed.point is None else 'has no backup'}: {said}"
     elif context.now < ends_at:
         return NotYet(ends_at)
     why = why or f"had no snapshot after {limit:g} s"
@@ -257,7 +261,7 @@ def _copying(context: Context, reseed: Reseed) -> Decision | NotYet:
 
 def _last_way_to_the_log(model: Model, reseed: Reseed, member: Member) -> bool:
     """Whether the backup was to replace a failed extension, and no other member can fetch it.  The
-    member's own snapshot is then better than no seed."""
+    operator can then still accept the member's own snapshot."""
     instead = change_log.NOT_EXTENDED in reseed.failures and bool(reseed.survivor_revision)
     alone = [one.member for one in candidates(model)] == [member] and member in in_reach(model)
     return instead and alone and was_sent(model, member, orders.FetchBackup)
@@ -277,7 +281,7 @@ def _extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     idle, ends_at = stands(model, member, ExecutorState.HELD), _ends_at(model, copy_limit(model))
     if search is None:
         return d.Extended() if idle or context.now >= ends_at else NotYet(ends_at)
-    if report is not None and report.extended and report.extended.revision >= search.found.last:
+    if report is not None and report.extended and report.extended.committed >= search.found.last:
         return d.Extended()
     why = failed(report, orders.ExtendSnapshot)
     if not why and idle and unanswered(context, member, _hold_limit(model)):
@@ -338,7 +342,7 @@ def watch_quorum(context: Context) -> Context:
         return context
     verdict = gate.permit(model, BeginReseed(), context.now)
     if isinstance(verdict, Wait):
-        context = retry_failed_search(context)
+        context = retry_failed_reads(context)
         return context if verdict.until is None else context.wake_by(verdict.until)
     return begin(context, str(verdict.reason), unproven=verdict.unproven)
 

@@ -8,6 +8,7 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind, succeed
 from etcdmesos.cluster.decisions import Decision, Machine, advance, decide
 from etcdmesos.cluster.leftovers.choice import after_restore
+from etcdmesos.cluster.leftovers.known import with_leftovers
 from etcdmesos.cluster.membership.bootstrap import back_off_from_failed, launch_gang
 from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.reseed.decisions import RESEED, ClusterRestored
@@ -113,6 +114,7 @@ def flip(context: Context, restore: Restore, seed: Member) -> Context:
     assert view.latest is not None
     assert restore.point is not None
     history = (*record.restores, _told(context, restore, seed))[-LONGEST_HISTORY:]
+    context = with_leftovers(context, *after_restore(context.model, restore.point, context.now))
     return succeed(
         leave_volumes(context, record.lost_members, keep=context.model.settings.keep_for),
         seed,
@@ -124,7 +126,6 @@ def flip(context: Context, restore: Restore, seed: Member) -> Context:
         restore=None,
         lost_members=(),
         restores=history,
-        leftovers=after_restore(context.model, restore.point, context.now),
     ).update(restoring=RestoreView(), setback=())
 
 

@@ -358,7 +358,7 @@ def _prepared(context: Context, source: Source) -> bool:
 
 def take_checked(context: Context) -> Context:
     """The backup was read back, and is sound."""
-    event = event_of(context, e.BackupChecked)
+    event, context = event_of(context, e.BackupChecked), context.update(unread_backup=None)
     if _prepared(context, event.source):
         return setting_back.take_point(context, event.point)
     if newer.wants_backup(context.model, event.source):
@@ -371,7 +371,7 @@ def take_checked(context: Context) -> Context:
 
 def take_damaged(context: Context) -> Context:
     """The backup cannot be restored."""
-    event = event_of(context, e.BackupDamaged)
+    event, context = event_of(context, e.BackupDamaged), context.update(unread_backup=None)
     if _prepared(context, event.source):
         return setting_back.take_damage(context, event)
     if newer.wants_backup(context.model, event.source):
@@ -420,6 +420,8 @@ def take_restore_outcome(context: Context, command: c.Command) -> Context:
             # The operator waits for an answer.  No backup is refused, so no older one is tried.
             return decide(RESTORE, context, d.BackupMissing(why=reason))
         return again(context, choosing, reason)
+    if isinstance(command, c.CheckBackup):
+        return newer.take_check_failure(context, command.source, reason)
     if isinstance(command, c.PublishSnapshot) and _to_fetch(context) is not None:
         wait = context.model.settings.restore.again_first
         view = evolve(context.model.restoring, again_at=context.now + wait, failure=reason)

@@ -9,6 +9,7 @@ from attrs import frozen
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.record import Leftover, LeftVolume, Member, RecordedTask
 from etcdmesos.etcd.members import Alarm, ListedMember
+from etcdmesos.etcd.raft_log import LogPosition
 from etcdmesos.mesos.tasks import TaskStatus
 from etcdmesos.protocol.orders import SavedSnapshot
 
@@ -92,6 +93,13 @@ class DisarmClosingAlarm(Act):
 
 
 @frozen
+class DisarmEtcdAlarm(Act):
+    """Allow writes again after NOSPACE or CORRUPT."""
+
+    alarm: Alarm
+
+
+@frozen
 class BeginReseed(Act):
     """Stop all members in order to start a new cluster from the newest copy."""
 
@@ -117,7 +125,7 @@ class ChooseSeed(Act):
     member: Member
     snapshot: SavedSnapshot
     """Extended by the change log, if that was done."""
-    commit_index: int
+    position: LogPosition
 
 
 @frozen
@@ -180,6 +188,7 @@ class DropLeftover(Act):
     """Remove a leftover from the record, which releases its task and volume."""
 
     leftover: Leftover
+    by_operator: bool = False
 
 
 @frozen

@@ -51,7 +51,7 @@ def of_member(model: Model, member: Member) -> Copy:
     revision = revision_in(model, member, record.cluster_id)
     own = record.reseed is not None and record.reseed.point is None
     if own and report and report.snapshot and report.cluster_id == record.cluster_id:
-        revision = max(revision, report.snapshot.revision)
+        revision = max(revision, report.snapshot.committed)
     return Copy(holder=member.name, revision=revision, path=member.sandbox)
 
 

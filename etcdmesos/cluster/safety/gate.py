@@ -1,8 +1,9 @@
 """The gate: may this be stopped or destroyed now?
 
 The first promise is to keep the newest copy of the data.  Planners only propose acts (`acts.py`).
-`permit` answers, and no other module creates the commands that carry them out; `make check`
-enforces that.  Nothing is granted unless this scheduler leads and the record is the latest one.
+`permit` answers, and no other module creates the commands that carry them out, or removes a
+leftover from the record; `make check` enforces that.  Nothing is granted unless this scheduler
+leads and the record is the latest one.
 
 What may stop a member?
 
@@ -25,21 +26,21 @@ When is a copy discarded?
 - A task that is no member any more is killed, which releases its sandbox.  Without a quorum it is
   asked first, and it stays if it has the newest copy.
 - A reseed begins only after quorum is lost (`recovery.py`), and not by itself while the missing
-  voters have readable data on reachable agents.
-- The seed is the newest reachable copy, or the newest backup if that is newer, plus all that the
-  change log adds to it (`change_log.py`).  Only the operator can choose an older copy, or a corrupt
-  member.  For a copy or a log that may be newer and can't be read, -reseed-policy decides how long
-  to wait.
+  voters have readable data on reachable agents.  A majority that has its data is restarted first.
+- The seed is the newest reachable copy with its log's tail, or the newest backup if that is newer,
+  plus all that the change log adds to it (`seed_choice.py`).  Only the operator can choose an older
+  copy, or a corrupt member.  A copy that is known to be newer is waited for without a deadline.
+  For one that only may be newer, -reseed-policy decides how long to wait.
 - A seed that has taken writes is never discarded.  If its task ended, it is restarted on its data.
   If it is unreachable, -reseed-policy decides how long to wait.
 - A backup is restored by itself only if no reachable agent has the data of a member.  It is
   restored over a living cluster only after a new backup that undoes the restore.
 - A former member's volume is destroyed only while a quorum serves, and a day after a reseed or
   restore at the earliest.  That does not apply to an empty one, or during an uninstall.
-- A former member that may be newer than the new cluster (a leftover) is awaited for a week.  When
-  it returns, its etcd is stopped, and its task and volume are kept for a day.  They are released
-  earlier if it has nothing that the cluster lacks, or if a new member needs the room and the
-  backup target has its snapshot.  Its task is killed if it does not confirm that etcd is stopped.
+- A former member that may be newer than the new cluster (a leftover) is kept without a deadline
+  (`leftovers.py`).  When it returns, its etcd is stopped; its task is killed if it does not confirm
+  that.  It is released if it has nothing that the cluster lacks.  Once the backup target has its
+  snapshot, it is released a day after its return, or when a new member needs the room.
 - The data of a member that was removed as corrupt is kept for a day.
 - `etcd-mesos-ctl release` accepts the loss of a leftover or of a former member's volume.
 - What reseeds set aside in a sandbox is deleted after the cluster has been healthy for a day.
@@ -51,6 +52,8 @@ When are writes stopped?
 - When the operator closes a cluster that has a quorum, and no other operation is in progress.  Then
   no member is stopped or removed, and nothing is reseeded or restored.  Writes are allowed again
   only after the closed mark is removed from the backup target, or with `reopen -force`.
+- When etcd raises CORRUPT.  That is disarmed only after a corrupt member has been removed, and all
+  voters agree.
 
 `origin.py` says when an empty cluster may be bootstrapped.
 """
@@ -66,9 +69,9 @@ from etcdmesos.backups.manifest import origin_of
 from etcdmesos.backups.retention import expired
 from etcdmesos.cluster.closing.alarm import closing_alarm, is_closing
 from etcdmesos.cluster.connections import missing_link
-from etcdmesos.cluster.health.assessment import assess, down, has_quorum, statuses, voters
-from etcdmesos.cluster.leftovers.known import ignores_hold
-from etcdmesos.cluster.leftovers.room import no_room, taking_room
+from etcdmesos.cluster.corruption.agreement import no_difference
+from etcdmesos.cluster.health.assessment import CORRUPT, assess, down, has_quorum, statuses, voters
+from etcdmesos.cluster.leftovers.known import ignores_hold, with_leftovers
 from etcdmesos.cluster.membership.own_data import TRIES
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.members import addressed, seed_of
@@ -76,7 +79,7 @@ from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.restore.permission import under_way
 from etcdmesos.cluster.restore.record import RestoreStage
 from etcdmesos.cluster.rollout.given import differences
-from etcdmesos.cluster.safety import acts, copies, origin, recovery
+from etcdmesos.cluster.safety import acts, copies, leftovers, origin, recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Act, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.budget import exhausted, serves_without, serving_ids
 from etcdmesos.cluster.safety.operations import Operation, blocker, closed, in_progress
@@ -244,6 +247,14 @@ def _disarm_closing_alarm(model: Model, act: acts.DisarmClosingAlarm, _now: floa
     return _if_saved(is_closing(act.alarm) and (inherited or model.record.closure is not None))
 
 
+def _disarm_etcd_alarm(model: Model, act: acts.DisarmEtcdAlarm, _now: float) -> Verdict:
+    if act.alarm.kind != CORRUPT:
+        return Granted()  # etcd raises NOSPACE again if it has to
+    record = model.record
+    removed = bool(record.corrupt_removed) and not any(m.corrupt for m in record.members)
+    return _if_saved(removed and no_difference(model) and not is_closing(act.alarm))
+
+
 def _begin_reseed(model: Model, act: acts.BeginReseed, now: float) -> Verdict:
     rule = recovery.may_reseed_for_operator if act.by_operator else recovery.may_reseed
     return rule(model, now)
@@ -273,21 +284,6 @@ def _destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Verdic
     if volume.disposable or not record.served or assess(model, now).serving:
         return Granted()
     return Wait(Reason(Code.VOLUME_MAY_BE_NEEDED, member=volume.member))
-
-
-def _evict_leftover(model: Model, act: acts.EvictLeftover, now: float) -> Verdict:
-    needed = no_room(model, now) and act.leftover.name in taking_room(model, now)
-    return _if_saved(needed and bool(act.leftover.backup))
-
-
-def _drop_leftover(model: Model, act: acts.DropLeftover, now: float) -> Verdict:
-    one, unix = act.leftover, model.unix_time(now)
-    if 0 < one.revision <= one.base or (one.member.data_gone and not one.backup):
-        return Granted()
-    kept = Reason(Code.LEFTOVER_KEPT, member=one.name)
-    if unix < one.until:
-        return Wait(kept, now + one.until - unix)
-    return Granted() if assess(model, now).serving else Wait(kept)
 
 
 def _delete_backup(model: Model, act: acts.DeleteOldBackup, now: float) -> Verdict:
@@ -324,10 +320,11 @@ _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
     acts.BeginClosing: _begin_closing,
     acts.RaiseClosingAlarm: _raise_closing_alarm,
     acts.DisarmClosingAlarm: _disarm_closing_alarm,
+    acts.DisarmEtcdAlarm: _disarm_etcd_alarm,
     acts.BeginReseed: _begin_reseed,
     acts.HoldMember: _hold,
     acts.StopOldCluster: lambda model, *_: recovery.may_stop_old_cluster(model),
-    acts.ChooseSeed: recovery.may_choose_seed,
+    acts.ChooseSeed: seed_choice.may_choose_seed,
     acts.StartSeed: lambda model, act, _: _if_saved(act.member == seed_of(model.record)),
     acts.DiscardSeed: recovery.may_discard_seed,
     acts.RestoreLost: lambda model, _, now: recovery.may_restore_lost(model, now),
@@ -335,8 +332,8 @@ _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
     acts.DeleteSetAside: _delete_set_aside,
     acts.DestroyVolume: _destroy_volume,
     acts.HoldLeftover: lambda model, act, _: _if_saved(act.leftover in model.record.leftovers),
-    acts.EvictLeftover: _evict_leftover,
-    acts.DropLeftover: _drop_leftover,
+    acts.EvictLeftover: leftovers.may_evict,
+    acts.DropLeftover: leftovers.may_drop,
     acts.DeleteOldBackup: _delete_backup,
     acts.TearDown: lambda model, *_: _if_saved(model.record.uninstalling),
 }
@@ -397,6 +394,29 @@ def allow_writes(context: Context, alarm: Alarm, through: Member) -> Context:
         return context
     command = c.AllowWrites(member=through.name, alarm=alarm, **through.reached)
     return context.ask(command, every=ALARM_AGAIN)
+
+
+def disarm(context: Context, alarm: Alarm, through: Member, every: float | None = None) -> Context:
+    """Ask `through` to disarm an alarm that etcd has raised, at most once in `every` seconds."""
+    if not allows(context.model, acts.DisarmEtcdAlarm(alarm), context.now):
+        return context
+    command = c.DisarmAlarm(member=through.name, alarm=alarm, **through.reached)
+    return context.ask(command, every=every)
+
+
+def drop_leftover(context: Context, act: acts.DropLeftover) -> Context:
+    """Remove a leftover from the record.  Its task becomes a stray."""
+    if not allows(context.model, act, context.now):
+        return context
+    kept = (one for one in context.model.record.leftovers if one.name != act.leftover.name)
+    return context.update_record(leftovers=tuple(kept))
+
+
+def evict_leftover(context: Context, act: acts.EvictLeftover) -> Context:
+    """Keep only the backup of a leftover.  Its task becomes a stray."""
+    if not allows(context.model, act, context.now):
+        return context
+    return with_leftovers(context, evolve(act.leftover, released=True))
 
 
 def hold_order(model: Model, member: Member, now: float) -> orders.Order | None:

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.health.assessment import (
     ELECTION_WITHIN,
     STOPPED,
     assess,
     down,
     has_quorum,
-    last_report,
     loading,
     statuses,
     voters,
@@ -29,7 +27,6 @@ from etcdmesos.cluster.membership.own_data import (
 from etcdmesos.cluster.moving.members import outsiders
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.members import (
-    candidate_of,
     dead,
     failed,
     held,
@@ -40,7 +37,6 @@ from etcdmesos.cluster.reseed.members import (
     silent,
     stands,
 )
-from etcdmesos.cluster.reseed.record import Reseed
 from etcdmesos.cluster.reseed.safety import (
     Configuration,
     configurations,
@@ -50,9 +46,15 @@ from etcdmesos.cluster.reseed.safety import (
 )
 from etcdmesos.cluster.restore.permission import unable
 from etcdmesos.cluster.safety import change_log, copies
-from etcdmesos.cluster.safety.acts import ChooseSeed, DiscardSeed, Granted, Verdict, Wait
+from etcdmesos.cluster.safety.acts import DiscardSeed, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.budget import budget
 from etcdmesos.cluster.safety.operations import Operation, blocker
+from etcdmesos.cluster.safety.seed_choice import (
+    backups_unreadable,
+    by_policy,
+    just_lost,
+    unreadable_copy,
+)
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.settings import ReseedPolicy
@@ -94,7 +96,9 @@ def may_reseed(model: Model, now: float) -> Verdict:
     if (intact := _stranded(model, now, "reseed") or _down_with_data(model)) is not None:
         return Wait(intact)
     search = change_log.failed_search(model)
-    may_be_newer = search or (_backups_unreadable(model) and not change_log.followed(model))
+    if (newer := unreadable_copy(model, search)) is not None:
+        return Wait(newer)
+    may_be_newer = search or (backups_unreadable(model) and not change_log.followed(model))
     if may_be_newer and settings.reseed_policy is not ReseedPolicy.TIMEOUT:
         return Wait(Reason(Code.BACKUPS_UNREADABLE, said=search.failure if search else ""))
     setback = model.record.reseed_setback
@@ -111,30 +115,11 @@ def may_reseed(model: Model, now: float) -> Verdict:
     if isinstance(verdict, Wait):
         return verdict
     # Each copy is waited for, and members that have just returned get time to elect a leader.
-    ends = [model.lost_at[m.name] + settings.reseed_timeout for m in _just_lost(model, now)]
+    ends = [model.lost_at[m.name] + settings.reseed_timeout for m in just_lost(model, now)]
     if watch.majority_since is not None:
         ends.append(watch.majority_since + min(ELECTION_WITHIN, settings.reseed_timeout))
     until = max(ends, default=now)
     return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until) if now < until else verdict
-
-
-def _backups_unreadable(model: Model) -> bool:
-    """Whether the backup target, which may have the newest copy, has failed to list its backups."""
-    view = model.backups
-    return model.settings.backups is not None and view.catalogue is None and view.failures > 0
-
-
-def _just_lost(model: Model, now: float) -> list[Member]:
-    """The voters whose data may still exist, and has been unreachable for less than
-    -reseed-timeout."""
-    reach, since = in_reach(model), now - model.settings.reseed_timeout
-    return [
-        member
-        for member in voters(model.record)
-        if member not in reach
-        and model.lost_at.get(member.name, since) > since
-        and (has_data(model, member) or not model.ended(member))
-    ]
 
 
 def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
@@ -214,7 +199,10 @@ def _not_given_up(model: Model, names: Iterable[str]) -> tuple[str, ...]:
 def may_stop_old_cluster(model: Model) -> Verdict:
     """If this is granted without `unproven`, no second cluster can serve.  A failed seed counts as
     a second cluster until it has confirmed that it is stopped."""
-    reseed = _reseed(model)
+    reseed = model.record.reseed
+    assert reseed is not None
+    if not (reseed.by_operator or reseed.living) and (intact := _majority_to_restart(model)):
+        return Wait(Reason(Code.MAJORITY_INTACT, members=intact))
     possible, ended, stopped = configurations(model.record), dead(model), held(model)
     running = tuple(name for name in reseed.failed_seeds if not _stopped(model, name))
     others = tuple(dict.fromkeys([*may_still_serve(possible, ended, stopped), *running]))
@@ -227,111 +215,21 @@ def may_stop_old_cluster(model: Model) -> Verdict:
     return Granted(Reason(Code.MEMBERS_MAY_SERVE, members=others), unproven=True)
 
 
+def _majority_to_restart(model: Model) -> tuple[str, ...]:
+    """The held voters that can run on their data, if they are a quorum, and restarting them has
+    not been tried."""
+    intact = frozenset(
+        member.name
+        for member in voters(model.record)
+        if (report := report_of(model, member)) and report.commit_index and not down(model, member)
+    )
+    quorum = any(has_quorum(len(one & intact), len(one)) for one in configurations(model.record))
+    return tuple(sorted(intact)) if quorum and not intact <= model.restarted_intact else ()
+
+
 def _stopped(model: Model, name: str) -> bool:
     member = model.record.member(name)
     return member is None or model.ended(member) or stands(model, member, *STOPPED)
-
-
-def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
-    """No reachable copy is newer than the snapshot, unless the operator has named the source."""
-    reseed, revision = _reseed(model), act.snapshot.revision
-    if reseed.living:
-        return Granted()
-    if act.member.corrupt and not reseed.member and reseed.point is None:
-        return Wait(Reason(Code.ONLY_CORRUPT_LEFT, members=(act.member.name,)))
-    if isinstance(logged := _no_newer_log(model, act, now), Wait) or reseed.member:
-        return logged
-    backup = newer_backup(model, act.member, revision)
-    promised = revision if backup is None else max(backup.revision, change_log.end(model))
-    others = [member for member in in_reach(model) if member != act.member]
-    reachable = (*(copies.of_member(model, m) for m in others), *copies.of_strays(model))
-    verdict = _none_newer(reachable, promised)
-    if isinstance(verdict, Wait):
-        return verdict
-    lost = tuple(m.name for m in _just_lost(model, now) if not _measured_below(model, m, act))
-    if lost and not reseed.by_operator:
-        return Wait(Reason(Code.COPY_JUST_LOST, members=lost))
-    doubt = None
-    if backup is not None:
-        code = Code.BACKUP_NEWER if promised == backup.revision else Code.BACKUP_WITH_LOG
-        doubt = Reason(code, backup=backup.name, revision=promised)
-    elif _backups_unknown(model, revision):
-        doubt = Reason(Code.BACKUPS_NOT_READ)
-        if reseed.by_operator and _backups_unreadable(model):
-            return Granted()
-    elif ahead := tuple(m.name for m in others if _may_be_ahead(model, m, act)):
-        doubt = Reason(Code.COPY_MAY_BE_NEWER, members=ahead, seed=act.member.name)
-        if reseed.by_operator:
-            return Granted()
-    return Granted() if doubt is None else _by_policy(model, doubt, model.reseeding.since, now)
-
-
-def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
-    """The snapshot has all that the change log can add to it."""
-    reseed, name, revision = _reseed(model), act.member.name, act.snapshot.revision
-    if not change_log.applies(model, act.member):
-        return Granted()
-    search = change_log.search_for(model, act.member)
-    if search is None:
-        return Wait(Reason(Code.LOG_NOT_READ, member=name))
-    if search.found.last > revision and change_log.NOT_EXTENDED not in reseed.failures:
-        return Wait(Reason(Code.LOG_NEWER, member=name, has=revision, revision=search.found.last))
-    if change_log.complete(model, search) or (search.failure and reseed.by_operator):
-        return Granted()
-    doubt = Reason(Code.LOG_NOT_READ, member=name, said=search.failure)
-    return _by_policy(model, doubt, model.reseeding.since, now)
-
-
-def _backups_unknown(model: Model, revision: int) -> bool:
-    """Whether the backup target may have a backup above `revision` that was never listed."""
-    unlisted = model.settings.backups is not None and model.backups.catalogue is None
-    return unlisted and not (change_log.followed(model) and revision >= change_log.end(model))
-
-
-def newer_backup(model: Model, member: Member, revision: int) -> Manifest | None:
-    """The backup that the reseed in progress should use, with its change log, instead of that
-    member's snapshot of `revision`."""
-    reseed = _reseed(model)
-    backup = copies.newest_backup(model, damaged=reseed.failures)
-    if backup is None or reseed.point is not None or reseed.member:
-        return None
-    better = backup.revision > revision or change_log.prefers(model, backup, member, revision)
-    return backup if better else None
-
-
-def _none_newer(others: Iterable[copies.Copy], revision: int) -> Verdict:
-    newest = max(others, key=lambda copy: copy.revision, default=None)
-    if newest is None or newest.revision <= revision:
-        return Granted()
-    return Wait(Reason(Code.COPY_NEWER, holder=newest.holder, has=newest.revision, kept=revision))
-
-
-def _measured_below(model: Model, member: Member, act: ChooseSeed) -> bool:
-    """Whether `member` was stopped, and then reported no more than the seed has."""
-    report = last_report(model, member)
-    if report is None or report.standing not in STOPPED or not report.commit_index:
-        return member.name in _reseed(model).failed_seeds
-    revision = copies.of_member(model, member).revision
-    complete = report.snapshot is not None and report.snapshot.applied_index >= report.commit_index
-    behind = complete or report.commit_index <= act.commit_index
-    return behind and revision <= act.snapshot.revision
-
-
-def _may_be_ahead(model: Model, member: Member, act: ChooseSeed) -> bool:
-    """Whether its log has more committed entries than the seed's, and no snapshot shows whether
-    they are writes."""
-    other = candidate_of(model, member)
-    if other is None or _reseed(model).point is not None:
-        return False
-    return other.snapshot is None and other.commit_index > act.commit_index
-
-
-def _by_policy(model: Model, doubt: Reason, since: float, now: float) -> Verdict:
-    """For a copy that may be newer and can't be read: -reseed-policy decides how long to wait."""
-    if model.settings.reseed_policy is not ReseedPolicy.TIMEOUT:
-        return Wait(doubt)
-    until = since + model.settings.reseed_timeout
-    return Wait(doubt, until) if now < until else Granted(doubt)
 
 
 def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
@@ -346,7 +244,7 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
             return Granted(doubt)
         if lacks_room(model, seed):
             return Wait(doubt)
-        return _by_policy(model, doubt, act.since, now)
+        return by_policy(model, doubt, act.since, now)
     view, report = model.view(seed.name), copies.described(model, seed)
     shown = [one for one in (view.latest, report) if one and one.cluster_id != record.cluster_id]
     if any(one.revision > _first_revision(model) for one in shown):
@@ -368,11 +266,6 @@ def _first_revision(model: Model) -> int:
     return restore.point.revision + restore.bump
 
 
-def _reseed(model: Model) -> Reseed:
-    assert model.record.reseed is not None
-    return model.record.reseed
-
-
 # Restores
 
 
@@ -392,6 +285,9 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
     if reason is None and (strays := model.strays()):
         # Each is stopped, unless it has the newest copy.
         reason = Reason(Code.WAITING_FOR_END, members=tuple(sorted(strays)))
+    if reason is None and (lost := just_lost(model, now)):
+        until = max(model.lost_at[member.name] for member in lost) + settings.reseed_timeout
+        return Wait(Reason(Code.COPY_JUST_LOST, members=tuple(m.name for m in lost)), until)
     return Granted() if reason is None else Wait(reason)
 
 

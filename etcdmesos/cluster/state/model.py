@@ -32,6 +32,7 @@ from etcdmesos.cluster.state.views import (
     RestoreView,
     SettingBack,
     Terms,
+    UnreadBackup,
 )
 from etcdmesos.etcd.members import MemberHealth, MemberList
 from etcdmesos.follower.model import Follower
@@ -416,7 +417,7 @@ class Model(Stateful):
     names."""
     room_wanted_since: float | None = None
     """Since when offers have been wanted for a new member; None while none are."""
-    leftovers: Mapping[str, LeftoverView] = {}
+    leftover_views: Mapping[str, LeftoverView] = {}
     """By task id."""
     short_of: Mapping[str, str] = {}
     """By member name: why a member that ended could not be restarted on its data by the last offer
@@ -433,6 +434,9 @@ class Model(Stateful):
     """The epoch and the cluster in which the follower has caught up with a leader.  From then on
     the backup target has nothing newer than this scheduler knows of."""
     log_search: LogSearch | None = None
+    unread_backup: UnreadBackup | None = None
+    restarted_intact: frozenset[str] = frozenset()
+    """The members whose etcd was restarted instead of a reseed, since quorum was lost."""
     comparison: ComparisonView = field(factory=ComparisonView)
     defrag: DefragRun | None = None
     """The last or present run that frees space in etcd."""

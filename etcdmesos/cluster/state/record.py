@@ -19,9 +19,10 @@ from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, overrid
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.closing.record import Closure
 from etcdmesos.cluster.moving.record import LeftOutside, Move, MoveStage, Outside
-from etcdmesos.cluster.reseed.record import Reseed, Reseeded
+from etcdmesos.cluster.reseed.record import Chosen, Reseed, Reseeded
 from etcdmesos.cluster.restore.record import Point, Restore, Restored
 from etcdmesos.errors import RecordTooNew, RecordUnreadable
+from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.mesos import json_text
 from etcdmesos.mesos.resources import Claim
 
@@ -292,7 +293,7 @@ class Leftover:
     since: float
     """Unix time."""
     until: float
-    """Until when it is awaited or, after its return, kept (Unix time)."""
+    """Until when it is kept if it is not the last copy of any write (Unix time)."""
     returned: bool = False
     launches: int = 0
     """How many tasks were launched on its data since that was last measured."""
@@ -304,6 +305,8 @@ class Leftover:
     """The name of its snapshot at the backup target, once that is verified."""
     released: bool = False
     """Its task and volume have made room for a new member, and only `backup` is left."""
+    tail: Tail | None = None
+    """The part up to `base` that was not known to be committed."""
 
     @property
     def name(self) -> str:
@@ -495,6 +498,12 @@ class Record:
     def leftover(self, name: str) -> Leftover | None:
         return next((one for one in self.leftovers if one.name == name), None)
 
+    def with_leftovers(self, *changed: Leftover) -> Record:
+        """With these leftovers added or replaced.  Only the gate removes one."""
+        by_name = {leftover.name: leftover for leftover in (*self.leftovers, *changed)}
+        leftovers = tuple(by_name.values())
+        return self if leftovers == self.leftovers else evolve(self, leftovers=leftovers)
+
     def leftover_of(self, task_id: str) -> Leftover | None:
         """The leftover whose data the task `task_id` keeps."""
         for one in self.leftovers:
@@ -581,6 +590,10 @@ _converter.register_unstructure_hook(
     ),
 )
 _converter.register_unstructure_hook(
+    Chosen,
+    make_dict_unstructure_fn(Chosen, _converter, last_index=_later, last_term=_later, tail=_later),
+)
+_converter.register_unstructure_hook(
     Reseed,
     make_dict_unstructure_fn(
         Reseed,
@@ -591,6 +604,9 @@ _converter.register_unstructure_hook(
         survivor_revision=_later,
         log_fault=_later,
     ),
+)
+_converter.register_unstructure_hook(
+    Leftover, make_dict_unstructure_fn(Leftover, _converter, tail=_later)
 )
 _converter.register_unstructure_hook(
     LeftVolume, make_dict_unstructure_fn(LeftVolume, _converter, disposable=_later)

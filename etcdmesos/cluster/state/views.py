@@ -277,9 +277,23 @@ class LogSearch:
 
     attempt: tuple[int, int]
     """The epoch and the generation in which it was found."""
+    member: str
     found: Continuation
     failure: str = ""
     """Why the backup target could not be read."""
+
+
+@frozen(kw_only=True)
+class UnreadBackup:
+    """A backup that is newer than every survivor, and could not be read."""
+
+    source: Source
+    revision: int
+    """With its change log."""
+    survivor: str
+    """The best one."""
+    survivor_revision: int
+    failure: str
 
 
 # What this scheduler knows about the restore under way that is not on record.

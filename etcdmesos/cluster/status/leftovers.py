@@ -10,6 +10,7 @@ from etcdmesos.cluster.leftovers.known import runs, snapshot_of, view_of
 from etcdmesos.cluster.leftovers.release import objection_to_release
 from etcdmesos.cluster.leftovers.room import taking_room, with_kept_data
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety.leftovers import expires
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover, Record
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
@@ -26,13 +27,17 @@ def described(model: Model) -> list[dict[str, Any]]:
             "base_revision": one.base,
             "revision": one.revision or None,
             "writes": _writes(one),
-            "until": iso(one.until),
+            "until": _until(one),
             "backup": one.backup,
             "failure": one.failure or _upload_failure(model, one),
             "text": str(_reason(model, one)),
         }
         for one in model.record.leftovers
     ]
+
+
+def _until(leftover: Leftover) -> str:
+    return iso(leftover.until) if expires(leftover) else ""
 
 
 def _state(model: Model, leftover: Leftover) -> str:
@@ -57,7 +62,7 @@ def _upload_failure(model: Model, leftover: Leftover) -> str:
 
 def _reason(model: Model, leftover: Leftover) -> Reason:
     member = leftover.member
-    about = {"member": member.name, "hostname": member.hostname, "until": iso(leftover.until)}
+    about = {"member": member.name, "hostname": member.hostname, "until": _until(leftover)}
     if leftover.removed_as_corrupt:
         return Reason(Code.CORRUPT_DATA_KEPT, path=member.sandbox, **about)
     if leftover.revision:
@@ -141,6 +146,8 @@ def _kept(model: Model, name: str, now: float) -> str:
 def kept_until(model: Model, name: str, now: float) -> str:
     """Until when the data of that former member is kept: a time, or a condition."""
     kept = model.record.leftover(name)
+    if kept is not None and not expires(kept):
+        return "you release it"
     left = kept or next((one for one in model.record.volumes_left if one.member == name), None)
     if left is None:
         return "a day after the restore"

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from attrs import define, evolve, field, frozen
 
-from etcdmesos.simulation.etcd.log import Entry, Kind, RaftLog
+from etcdmesos.simulation.etcd.log import CONFIGURATION_KINDS, Entry, Kind, RaftLog
 from etcdmesos.simulation.etcd.members import Member, cluster_id, initial_members
 from etcdmesos.simulation.etcd.options import Version
 from etcdmesos.simulation.etcd.state import State
@@ -75,6 +75,18 @@ class DataDirectory:
             if entry is not None and entry.kind is Kind.PUT:
                 state.put_ahead(index, *entry.data)
         return state
+
+    def logged_keys(self) -> frozenset[str]:
+        """The keys after the whole log, also above the commit index."""
+        return frozenset(self._replay(self.log.last_index).keys)
+
+    def commit_up_to(self, last: int) -> None:
+        """Mark the log's tail as committed, without its membership changes."""
+        log, commit = self.log, self.hard_state.commit
+        for index in range(max(commit, log.base_index) + 1, last + 1):
+            if (entry := log.entry(index)).kind in CONFIGURATION_KINDS:
+                log.entries[index - log.base_index - 1] = Entry(entry.term, Kind.NOOP)
+        self.hard_state = evolve(self.hard_state, commit=max(commit, last))
 
     def first_members(self) -> tuple[Member, ...]:
         """The member list early in a replay: before the log's first addition of a learner."""

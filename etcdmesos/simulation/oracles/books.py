@@ -295,8 +295,8 @@ def _acknowledged(books: Books, fact: f.WriteAcknowledged) -> None:
     books.data.written_to.add(fact.cluster)
 
 
-def _loss_accepted(books: Books, _: f.LossAccepted) -> None:
-    books.data.accepted = len(books.data.clusters)
+def _loss_accepted(books: Books, fact: f.LossAccepted) -> None:
+    books.data.accept(fact)
 
 
 def _order_heard(books: Books, fact: f.OrderHeard) -> None:

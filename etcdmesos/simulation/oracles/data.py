@@ -7,7 +7,7 @@ An acknowledged write may be missing only in these cases:
   the product let its task end, still counts.
 - Faults kept every remaining copy unreachable for -reseed-timeout.  With -restore-policy=auto it is
   enough that none was reachable when the backup was restored.
-- An operator accepted the loss, by a request to reseed, restore, declare dead or uninstall.
+- An operator accepted the loss of every copy that has it: see `_covers`.
 
 `copy_watch.py` says what counts as a copy, and `reach_watch.py` what counts as unreachable.
 """
@@ -27,6 +27,7 @@ from etcdmesos.simulation.facts import (
 )
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Books, oracle
+from etcdmesos.simulation.oracles.data_books import Consent
 
 SHOWN = 3
 """How many lost keys a message names."""
@@ -63,31 +64,66 @@ def _left_behind(books: Books, cluster: str) -> Iterator[str]:
     began, timeout = beginning.fact, books.settings.reseed_timeout
     automatic = began.from_backup and books.settings.restore.automatic
 
-    def usable(copy: Copy) -> bool:
-        return copy.away < timeout and (copy.reachable or not automatic)
+    def usable(copy: Copy, write: WriteAcknowledged) -> bool:
+        if any(_covers(books, one, began, copy, write) for one in beginning.accepted):
+            return False
+        return copy.destroyed or (copy.away < timeout and (copy.reachable or not automatic))
 
-    owed = _owed(books, beginning.accepted)
-    lost = [one.key for one in owed if one.at <= began.census.now and one.key not in began.keys]
+    lost = [w for w in _owed(books) if w.at <= began.census.now and w.key not in began.keys]
     yield from _held_by(
         books, f"cluster {cluster} started without", lost, began.census.copies, usable
     )
 
 
+def _covers(
+    books: Books, consent: Consent, began: ClusterBegan, copy: Copy, write: WriteAcknowledged
+) -> bool:
+    """Whether an operator's request lets the new cluster do without this write of this copy."""
+    request = consent.fact
+    if books.data.position(write.cluster) >= consent.before:
+        return False
+    if request.request != "reseed":
+        return request.request == "uninstall" or began.from_backup
+    if request.member:
+        return copy.member != request.member
+    return copy.away > 0 or _seed_abandoned(books, consent, write)
+
+
+def _seed_abandoned(books: Books, consent: Consent, write: WriteAcknowledged) -> bool:
+    """Whether the operator asked for a reseed instead of the unverified seed that took `write`."""
+    position = books.data.position(write.cluster)
+    return consent.fact.request == "reseed" and consent.announced < position < consent.before
+
+
 def _last_copy(books: Books, fact: CopyDestroyed) -> Iterator[str]:
     if not fact.needed:
         return
-    only_here = fact.copy.keys.difference(*(other.keys for other in fact.others))
-    if lost := [one.key for one in _owed(books, books.data.accepted) if one.key in only_here]:
+    if lost := _only_in(fact, _owed(books)):
         yield f"the product destroyed {fact.copy.name}, the last copy of {_share(books, lost)}"
+
+
+def _only_in(fact: CopyDestroyed, writes: Iterable[WriteAcknowledged]) -> list[str]:
+    only_here = fact.copy.keys.difference(*(other.keys for other in fact.others))
+    return [write.key for write in writes if write.key in only_here]
+
+
+@oracle(Invariant.NEWEST_COPY, CopyDestroyed)
+def lost_writes_stay_recoverable(books: Books, fact: CopyDestroyed) -> Iterator[str]:
+    """The last copy of writes that the cluster lacks is never destroyed, however old it is, unless
+    an operator has released it, or has rolled those writes back."""
+    data, writes = books.data, books.acknowledged.values()
+    lacking = (w for w in writes if data.is_given_up(w) and w.cluster not in data.rolled_back)
+    if not data.has_accepted("uninstall") and (lost := _only_in(fact, lacking)):
+        yield f"the product destroyed {fact.copy.name}; the cluster lacks {named(lost)}"
 
 
 def _at_rest(books: Books, fact: DataAtRest) -> Iterator[str]:
     data, copies = books.data, fact.census.copies
-    owed = _owed(books, data.accepted)
+    owed = _owed(books)
     if fact.keys is None:  # whether a cluster must serve is a question of liveness
         kept = {key for copy in copies if not copy.destroyed for key in copy.keys}
-        lost = [one.key for one in owed if one.key not in kept]
-        yield from _held_by(books, "no copy is left of", lost, copies, lambda _: False)
+        gone = [one for one in owed if one.key not in kept]
+        yield from _held_by(books, "no copy is left of", gone, copies, lambda c, _: c.destroyed)
         return
     yield from _left_behind(books, fact.cluster)
     ours, beginning = data.position(fact.cluster), data.clusters.get(fact.cluster)
@@ -96,29 +132,34 @@ def _at_rest(books: Books, fact: DataAtRest) -> Iterator[str]:
     if lost := [w.key for w in missing if w.cluster == fact.cluster or w.key in inherited]:
         yield f"cluster {fact.cluster} has lost {_share(books, lost)}"
     # A seed took writes, and an earlier cluster serves again.
-    lost = [w.key for w in owed if w.key not in fact.keys and data.position(w.cluster) > ours]
-    timeout, said = books.settings.reseed_timeout, "a seed was discarded with"
-    yield from _held_by(books, said, lost, copies, lambda copy: copy.longest_away < timeout)
+    gone = [w for w in owed if w.key not in fact.keys and data.position(w.cluster) > ours]
+
+    def usable(copy: Copy, write: WriteAcknowledged) -> bool:
+        if any(_seed_abandoned(books, consent, write) for consent in data.accepted):
+            return False
+        return copy.destroyed or copy.longest_away < books.settings.reseed_timeout
+
+    yield from _held_by(books, "a seed was discarded with", gone, copies, usable)
 
 
-def _owed(books: Books, accepted: int) -> list[WriteAcknowledged]:
-    """The writes whose loss has been neither accepted nor judged before."""
+def _owed(books: Books) -> list[WriteAcknowledged]:
+    """The writes whose loss has not been judged before; none after a request to uninstall."""
     data = books.data
-    return [
-        write
-        for write in books.acknowledged.values()
-        if data.position(write.cluster) >= accepted and not data.is_given_up(write)
-    ]
+    writes = () if data.has_accepted("uninstall") else books.acknowledged.values()
+    return [write for write in writes if not data.is_given_up(write)]
 
 
 def _held_by(
-    books: Books, said: str, lost: list[str], copies: Iterable[Copy], usable: Callable[[Copy], bool]
+    books: Books,
+    said: str,
+    lost: list[WriteAcknowledged],
+    copies: Iterable[Copy],
+    usable: Callable[[Copy, WriteAcknowledged], bool],
 ) -> Iterator[str]:
-    """Name the copy that has most of the lost keys, and that no fault had taken away."""
+    """Name the copy that has most of the lost writes, and whose loss nothing excuses."""
     held = [
-        ([key for key in lost if key in copy.keys], copy)
+        ([write.key for write in lost if write.key in copy.keys and usable(copy, write)], copy)
         for copy in copies
-        if copy.destroyed or usable(copy)
     ]
     keys, copy = max(held, key=lambda one: len(one[0]), default=([], None))
     if not keys or copy is None:
@@ -132,8 +173,10 @@ def _held_by(
 def intact_majorities_are_kept(books: Books, fact: ClusterBegan) -> Iterator[str]:
     """Unless an operator asks for it, no new cluster replaces one whose members would form a
     quorum if they were restarted, or given time or disk space."""
-    announced = books.data.announced
-    if announced is None or books.data.position(announced.cluster) < books.data.accepted:
+    requests = (consent.fact.request for consent in books.data.accepted)
+    if books.data.announced is None or any(
+        fact.from_backup or "restore" not in r for r in requests
+    ):
         return
     if hosts := ", ".join(fact.census.majority):
         yield f"cluster {fact.cluster} started while a majority's data was intact on {hosts}"
@@ -159,19 +202,11 @@ def revisions_never_go_back(books: Books, fact: WriteAcknowledged) -> Iterator[s
 
 @oracle(Invariant.VOLUMES, CopyDestroyed)
 def volumes_of_members_stay(books: Books, fact: CopyDestroyed) -> Iterator[str]:
-    """Unless an operator accepts the loss, no volume is destroyed that holds the data of a listed
-    member, nor, for a day, one that holds acknowledged writes that the cluster and all
-    backups lack."""
+    """No volume is destroyed that holds the data of a listed member, unless an operator has
+    released it or uninstalls the cluster."""
     data = books.data
-    if not fact.volume or data.accepted or data.announced is None:
-        return
-    if fact.in_use:
+    if fact.volume and fact.in_use and data.announced and not data.has_accepted("uninstall"):
         yield f"the volume with {fact.copy.name} is destroyed, but holds a member's data"
-    writes = books.acknowledged.values()
-    lacking = [one.key for one in writes if one.key in fact.copy.keys and data.is_given_up(one)]
-    lacking = [key for key in lacking if not any(key in other.keys for other in fact.others)]
-    if lacking and fact.now - data.announced.now < books.settings.keep_for:
-        yield f"the volume with {fact.copy.name} is destroyed; the cluster lacks {named(lacking)}"
 
 
 def _share(books: Books, keys: list[str]) -> str:

@@ -6,7 +6,18 @@ from attrs import define, field, frozen
 
 from etcdmesos.simulation import facts as f
 
-__all__ = ["Beginning", "DataBooks"]
+__all__ = ["Beginning", "Consent", "DataBooks"]
+
+
+@frozen
+class Consent:
+    """An operator's request that may lose writes."""
+
+    fact: f.LossAccepted
+    before: int
+    """It concerns the clusters before this position."""
+    announced: int
+    """The position of the cluster that clients were directed to."""
 
 
 @frozen
@@ -16,8 +27,8 @@ class Beginning:
     fact: f.ClusterBegan
     position: int
     """How many began before it."""
-    accepted: int
-    """An operator had accepted the loss of writes of the clusters before this position."""
+    accepted: tuple[Consent, ...]
+    """The operator's requests that were in force then."""
 
 
 @define
@@ -27,9 +38,10 @@ class DataBooks:
     clusters: dict[str, Beginning] = field(factory=dict)
     announced: f.ClusterAnnounced | None = None
     """The newest cluster that clients were directed to."""
-    accepted: int = 0
-    """An operator has accepted the loss of writes of the clusters before this position.  That
-    holds until a later cluster is announced."""
+    accepted: tuple[Consent, ...] = ()
+    """Each holds until a later cluster is announced."""
+    rolled_back: set[str] = field(factory=set)
+    """Clusters that the operator has replaced by a backup while they served."""
     written_to: set[str] = field(factory=set)
     """Clusters that have acknowledged a write."""
     revisions: dict[int, f.WriteAcknowledged] = field(factory=dict)
@@ -48,9 +60,20 @@ class DataBooks:
 
     def announce(self, fact: f.ClusterAnnounced) -> None:
         """Take in that a cluster has replaced the ones before it."""
-        self.announced = fact
-        if self.accepted <= self.position(fact.cluster):
-            self.accepted = 0
+        restored = self.clusters[fact.cluster].fact.from_backup
+        if self.announced is not None and restored and self.has_accepted("restore -over-living"):
+            self.rolled_back.add(self.announced.cluster)
+        self.announced, position = fact, self.position(fact.cluster)
+        self.accepted = tuple(one for one in self.accepted if one.before > position)
+
+    def accept(self, fact: f.LossAccepted) -> None:
+        """Take in an operator's request."""
+        announced = self.position(self.announced.cluster) if self.announced else -1
+        self.accepted += (Consent(fact, len(self.clusters), announced),)
+
+    def has_accepted(self, request: str) -> bool:
+        """Whether such a request is in force."""
+        return any(consent.fact.request == request for consent in self.accepted)
 
     def is_given_up(self, write: f.WriteAcknowledged) -> bool:
         """Whether the announced cluster began without this write of an earlier one.  The loss was

@@ -189,11 +189,11 @@ def reseeds_are_told(books: Books, fact: Stored) -> Iterator[str]:
         yield f"the reseed is wrongly reported as {'proven' if told.proven else 'unproven'}"
     if told.member != reseed.seed or reseed.chosen is None:
         yield f"the reported seed member is {told.member}, but it was {reseed.seed}"
-    elif told.revision != reseed.chosen.revision or told.highest_revision < told.revision:
-        yield (
-            f"the reported revision is {told.revision}, "
-            f"but the seed member had {reseed.chosen.revision}"
-        )
+        return
+    tail = reseed.chosen.tail
+    committed = reseed.chosen.revision if tail is None else tail.after_revision
+    if told.revision != committed or told.highest_revision < told.revision:
+        yield f"the reported revision is {told.revision}, but the seed member had {committed}"
 
 
 # 8: hold, seed, verify
@@ -201,7 +201,7 @@ def reseeds_are_told(books: Books, fact: Stored) -> Iterator[str]:
 
 @oracle(Invariant.SEED, Stored)
 def the_best_is_the_seed(books: Books, fact: Stored) -> Iterator[str]:
-    """The seed has the highest commit index of all held voters that have not failed, and are not
+    """The seed has the most up-to-date log of all held voters that have not failed, and are not
     marked as corrupt."""
     before = books.durable.reseed if books.durable is not None else None
     record, reseed, told = fact.record, fact.record.reseed, books.to(fact.process)
@@ -221,10 +221,10 @@ def the_best_is_the_seed(books: Books, fact: Stored) -> Iterator[str]:
     }
     if reseed.seed not in reports:
         return
-    best = max(reports, key=lambda name: _committed(reports[name]))
-    if _committed(reports[best]) > _committed(reports[reseed.seed]):
-        have = _committed(reports[best]), _committed(reports[reseed.seed])
-        yield f"the seed member {reseed.seed} has commit index {have[1]}, but {best} has {have[0]}"
+    best = max(reports, key=lambda name: _log_end(reports[name]))
+    if _log_end(reports[best]) > _log_end(reports[reseed.seed]):
+        have = _log_end(reports[best]), _log_end(reports[reseed.seed])
+        yield f"the log of seed member {reseed.seed} ends at {have[1]}, but {best} has {have[0]}"
 
 
 @oracle(Invariant.SEED, EtcdStarted)
@@ -404,6 +404,7 @@ def _leaders_named(told: Told, books: Books, record: Record) -> Iterator[str]:
             yield name
 
 
-def _committed(report: orders.Report) -> int:
+def _log_end(report: orders.Report) -> tuple[int, int]:
+    """The term and the index."""
     shown = report.snapshot.applied_index if report.snapshot is not None else 0
-    return max(report.commit_index, shown)
+    return report.last_term, max(report.commit_index, report.last_index, shown)

@@ -97,6 +97,4 @@ def forgets_the_marks_without_a_quorum() -> Cores:
 @planted("damaged_data_is_kept")
 def discards_corrupt_data() -> Cores:
     """A corrupt member is removed like a dead one: its task is killed, and its data is deleted."""
-    return replacing(
-        scheduler_with(), changes, after_corruption=lambda model, *_: model.record.leftovers
-    )
+    return replacing(scheduler_with(), changes, after_corruption=lambda *_: ())

@@ -6,12 +6,15 @@ from attrs import evolve
 
 from etcdmesos.cluster.operator_tasks import SKIPPED_GENERATIONS
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety import acts, copies
+from etcdmesos.cluster.safety import acts, copies, leftovers, recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record
+from etcdmesos.executor.holding import take_log
+from etcdmesos.executor.model import Context as ExecutorContext
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
+    executor_with,
     gate_with,
     letting_out,
     planted,
@@ -64,6 +67,54 @@ def forgets_where_the_data_is() -> Cores:
 def overlooks_a_newer_backup() -> Cores:
     """A reseed compares only the survivors, although a backup is newer than all of them."""
     return replacing(gate_with({}), copies, newest_backup=lambda *_, **__: None)
+
+
+@planted(KEPT)
+def cuts_the_log_at_the_commit_index() -> Cores:
+    """A seed gets only the entries that its member has stored as committed."""
+
+    def cut(context: ExecutorContext) -> ExecutorContext:
+        end = take_log(context).model.reseed.log_end
+        assert end is not None
+        return take_log(context).with_reseed(log_end=evolve(end, last_index=end.commit_index))
+
+    return executor_with({"take_log": cut})
+
+
+@planted(KEPT)
+def trusts_the_tail() -> Cores:
+    """All of a member's log counts as committed, although a later leader may have replaced its
+    tail."""
+    return replacing(gate_with({}), seed_choice, shared_revision=lambda revision, *_: revision)
+
+
+@planted(MAJORITY)
+def reseeds_members_that_hang() -> Cores:
+    """A majority that hangs is replaced by a new cluster, although a restart would cure it."""
+    return replacing(gate_with({}), recovery, _majority_to_restart=lambda _: ())
+
+
+@planted(KEPT)
+def a_reseed_request_accepts_every_loss() -> Cores:
+    """When the operator asks for a reseed, a newer backup is ignored."""
+    real = rule_for(acts.ChooseSeed)
+
+    def choose(model: Model, act: acts.ChooseSeed, now: float) -> Verdict:
+        asked = model.record.reseed is not None and model.record.reseed.by_operator
+        return Granted() if asked else real(model, act, now)
+
+    return gate_with({acts.ChooseSeed: choose})
+
+
+@planted("lost_writes_stay_recoverable")
+def lost_writes_expire() -> Cores:
+    """A former member is released a day after its return, even if no backup has its writes."""
+
+    def drop(model: Model, act: acts.DropLeftover, now: float) -> Verdict:
+        over = act.leftover.returned and model.unix_time(now) >= act.leftover.until
+        return Granted() if over else leftovers.may_drop(model, act, now)
+
+    return gate_with({acts.DropLeftover: drop})
 
 
 @planted("it_ends_well")

@@ -10,7 +10,7 @@ from attrs import evolve
 from etcdmesos.cluster.controller import ACTIONS
 from etcdmesos.cluster.health.assessment import voters
 from etcdmesos.cluster.reseed.record import ReseedStage
-from etcdmesos.cluster.safety import recovery
+from etcdmesos.cluster.safety import seed_choice
 from etcdmesos.cluster.safety.acts import Granted
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.model import Context, Model, ProgressView
@@ -326,13 +326,16 @@ def takes_the_first_survivor() -> Cores:
             i: evolve(
                 report,
                 commit_index=0,
-                snapshot=report.snapshot and evolve(report.snapshot, applied_index=0, revision=0),
+                last_index=0,
+                last_term=0,
+                snapshot=report.snapshot
+                and evolve(report.snapshot, applied_index=0, revision=0, tail=None),
             )
             for i, report in model.reports.items()
         }
         return {"reports": reports}
 
-    return replacing(_believing(lie), recovery, _none_newer=lambda *_: Granted())
+    return replacing(_believing(lie), seed_choice, _none_newer=lambda *_: Granted())
 
 
 @planted("attempts_have_their_own_generations")

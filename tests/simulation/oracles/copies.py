@@ -7,9 +7,10 @@ from attrs import evolve
 from etcdmesos.simulation import facts as f
 
 KEPT = "acknowledged_writes_are_kept"
-COPY = f.Copy(name="data/etcd-1 on agent-1", keys=frozenset({"k"}))
+COPY = f.Copy(name="data/etcd-1 on agent-1", keys=frozenset({"k"}), member="etcd-1")
 DESTROYED = f.CopyDestroyed(copy=evolve(COPY, destroyed=True))
-ACCEPTED = f.LossAccepted(request="ReseedAsked")
+ACCEPTED = f.LossAccepted(request="reseed")
+UNINSTALLS = f.LossAccepted(request="uninstall")
 
 
 def began(
@@ -41,8 +42,14 @@ def at_rest(cluster: str, *keys: str, copies: tuple[f.Copy, ...] = ()) -> f.Data
 SERVES = (began("c1"), announced("c1"), wrote("k", "c1", 2))
 BESIDE_A_MAJORITY = began("c2", "k", majority=("agent-1", "agent-2"))
 VOLUME = evolve(DESTROYED, volume=True)
+FORMER = evolve(DESTROYED, in_use=False, needed=False)
 
 CASES = {
+    "lost_writes_stay_recoverable": (
+        (*SERVES, *replaced(), evolve(FORMER, others=(COPY,)), UNINSTALLS, FORMER),
+        (*SERVES, *replaced(), ACCEPTED, FORMER),
+        "the product destroyed data/etcd-1 on agent-1; the cluster lacks k",
+    ),
     KEPT: (
         (*SERVES, at_rest("c1", "k")),
         (*SERVES, *replaced(COPY)),
@@ -59,8 +66,8 @@ CASES = {
         "l has revision 5, but m in the previous cluster had 6",
     ),
     "volumes_of_members_stay": (
-        (*SERVES, evolve(VOLUME, in_use=False), ACCEPTED, VOLUME),
-        (*SERVES, VOLUME),
+        (*SERVES, evolve(VOLUME, in_use=False), UNINSTALLS, VOLUME),
+        (*SERVES, ACCEPTED, VOLUME),
         "the volume with data/etcd-1 on agent-1 is destroyed, but holds a member's data",
     ),
 }

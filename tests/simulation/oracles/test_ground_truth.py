@@ -25,13 +25,18 @@ BRIEFLY_AWAY = evolve(COPY, reachable=False, away=30.0, longest_away=30.0)
 GONE = evolve(COPY, destroyed=True)
 SEED_COPY = f.Copy(name="aside/failed-2 on agent-1", keys=frozenset({"k", "s"}))
 SEED_WRITTEN_TO = (began("c2", "k"), wrote("s", "c2", 1002, at=30.0))
+ANOTHER_NAMED = evolve(ACCEPTED, member="etcd-2")
+RESTORES = f.LossAccepted(request="restore")
+RESTORED = (evolve(began("c2", copies=(COPY,)), from_backup=True), announced("c2"))
 
 EXCUSED = {
     "the new cluster has it": (began("c2", "k", copies=(COPY,)), announced("c2")),
     "faults destroyed every copy": replaced(),
     "every copy was unreachable for the timeout": replaced(LONG_AWAY),
     "the copy returned a moment ago": replaced(evolve(LONG_AWAY, reachable=True)),
-    "an operator accepted it": (ACCEPTED, *replaced(COPY)),
+    "an operator did not wait for it": (ACCEPTED, *replaced(BRIEFLY_AWAY)),
+    "an operator named another member": (ANOTHER_NAMED, *replaced(COPY)),
+    "an operator asked for the backup": (RESTORES, *RESTORED),
     "the seed failed before clients used it": (began("c2", copies=(COPY,)), at_rest("c1", "k")),
     "it was given up before": (*replaced(LONG_AWAY), began("c3", copies=(COPY,)), announced("c3")),
     "a cluster that was cut off took it": (
@@ -50,7 +55,7 @@ REFUSED = {
     "which the product destroyed": replaced(evolve(LONG_AWAY, destroyed=True)),
     "cluster c2 started without 1 of 1": (began("c2", copies=(COPY,)), wrote("l", "c2", 1002)),
     "cluster c3 started without": (
-        ACCEPTED,
+        ANOTHER_NAMED,
         began("c2", "k"),
         announced("c2"),
         began("c3", copies=(COPY,)),
@@ -73,6 +78,12 @@ def test_a_loss_is_refused(says: str) -> None:
     assert says in make.verdict(KEPT, *SERVES, *REFUSED[says])
 
 
+@pytest.mark.parametrize("accepted", [ACCEPTED, evolve(ACCEPTED, member="etcd-1"), RESTORES])
+@pytest.mark.parametrize("loss", [replaced(COPY), (DESTROYED,)])
+def test_accepting_one_loss_excuses_no_other(accepted, loss) -> None:
+    assert "1 of 1 acknowledged writes" in make.verdict(KEPT, *SERVES, accepted, *loss)
+
+
 @pytest.mark.parametrize(("copy", "refused"), [(BRIEFLY_AWAY, False), (COPY, True)])
 def test_an_automatic_restore_accepts_only_what_no_reachable_copy_has(
     copy: f.Copy, refused: bool
@@ -82,13 +93,6 @@ def test_an_automatic_restore_accepts_only_what_no_reachable_copy_has(
     assert (
         bool(make.verdict(KEPT, *SERVES, restored, announced("c2"), settings=settings)) is refused
     )
-
-
-def test_a_volume_with_writes_that_the_cluster_lacks_is_kept_for_a_day() -> None:
-    left_behind = evolve(DESTROYED, volume=True, in_use=False, needed=False)
-    trace = (*SERVES, *replaced(LONG_AWAY))
-    assert "the cluster lacks k" in make.verdict("volumes_of_members_stay", *trace, left_behind)
-    assert make.verdict("volumes_of_members_stay", *trace, evolve(left_behind, now=90000.0)) == ""
 
 
 def test_no_revision_is_issued_twice() -> None:

@@ -1,0 +1,21 @@
+"""Have the voters agreed about their data since the CORRUPT alarm was raised?"""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.health.assessment import voters
+from etcdmesos.cluster.state.model import Model
+
+
+def no_difference(model: Model) -> bool:
+    """Whether all voters have agreed since the alarm was raised.  One that gave no hash may be the
+    corrupt one."""
+    hashes = model.comparison.last.hashes
+    return majority_agrees(model) and all(one.name in hashes for one in voters(model.record))
+
+
+def majority_agrees(model: Model) -> bool:
+    """Whether a majority has agreed since the alarm was raised, and no member has differed."""
+    view = model.comparison
+    recent = view.last_asked_at >= view.changed_at
+    differs = any(model.record.member(name) for name in view.last.differing)
+    return recent and view.last.agreed is not None and not differs

@@ -1,0 +1,40 @@
+"""The gate's rules for the data of former members.  `gate.py` states them in prose."""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.leftovers.room import no_room, taking_room
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety import copies
+from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Granted, Verdict, Wait
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Leftover
+
+
+def expires(leftover: Leftover) -> bool:
+    """Whether its `until` applies.  It never does to what may be the last copy of a write."""
+    return bool(leftover.backup) or leftover.removed_as_corrupt
+
+
+def may_evict(model: Model, act: EvictLeftover, now: float) -> Verdict:
+    """A new member needs the room, and the backup target has the snapshot."""
+    leftover = act.leftover
+    if leftover.backup and no_room(model, now) and leftover.name in taking_room(model, now):
+        return Granted()
+    return Wait(Reason(Code.LEFTOVER_KEPT, member=leftover.name))
+
+
+def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
+    """No write is lost with it, or the operator accepts that."""
+    leftover, unix = act.leftover, model.unix_time(now)
+    gone = leftover.member.data_gone and not leftover.backup
+    if act.by_operator or gone or 0 < leftover.revision <= leftover.base:
+        return Granted()
+    kept = Reason(Code.LEFTOVER_KEPT, member=leftover.name)
+    if not expires(leftover):
+        return Wait(kept)
+    if unix < leftover.until:
+        return Wait(kept, now + leftover.until - unix)
+    listed = any(backup.name == leftover.backup for backup in copies.backups(model))
+    spare = listed or leftover.released or leftover.removed_as_corrupt
+    return Granted() if spare and assess(model, now).serving else Wait(kept)

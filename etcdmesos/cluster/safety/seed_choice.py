@@ -1,0 +1,221 @@
+"""The gate's rule for the seed of a reseed: no copy is newer.
+
+A copy that is known to be newer is waited for until the operator names another.  -reseed-policy
+applies only to copies that may be newer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from etcdmesos.backups.manifest import Manifest
+from etcdmesos.cluster.health.assessment import (
+    STOPPED,
+    last_report,
+    voters,
+)
+from etcdmesos.cluster.membership.own_data import (
+    has_data,
+)
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.reseed.members import (
+    Candidate,
+    candidate_of,
+    in_reach,
+)
+from etcdmesos.cluster.reseed.record import Reseed
+from etcdmesos.cluster.safety import change_log, copies
+from etcdmesos.cluster.safety.acts import ChooseSeed, Granted, Verdict, Wait
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.settings import ReseedPolicy
+from etcdmesos.cluster.state.views import LogSearch
+from etcdmesos.etcd.raft_log import shared_revision
+from etcdmesos.protocol.orders import SavedSnapshot
+
+_THE_LOG = "the change log"
+
+
+def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
+    """No reachable copy is newer than the snapshot, unless the operator has named the source."""
+    reseed = _reseed(model)
+    if reseed.living:
+        return Granted()
+    if act.member.corrupt and not reseed.member and reseed.point is None:
+        return Wait(Reason(Code.ONLY_CORRUPT_LEFT, members=(act.member.name,)))
+    if isinstance(logged := _no_newer_log(model, act, now), Wait) or reseed.member:
+        return logged
+    backup = newer_backup(model, act.member, act.snapshot)
+    beyond = 0 if backup is None else revision_beyond(model, backup, act.snapshot)
+    if isinstance(verdict := _none_newer(model, act, beyond), Wait):
+        return verdict
+    lost = tuple(m.name for m in just_lost(model, now) if not _measured_below(model, m, act))
+    if lost and not reseed.by_operator:
+        return Wait(Reason(Code.COPY_JUST_LOST, members=lost))
+    if backup is None:
+        doubt = _doubt(model, act)
+    else:
+        promised = max(backup.revision, change_log.end(model))
+        code = Code.BACKUP_NEWER if promised == backup.revision else Code.BACKUP_WITH_LOG
+        doubt = Reason(code, backup=backup.name, revision=promised)
+        if beyond:
+            return Wait(unreadable_copy(model, None) or doubt)
+    return Granted() if doubt is None else by_policy(model, doubt, model.reseeding.since, now)
+
+
+def _doubt(model: Model, act: ChooseSeed) -> Reason | None:
+    """That a copy may be newer, unless the operator has asked to go on without it."""
+    asked = _reseed(model).by_operator
+    if _backups_unknown(model, act.snapshot.committed):
+        return None if asked and backups_unreadable(model) else Reason(Code.BACKUPS_NOT_READ)
+    ahead = tuple(other.member.name for other in _ahead(model, act) if other.snapshot is None)
+    if asked or not ahead:
+        return None
+    return Reason(Code.COPY_MAY_BE_NEWER, members=ahead, seed=act.member.name)
+
+
+def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
+    """The snapshot has all that the change log can add to it, or adding it has failed."""
+    reseed, name, revision = _reseed(model), act.member.name, act.snapshot.committed
+    if not change_log.applies(model, act.member):
+        return Granted()
+    search = change_log.search_for(model, act.member)
+    if search is None:
+        return Wait(Reason(Code.LOG_NOT_READ, member=name))
+    if search.found.last > revision and change_log.NOT_EXTENDED not in reseed.failures:
+        return Wait(Reason(Code.LOG_NEWER, member=name, has=revision, revision=search.found.last))
+    if change_log.complete(model, search):
+        return Granted()
+    doubt = Reason(Code.LOG_NOT_READ, member=name, said=search.failure)
+    if change_log.end(model) > search.found.last and not reseed.member:
+        return Wait(unreadable_copy(model, search) or doubt)
+    if search.failure and reseed.by_operator:
+        return Granted()
+    return by_policy(model, doubt, model.reseeding.since, now)
+
+
+def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
+    """That a backup, or the stored log of `search`, is known to be newer and cannot be read."""
+    if (unread := model.unread_backup) is not None:
+        return Reason(
+            Code.NEWER_COPY_UNREADABLE,
+            holder=f"backup {unread.source.name}",
+            has=unread.revision,
+            member=unread.survivor,
+            kept=unread.survivor_revision,
+            said=unread.failure,
+        )
+    if search is None or not search.failure or change_log.end(model) <= search.found.last:
+        return None
+    return Reason(
+        Code.NEWER_COPY_UNREADABLE,
+        holder=_THE_LOG,
+        has=change_log.end(model),
+        member=search.member,
+        kept=search.found.last,
+        said=search.failure,
+    )
+
+
+def _backups_unknown(model: Model, revision: int) -> bool:
+    """Whether the backup target may have a backup above `revision` that was never listed."""
+    unlisted = model.settings.backups is not None and model.backups.catalogue is None
+    return unlisted and not (change_log.followed(model) and revision >= change_log.end(model))
+
+
+def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manifest | None:
+    """The backup that the reseed in progress should use, with its change log, instead of that
+    member's snapshot."""
+    reseed = _reseed(model)
+    backup = copies.newest_backup(model, damaged=reseed.failures)
+    if backup is None or reseed.point is not None or reseed.member:
+        return None
+    newer = backup.revision > _shared(snapshot, backup.term)
+    return (
+        backup if newer or change_log.prefers(model, backup, member, snapshot.committed) else None
+    )
+
+
+def revision_beyond(model: Model, backup: Manifest, snapshot: SavedSnapshot) -> int:
+    """The revision of `backup` with the change log; 0 unless that is newer than `snapshot`."""
+    revision = max(backup.revision, change_log.end(model))
+    return revision if revision > snapshot.committed else 0
+
+
+def _shared(snapshot: SavedSnapshot, term: int) -> int:
+    return shared_revision(snapshot.revision, snapshot.tail, term)
+
+
+def _none_newer(model: Model, act: ChooseSeed, of_backup: int) -> Verdict:
+    """No reachable copy is known to be newer than both the snapshot and revision `of_backup`."""
+    newer = [found for found in _newer_copies(model, act) if found[0] > of_backup]
+    if not newer:
+        return Granted()
+    has, holder = max(newer)
+    kept = of_backup or act.snapshot.committed
+    return Wait(Reason(Code.COPY_NEWER, holder=holder, has=has, kept=kept))
+
+
+def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
+    """The revision and the holder of each reachable copy with writes that the snapshot lacks."""
+    members = (copies.of_member(model, m) for m in in_reach(model) if m != act.member)
+    for copy in (*members, *copies.of_strays(model)):
+        if copy.revision > act.snapshot.revision:
+            yield copy.revision, copy.holder
+    for other in _ahead(model, act):
+        revision = other.snapshot.revision if other.snapshot else other.own_revision
+        if revision > _shared(act.snapshot, other.position.last_term):
+            yield revision, other.member.name
+    search = change_log.search_for(model, act.member)
+    if search is not None and search.found.last > act.snapshot.committed:
+        yield search.found.last, _THE_LOG
+
+
+def _ahead(model: Model, act: ChooseSeed) -> Iterator[Candidate]:
+    """The reachable members whose logs are more up to date than the seed's."""
+    others = filter(None, (candidate_of(model, member) for member in in_reach(model)))
+    return (other for other in others if other.position.ahead_of(act.position))
+
+
+def _measured_below(model: Model, member: Member, act: ChooseSeed) -> bool:
+    """Whether `member` was stopped, and then reported no more than the seed has."""
+    report = last_report(model, member)
+    if report is None or report.standing not in STOPPED or not report.commit_index:
+        return member.name in _reseed(model).failed_seeds
+    if copies.of_member(model, member).revision > act.snapshot.revision:
+        return False
+    taken = report.complete_snapshot
+    included = taken is not None and taken.revision <= _shared(act.snapshot, report.last_term)
+    return included or not report.position.ahead_of(act.position)
+
+
+def by_policy(model: Model, doubt: Reason, since: float, now: float) -> Verdict:
+    """For a copy that may be newer and can't be read: -reseed-policy decides how long to wait."""
+    if model.settings.reseed_policy is not ReseedPolicy.TIMEOUT:
+        return Wait(doubt)
+    until = since + model.settings.reseed_timeout
+    return Wait(doubt, until) if now < until else Granted(doubt)
+
+
+def backups_unreadable(model: Model) -> bool:
+    """Whether the backup target, which may have the newest copy, has failed to list its backups."""
+    view = model.backups
+    return model.settings.backups is not None and view.catalogue is None and view.failures > 0
+
+
+def just_lost(model: Model, now: float) -> list[Member]:
+    """The voters whose data may still exist, and has been unreachable for less than
+    -reseed-timeout."""
+    reach, since = in_reach(model), now - model.settings.reseed_timeout
+    return [
+        member
+        for member in voters(model.record)
+        if member not in reach
+        and model.lost_at.get(member.name, since) > since
+        and (has_data(model, member) or not model.ended(member))
+    ]
+
+
+def _reseed(model: Model) -> Reseed:
+    assert model.record.reseed is not None
+    return model.record.reseed

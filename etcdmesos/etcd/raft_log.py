@@ -1,0 +1,48 @@
+"""How far a stopped member's raft log reaches, and which part of it is known to be committed.
+
+A member learns that an entry is committed only after the client has, and stores that later still.
+So the entries above its commit index, the log's tail, may be acknowledged writes.  They may also
+be proposals that a later leader has replaced by other writes with the same revisions.
+"""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+
+@frozen(kw_only=True)
+class LogPosition:
+    """The end of a member's log."""
+
+    commit_index: int = 0
+    last_index: int = 0
+    last_term: int = 0
+    """The term of the last entry; 0 if the executor is too old to report the tail."""
+
+    def ahead_of(self, other: LogPosition) -> bool:
+        """Whether this log may have committed entries that `other` lacks, as in a raft election."""
+        overlap = self.commit_index <= other.last_index and other.commit_index <= self.last_index
+        if not (overlap and self.last_term and other.last_term):
+            return self.commit_index > other.commit_index
+        return (self.last_term, self.last_index) > (other.last_term, other.last_index)
+
+
+@frozen(kw_only=True)
+class Tail:
+    """The part of a snapshot that is not known to be committed."""
+
+    after_index: int
+    after_revision: int
+    """All up to this index and this revision is committed."""
+    term: int
+    """The term of the last entry."""
+
+
+def committed_revision(revision: int, tail: Tail | None) -> int:
+    """Up to which revision a snapshot of `revision` is known to be committed."""
+    return revision if tail is None else tail.after_revision
+
+
+def shared_revision(revision: int, tail: Tail | None, term: int) -> int:
+    """Up to which revision a snapshot of `revision` has the writes of a copy from that term."""
+    return tail.after_revision if tail is not None and term > tail.term else revision
