@@ -213,7 +213,7 @@ class ReadLog(Paced):
 
 @frozen(kw_only=True)
 class RunCopy(Paced):
-    """Save a snapshot of what a copy of the stopped member's data shows when it is run alone.
+    """Run a copy of the stopped member's data, and save a snapshot that has its whole log applied.
 
     Changes nothing in the data.  The copy's etcd is reaped, and the copy removed, when it ends: in
     SnapshotSaved or in a failure.

@@ -207,6 +207,9 @@ class LogEnd:
 
     term: int = 0
     commit_index: int = 0
+    last_term: int = 0
+    last_index: int = 0
+    """The term and the index of the last entry, which may be above the commit index."""
     cluster_id: str = ""
     member_id: str = ""
 

@@ -27,6 +27,7 @@ from etcdmesos.executor.commands import OwnData, Prepare, SignalEtcd, StartEtcd
 from etcdmesos.executor.plans import arguments
 from etcdmesos.protocol.member_spec import MemberSpec
 from tests.executor.test_agent import Posted
+from tests.executor.test_log_end import state, write_log
 from tests.executor.world import SPEC
 from tests.free_ports import free_port
 from tests.real_etcd import PATIENCE, VERSIONS, binary, etcdctl
@@ -323,10 +324,7 @@ def test_data_is_found_when_people_have_moved_all_that_an_agent_has(tmp_path: Pa
         own_data.find(own, ours, NAME)
     first.mkdir(parents=True)
     (first / MOVED_FILE).write_text(f"{before / runs.format('e-2')}\n")
-    wal = second / DATA / "member/wal"
-    wal.mkdir(parents=True)
-    log = b"\x08\x03\x10\x00\x1a\x02\x10\x01"  # a hard state
-    (wal / f"{0:016x}-{0:016x}.wal").write_bytes(len(log).to_bytes(8, "little") + log)
+    write_log(second / DATA, [state(1, 0)])
     assert own_data.find(own, ours, NAME) == second / DATA
 
 

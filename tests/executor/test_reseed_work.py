@@ -7,7 +7,6 @@ import hashlib
 import os
 import signal
 import socket
-import struct
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
@@ -21,8 +20,8 @@ from attrs import evolve
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.sandbox import data_copy
 from etcdmesos.adapters.sandbox.files import FILE, HELD_FILE, SandboxRecord
-from etcdmesos.adapters.sandbox.own_data import UnreadableLog, read_log_end
 from etcdmesos.adapters.sandbox.reseed import Reseed
+from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_log_end
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import (
     CancelWork,
@@ -37,6 +36,7 @@ from etcdmesos.executor.model import ExecutorRecord, Held
 from etcdmesos.protocol.orders import Tool
 from tests.adapters.etcd.peers import post
 from tests.executor.test_agent import Posted
+from tests.executor.test_log_end import state, write_log
 from tests.quiet_server import QuietServer
 from tests.real_etcd import (
     PATIENCE,
@@ -190,21 +190,18 @@ def test_from_the_survivor_to_the_seed_and_back(
     assert (tmp_path / "aside/failed-2/member").is_dir()
 
 
-def test_a_copy_shows_what_was_committed(
+def test_a_copy_has_every_acknowledged_write(
     survivor: EtcdProcess, work: Reseed, posted: Posted, tmp_path: Path
 ) -> None:
     """What a member restarted without quorum would not tell; afterwards the copy is gone."""
     survivor.kill()
     before = contents(tmp_path / DATA)
-    committed = read_log_end(tmp_path / DATA).commit_index
     work.submit(COPY)
     saved = posted.next(ev.SnapshotSaved).snapshot
     assert contents(tmp_path / DATA) == before
     assert not (tmp_path / COPY.copy_directory).exists()
     assert saved.applied_index == 77
-    # Nothing is known to be committed beyond the hard state; one entry elected the leader.
-    assert 39 <= saved.revision <= 41
-    assert committed >= saved.revision
+    assert saved.revision == 41
     assert (tmp_path / saved.path).stat().st_size == saved.size
 
 
@@ -334,7 +331,7 @@ def test_a_copy_that_is_not_wanted_any_more_is_ended(
     """Its etcd is killed and reaped, the copy removed."""
     if version != VERSIONS[-1]:
         pytest.skip("one version is enough")
-    (tmp_path / DATA / "member/wal").mkdir(parents=True)
+    write_log(tmp_path / DATA, [state(1, 0)])
     script = tmp_path / "etcd"
     # Whole when it is there: a file that is only opened is there, too.
     write_pid = f"echo $$ > {tmp_path}/new && mv {tmp_path}/new {tmp_path}/pid"
@@ -377,7 +374,7 @@ def test_a_disk_without_room_takes_no_copy(
 
 def test_an_etcd_that_cannot_run_is_no_measure(posted: Posted, tmp_path: Path) -> None:
     """The reason is the system's, and the copy is gone."""
-    (tmp_path / DATA).mkdir(parents=True)
+    write_log(tmp_path / DATA, [state(1, 0)])
     reason = failing(posted, tmp_path, lambda work: work.submit(COPY))
     assert reason == "the temporary etcd: No such file or directory"
     assert not (tmp_path / COPY.copy_directory).exists()
@@ -395,19 +392,6 @@ def test_a_log_that_is_none(tmp_path: Path) -> None:
     (wal / "0000000000000000-0000000000000000.wal").write_bytes(b"\x05" + bytes(7) + b"hello")
     with pytest.raises(UnreadableLog, match="no record at offset"):
         read_log_end(tmp_path)
-
-
-def test_a_log_that_a_power_cut_has_torn(tmp_path: Path) -> None:
-    """etcd cuts off a last record of which only the length is there, and so the rest counts."""
-    (tmp_path / "member/wal").mkdir(parents=True)
-    state = b"\x08\x03\x1a\x06\x08\x02\x10\x00\x18\x07"  # term 2, no vote, commit 7
-    torn = struct.pack("<Q", 400) + bytes(4096)
-    padding = bytes(-len(state) % 8)
-    length = struct.pack("<Q", len(state) | (0x80 | len(padding)) << 56)
-    log = tmp_path / "member/wal/0000000000000000-0000000000000000.wal"
-    log.write_bytes(length + state + padding + torn)
-    found = read_log_end(tmp_path)
-    assert (found.term, found.commit_index) == (2, 7)
 
 
 def test_the_hold_is_written_for_people_too(tmp_path: Path) -> None:

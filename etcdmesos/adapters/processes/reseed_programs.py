@@ -119,6 +119,11 @@ class Programs:
             f"--name={name}",
             f"--data-dir={data_directory}",
             "--force-new-cluster",
+            # Without a quota, applying the log cannot raise an alarm.
+            "--quota-backend-bytes=-1",
+            # etcd waits for an election timeout before it leads.
+            "--heartbeat-interval=20",
+            "--election-timeout=200",
             f"--listen-client-urls={client}",
             f"--advertise-client-urls={client}",
             f"--listen-peer-urls={peer}",

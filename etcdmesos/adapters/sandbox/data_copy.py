@@ -24,9 +24,9 @@ from etcdmesos.adapters.http.client import Limits, RequestFailed, request
 from etcdmesos.adapters.http.pinned import unpinned
 from etcdmesos.adapters.processes.child_process import CannotStart
 from etcdmesos.adapters.processes.reseed_programs import Cancelled, Programs
+from etcdmesos.adapters.sandbox.committed_copy import copy_committed
 from etcdmesos.adapters.sandbox.files import (
     NotInSandbox,
-    copy,
     need_room,
     sha256_of,
     size_of,
@@ -94,22 +94,24 @@ def snapshot_of_copy(
     ports: Sequence[int] = (),
     tls: Sequence[str] = (),
     who: Who | None = None,
+    link: bool = False,
 ) -> Saved:
-    """Write a snapshot of what etcd shows on a copy of `data`, made at `target`, to `file`.
+    """Write a snapshot of `data`, with its whole log applied, to `file`.  etcd runs on a copy at
+    `target`; `link` is as in `copy_committed`.
 
     It is the copy's database as etcd left it, and the hash that a snapshot ends in: etcd itself
     would give one to its users alone, if those are on.  `ports` and `tls` are as in
     `Programs.copy_of`, and `who` asks.
 
-    Raises CannotStart, Cancelled, NotInSandbox and OSError.
+    Raises CannotStart, Cancelled, NotInSandbox, UnreadableLog and OSError.
     """
     target.parent.mkdir(parents=True, exist_ok=True)
     # The copy, and the snapshot of it.
     need_room(target.parent, 2 * size_of(data))
     try:
-        copy(data, target, programs.go_on)
+        copy_committed(data, target, programs.go_on, link=link)
         with programs.copy_of(etcd, str(target), name, ports, tls) as running:
-            within = COPY_SERVES_WITHIN + size_of(target) / COPIED
+            within = COPY_SERVES_WITHIN + size_of(data) / COPIED
             status = _serving(running.client_url, running.ended, programs.go_on, who, within)
             running.stop()
         size, sha256 = _sealed(target / DATABASE, file)

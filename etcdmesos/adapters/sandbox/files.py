@@ -152,13 +152,18 @@ def copy(source: Path, target: Path, go_on: Callable[[], None]) -> None:
     """Copy a folder, sharing blocks where the file system can.  `go_on` is called now and then, and
     ends it by raising.  Raises OSError."""
 
-    def copy_file(old: str, new: str) -> str:
-        with open(old, "rb") as reading, open(new, "wb") as writing:
-            _copy_blocks(reading.fileno(), writing.fileno(), go_on)
+    def with_mode(old: str, new: str) -> None:
+        copy_file(Path(old), Path(new), go_on)
         shutil.copymode(old, new)
-        return new
 
-    shutil.copytree(source, target, copy_function=copy_file)
+    shutil.copytree(source, target, copy_function=with_mode)
+
+
+def copy_file(old: Path, new: Path, go_on: Callable[[], None]) -> None:
+    """Like `copy`, for the content of one file."""
+    new.touch(mode=0o600)
+    with open(old, "rb") as reading, open(new, "wb") as writing:
+        _copy_blocks(reading.fileno(), writing.fileno(), go_on)
 
 
 def _copy_blocks(reading: int, writing: int, go_on: Callable[[], None]) -> None:

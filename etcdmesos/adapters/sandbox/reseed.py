@@ -42,14 +42,9 @@ from etcdmesos.adapters.sandbox.files import (
     sha256_of,
     size_of,
 )
-from etcdmesos.adapters.sandbox.own_data import (
-    UnreadableLog,
-    has_v2_keys,
-    old_entry,
-    read_cluster_id,
-    read_log_end,
-)
+from etcdmesos.adapters.sandbox.own_data import has_v2_keys, old_entry
 from etcdmesos.adapters.sandbox.revision import UnreadableDatabase, read_revision
+from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_ids, read_log_end
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.executor.commands import (
     CancelWork,
@@ -287,7 +282,7 @@ class Reseed(Port):
     def _read_copy(self, command: ReadCopy) -> Event:
         data, cluster_id, revision = self._sandbox / command.data_directory, "", 0
         with suppress(UnreadableLog, UnreadableDatabase):
-            cluster_id = read_cluster_id(data)
+            _, cluster_id = read_ids(data)
             revision = read_revision(data)
         return CopyRead(cluster_id=cluster_id, revision=revision)
 
@@ -335,6 +330,7 @@ class Reseed(Port):
             command.ports,
             command.tls,
             self._who,
+            link=True,
         )
         snapshot = _as_told(saved, command.applied_index, command.path)
         return SnapshotSaved(generation=command.generation, of_copy=True, snapshot=snapshot)
