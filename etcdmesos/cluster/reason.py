@@ -395,7 +395,8 @@ class Code(enum.Enum):
     ETCD_V2_KEYS = (
         "no member can be launched: etcd {given} (-etcd-bin) needs an empty v2 store, but the "
         "check failed on {member} ({said}); start the scheduler with etcd {runs}, then take a "
-        "backup and restore it, which drops all v2 keys"
+        "backup and restore it, which drops all v2 keys (further writes are enough to drop a "
+        "request from the log)"
     )
     ETCD_MIX_UNCONFIRMED = (
         "no member can be launched: authentication is enabled, and 3.4 members would store new "

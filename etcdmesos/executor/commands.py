@@ -158,7 +158,7 @@ class SearchLog(Command):
     data_directory: str
     """Below the sandbox."""
     v2_store: bool = False
-    """Look for keys in the v2 store instead, which 3.6 refuses."""
+    """Look for the v2 keys and requests that 3.6 refuses instead."""
 
 
 @frozen(kw_only=True)

@@ -193,7 +193,7 @@ class CheckLog(Order):
 
 @frozen(kw_only=True)
 class CheckV2Store(CheckLog):
-    """Say in a LogReport whether the v2 store has keys, which etcd 3.6 refuses."""
+    """Say in a LogReport whether the data has v2 keys or requests that etcd 3.6 refuses."""
 
 
 @frozen(kw_only=True)

@@ -75,7 +75,12 @@ def test_the_order_says_what_is_searched_for() -> None:
 
 @pytest.mark.real
 @pytest.mark.parametrize("version", VERSIONS)
-def test_v2_keys_are_found_in_the_log_and_in_a_snapshot(version: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("path", "body"), [("keys/old", b"value=1"), ("auth/roles/old", b'{"role": "old"}')]
+)
+def test_v2_data_is_found_in_the_log_and_in_a_snapshot(
+    version: str, path: str, body: bytes, tmp_path: Path
+) -> None:
     """The members' own entries in the v2 store do not count."""
     posted = Posted()
     work = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
@@ -96,9 +101,13 @@ def test_v2_keys_are_found_in_the_log_and_in_a_snapshot(version: str, tmp_path: 
         take_snapshot()
         assert list(snapshots.glob("*.snap"))
         assert obstacle() == ""
-        url = f"{member.client_url}/v2/keys/old"
-        urllib.request.urlopen(urllib.request.Request(url, b"value=1", method="PUT")).close()
-        assert obstacle() == "its v2 store has keys"
+        urllib.request.urlopen(f"{member.client_url}/health").close()
+        until(lambda: obstacle().endswith("is a v2 API request"), "the health check is found")
+        take_snapshot()
+        assert obstacle() == ""
+        url = f"{member.client_url}/v2/{path}"
+        urllib.request.urlopen(urllib.request.Request(url, body, method="PUT")).close()
+        until(obstacle, "the request is found")
         take_snapshot()
         assert obstacle() == "its v2 store has keys"
     work.close()

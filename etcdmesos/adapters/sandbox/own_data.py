@@ -31,10 +31,13 @@ _OF_V2 = re.compile(
 )
 """The head of a record whose request is one of v2: after its id comes field 2, its method, which no
 request of v3 has."""
-_WRITES_V2_KEY = re.compile(_OF_V2.pattern + rb"(?:\x03PUT|\x04POST)\x1a" + _NUMBER + rb"/1/")
-"""The same for a request that writes a client's key.  The v2 store keeps those below /1."""
-_V2_KEY_IN_SNAPSHOT = b'"Path":"/1/'
-"""A raft snapshot contains the v2 store as JSON."""
+_REFUSED_BY_3_6 = re.compile(
+    _OF_V2.pattern
+    + rb"(?!\x03PUT\x1a[\x00-\x7f]/0/(?:version|members/[0-9a-f]{1,16}/attributes)\x22)"
+)
+"""The same, except for a PUT of the cluster's version or of a member's attributes."""
+_V2_KEY_IN_SNAPSHOT = re.compile(rb'"Path":"/[12]/')
+"""A raft snapshot contains the v2 store as JSON.  Keys are below /1, users and roles below /2."""
 
 
 def old_entry(data_directory: Path) -> int:
@@ -46,17 +49,22 @@ def old_entry(data_directory: Path) -> int:
     return _since_snapshot(data_directory, _OF_V2)
 
 
+def refused_entry(data_directory: Path) -> int:
+    """Like `old_entry`, for the requests at which etcd 3.6 panics.  `GET /health` may write one."""
+    return _since_snapshot(data_directory, _REFUSED_BY_3_6)
+
+
 def has_v2_keys(data_directory: Path) -> bool:
-    """Whether the last raft snapshot has keys of the v2 API, or the log after it writes one.  etcd
-    may run meanwhile.  Raises UnreadableLog."""
+    """Whether etcd 3.6 would reject the data: the last raft snapshot has v2 keys, or the log after
+    it reads or writes any.  etcd may run meanwhile.  Raises UnreadableLog."""
     # The log comes first: a snapshot that is taken meanwhile has what the log had.
-    if _since_snapshot(data_directory, _WRITES_V2_KEY):
+    if refused_entry(data_directory):
         return True
     newest = max((data_directory / "member" / "snap").glob("*.snap"), default=None)
     if newest is None:
         return False
     with wal.opened(newest) as snapshot:
-        return snapshot.find(_V2_KEY_IN_SNAPSHOT) >= 0
+        return _V2_KEY_IN_SNAPSHOT.search(snapshot) is not None
 
 
 def _since_snapshot(data_directory: Path, pattern: re.Pattern[bytes]) -> int:

@@ -42,7 +42,7 @@ from etcdmesos.adapters.sandbox.files import (
     sha256_of,
     size_of,
 )
-from etcdmesos.adapters.sandbox.own_data import has_v2_keys, old_entry
+from etcdmesos.adapters.sandbox.own_data import has_v2_keys, old_entry, refused_entry
 from etcdmesos.adapters.sandbox.revision import UnreadableDatabase, read_revision
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_ids, read_log_end
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -303,9 +303,9 @@ class Reseed(Port):
     def _search(self, command: SearchLog) -> Event:
         data = self._sandbox / command.data_directory
         try:
-            if command.v2_store:
-                return LogSearched(obstacle="its v2 store has keys" if has_v2_keys(data) else "")
-            found = old_entry(data)
+            found = refused_entry(data) if command.v2_store else old_entry(data)
+            if command.v2_store and not found and has_v2_keys(data):
+                return LogSearched(obstacle="its v2 store has keys")
         except UnreadableLog as error:
             return LogSearched(obstacle=f"its log cannot be read: {error}")
         return LogSearched(
