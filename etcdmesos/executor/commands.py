@@ -159,7 +159,7 @@ class SearchLog(Command):
     data_directory: str
     """Below the sandbox."""
     v2_store: bool = False
-    """Look for keys in the v2 store instead, which 3.6 refuses."""
+    """Look for the v2 keys and requests that 3.6 refuses instead."""
 
 
 @frozen(kw_only=True)
@@ -214,7 +214,7 @@ class ReadLog(Paced):
 
 @frozen(kw_only=True)
 class RunCopy(Paced):
-    """Save a snapshot of what a copy of the stopped member's data shows when it is run alone.
+    """Run a copy of the stopped member's data, and save a snapshot that has its whole log applied.
 
     Changes nothing in the data.  The copy's etcd is reaped, and the copy removed, when it ends: in
     SnapshotSaved or in a failure.
