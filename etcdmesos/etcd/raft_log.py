@@ -44,5 +44,6 @@ def committed_revision(revision: int, tail: Tail | None) -> int:
 
 
 def shared_revision(revision: int, tail: Tail | None, term: int) -> int:
-    """Up to which revision a snapshot of `revision` has the writes of a copy from that term."""
-    return tail.after_revision if tail is not None and term > tail.term else revision
+    """Up to which revision a snapshot of `revision` has the writes of a copy from that term,
+    which is 0 if it is unknown."""
+    return revision if tail is None or 0 < term <= tail.term else tail.after_revision

@@ -151,9 +151,11 @@ def _disk_bytes(task_info: str) -> int:
 
 
 def _held_to_restore(context: Context, spec: MemberSpec) -> Context:
-    """Held from the start, in the generation of the attempt to restore; there is no log to read."""
+    """Held from the start, to restore a backup or to read a former member's data.  Only the latter
+    has a log."""
     held = Held(epoch=spec.epoch, generation=spec.generation)
-    return context.with_record(generation=spec.generation, held=held).with_reseed(log_end=LogEnd())
+    end = None if spec.data_from else LogEnd()
+    return context.with_record(generation=spec.generation, held=held).with_reseed(log_end=end)
 
 
 # etcd

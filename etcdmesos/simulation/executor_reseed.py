@@ -257,8 +257,6 @@ class ReseedPort:
         self._still_wanted()
         if copy.damaged or copy.empty:
             raise OfflineFailure("the copy's etcd ended: the database cannot be read")
-        if copy.member_id not in copy.state().voters:
-            raise OfflineFailure("the copy's etcd ended: removed all voters")
         if self._watcher is not None:
             self._watcher.forced(self._host, self._path(command.data_directory), own=own)
         copy.commit_up_to(command.applied_index)

@@ -122,7 +122,7 @@ class Invariant(enum.Enum):
         "16",
         """A persistent volume belongs to one member, and is used by one task at a time. A removed
         member's volume is never reused. Unless an operator accepts the loss, a volume is kept while
-        it holds a listed member's data, and for a day if it holds acknowledged writes that the
+        it holds a listed member's data, or the last copy of acknowledged writes that the
         cluster lacks. An uninstall leaves no volume and no reservation.""",
     )
     DRAINED = (

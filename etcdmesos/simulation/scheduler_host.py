@@ -153,7 +153,7 @@ class SchedulerHost(Supervised[Model, Record]):
         offset = world.random.uniform(0.0, 1e5)
         settings = world.settings
         if world.storage is not None or settings.volumes is not None:
-            settings = evolve(settings, wall_clock=UNIX_START - offset)
+            settings = evolve(settings, wall_clock=settings.wall_clock + UNIX_START - offset)
         core: CoreHost[Model, Record] = CoreHost(
             world.clock,
             self._step,

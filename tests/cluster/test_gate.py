@@ -9,11 +9,16 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.invariants.step import check
+from etcdmesos.cluster.membership.changes import forget
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.safety import acts, copies, gate
 from etcdmesos.cluster.state.commands import DeleteBackup, Kill
+from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.errors import InvariantBroken
-from etcdmesos.statemachine.step import Step
+from etcdmesos.etcd.members import Alarm
+from etcdmesos.etcd.raft_log import LogPosition
+from etcdmesos.statemachine.step import Step, TimerFired
 from tests.cluster import backed_up, make
 from tests.cluster.stage import Stage
 
@@ -32,6 +37,53 @@ def test_a_planner_that_creates_a_destructive_command_fails_the_check() -> None:
     created_in = runpy.run_path(str(ROOT / "packaging" / "check_gate.py"))["created_in"]
     source = "from x import Kill as End\nEnd()\norders.Hold()\nisinstance(one, Shutdown)\n"
     assert list(created_in(source)) == [(2, "Kill"), (3, "Hold")]
+
+
+def test_a_planner_that_drops_a_leftover_or_disarms_an_alarm_fails_the_check() -> None:
+    checks = runpy.run_path(str(ROOT / "packaging" / "check_gate.py"))
+    source = "x.update_record(leftovers=kept[-14:])\nevolve(x, released=True)\nc.DisarmAlarm()\n"
+    assert list(checks["set_in"](source)) == [(1, "leftovers"), (2, "released")]
+    assert list(checks["created_in"](source)) == [(3, "DisarmAlarm")]
+
+
+def test_corrupt_is_not_disarmed_before_the_voters_agree() -> None:
+    stage = played("given healthy")
+    model = evolve(stage.model, record=evolve(stage.model.record, corrupt_removed="etcd-0"))
+    assert not gate.allows(model, acts.DisarmEtcdAlarm(Alarm("0", "CORRUPT")), stage.now)
+    assert gate.allows(model, acts.DisarmEtcdAlarm(Alarm("0", "NOSPACE")), stage.now)
+
+
+def expired(stage: Stage, number: int = 9, **fields) -> Leftover:
+    member = evolve(stage.model.record.members[0], name=f"etcd-{number}")
+    return Leftover(
+        member=member, cluster_id="c0", generation=0, base=5, since=0, until=0, **fields
+    )
+
+
+def test_a_new_leftover_does_not_displace_an_old_one() -> None:
+    stage = played("given healthy")
+    old = tuple(expired(stage, number, revision=6) for number in range(10, 40))
+    model = evolve(stage.model, record=evolve(stage.model.record, leftovers=old))
+    corrupt = evolve(model.record.members[1], corrupt=True, sandbox="/sandbox")
+    after = forget(Context(model=model, event=TimerFired(), now=stage.now), corrupt)
+    assert after.model.record.leftovers[:-1] == old
+
+
+@pytest.mark.parametrize(
+    ("fields", "dropped"),
+    [
+        ({}, False),
+        ({"returned": True, "failure": "the disk is full"}, False),
+        ({"returned": True, "revision": 6}, False),
+        ({"returned": True, "revision": 6, "backup": "deleted since"}, False),
+        ({"returned": True, "revision": 6, "backup": backed_up.name_at(60.0)}, True),
+        ({"returned": True, "revision": 5}, True),
+    ],
+)
+def test_a_leftover_expires_only_if_no_write_is_lost_with_it(fields, dropped) -> None:
+    stage = played("given healthy backups=yes wall_clock=1795000000.0", "catalogue 60")
+    act = acts.DropLeftover(expired(stage, **fields))
+    assert gate.allows(stage.model, act, stage.now) is dropped
 
 
 @pytest.mark.parametrize("count", [1, 3])
@@ -74,7 +126,7 @@ def test_a_corrupt_seed_needs_the_operator() -> None:
     stage = played("given healthy backups=yes", *HELD_SURVIVOR)
     corrupt = evolve(stage.model.record.member("etcd-3"), corrupt=True)
     record = stage.model.record.with_member(corrupt)
-    act = acts.ChooseSeed(corrupt, stage.model.reports["etcd-3-1"].snapshot, 10)
+    act = acts.ChooseSeed(corrupt, stage.model.reports["etcd-3-1"].snapshot, LogPosition())
     refusal = gate.objection(evolve(stage.model, record=record), act, stage.now)
     assert refusal.code is Code.ONLY_CORRUPT_LEFT
     named = evolve(record, reseed=evolve(record.reseed, member="etcd-3"))

@@ -9,6 +9,7 @@ from typing import Any
 
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.etcd.world import EtcdClient
+from etcdmesos.simulation.executor_host import ExecutorHost
 from etcdmesos.simulation.faults.base import at_order
 from etcdmesos.simulation.faults.masters import MasterAway
 from etcdmesos.simulation.faults.outages import MINUTES, ORDER_ARRIVES, SurvivorOlderThanBackup
@@ -70,6 +71,7 @@ def the_power_fails_after_a_rebuild(cores: Cores | None = None) -> World:
 def the_survivor_is_older_than_the_backup(cores: Cores | None = None, **options: Any) -> World:
     """The others are unreachable for longer than the reseed waits."""
     world = _written_to(cores, agents=3, keeps_sandboxes=True, backup_interval=1800.0, **options)
+    world.operator.look_after()
     world.inject(SurvivorOlderThanBackup(pick=0, seconds=0.0))
     world.run(200.0)
     return world
@@ -94,7 +96,9 @@ def a_successor_lacks_the_flag(cores: Cores | None = None) -> World:
 
 def the_operator_reseeds_beside_a_newer_backup(cores: Cores | None = None) -> World:
     """The request accepts only the loss of what is unreachable."""
-    return the_survivor_is_older_than_the_backup(cores, auto_reseed=False)
+    world = the_survivor_is_older_than_the_backup(cores, auto_reseed=False)
+    assert durable(world).reseeds[-1].by_operator
+    return world
 
 
 def _right_after_a_write(world: World) -> None:
@@ -123,10 +127,9 @@ def the_last_write_is_above_the_commit_index(cores: Cores | None = None) -> Worl
     return world
 
 
-def a_deposed_leader_survives(cores: Cores | None = None, **options: Any) -> World:
-    """Its log ends in many proposals.  The others have given those revisions to a few other writes,
-    which only the backup target has."""
-    world = _written_to(cores, agents=3, backup_interval=1800.0, **options)
+def _depose_the_leader(world: World) -> list[ExecutorHost]:
+    """Its log ends in many proposals.  The others, which are returned, give those revisions to a
+    few other writes."""
     leader = next(process for process in world.etcd.processes if process.raft.leadership)
     others = [one for one in world.executors.running if one.etcd is not leader]
     for other in others:
@@ -136,12 +139,36 @@ def a_deposed_leader_survives(cores: Cores | None = None, **options: Any) -> Wor
         client.put(leader.options.client_url, f"proposal-{number}", lambda _: None)
     world.run(10.0)
     _right_after_a_write(world)
+    return others
+
+
+def a_deposed_leader_is_reseeded_and_the_others_return(cores: Cores | None = None) -> World:
+    """They have lower revisions than the seed, and yet writes that it lacks."""
+    world = _written_to(cores, agents=3, keeps_sandboxes=True, volume_size=4096.0)
+    hosts = [other.container.host.name for other in _depose_the_leader(world)]
+    for host in hosts:
+        world.mesos.power_off(host)
+    reach(world, lambda: bool(durable(world).reseeds))
+    for host in hosts:
+        world.mesos.power_on(host)
+    world.run(100.0)
+    assert any(0 < kept.base < kept.revision for kept in durable(world).leftovers)
+    return world
+
+
+def a_deposed_leader_survives(cores: Cores | None = None, **options: Any) -> World:
+    """Only a backup has the writes that replaced its proposals."""
+    world = _written_to(cores, agents=3, backup_interval=1800.0, **options)
+    others = _depose_the_leader(world)
     if not world.options.change_log_interval:
+        before = world.operator.restorable()
         world.operator.back_up()
+        reach(world, lambda: world.operator.restorable() != before)
     world.run(5.0)
     for other in others:
         other.container.host.disk.delete(other.etcd.options.data_directory)
         other.kill()
+    world.network.heal_all()
     world.run(100.0)
     return world
 
@@ -175,6 +202,7 @@ ALL = (
     all_members_hang,
     the_last_write_is_above_the_commit_index,
     a_deposed_leader_survives,
+    a_deposed_leader_is_reseeded_and_the_others_return,
     the_change_log_contradicts_the_tail,
     nobody_looks_at_the_lost_writes,
     the_survivors_task_dies_twice,

@@ -76,6 +76,7 @@ def rewrite(
     revisions: Iterable[Revision] = (),
     *,
     until: int = 0,
+    keep: int = 0,
     users_from: Path | None = None,
     room: int = 0,
     verified: bool = False,
@@ -83,6 +84,7 @@ def rewrite(
     """Write `source` and those of `revisions` that are newer as the snapshot `to`.
 
     With `until` the result has exactly that revision, and no later one is taken from `revisions`.
+    With `keep`, the revisions of `source` after that one are replaced by those in `revisions`.
     With `users_from` it has the users and roles of that snapshot.  If it would be larger than
     `room` bytes, it is compacted at its revision; it may then still be larger.  `verified`
     says that the caller has checked the hashes of these files.
@@ -100,7 +102,7 @@ def rewrite(
             if 0 < until < database.facts.compacted:
                 raise Compacted(until, database.facts.compacted)
             file = stack.enter_context(_create(to))
-            revision, size = _write(file, database, users.reader, revisions, until)
+            revision, size = _write(file, database, users.reader, revisions, until, keep)
             if compacted := 0 < room < size + HASH_BYTES:
                 whole, file = Reader(file.fileno()), stack.enter_context(_create(to))
                 size = _write_compacted(file, whole, revision)
@@ -163,13 +165,18 @@ def _hash_of(descriptor: int, size: int) -> hashlib._Hash:
 
 
 def _write(
-    file: BinaryIO, database: Database, users: Reader, revisions: Iterable[Revision], until: int
+    file: BinaryIO,
+    database: Database,
+    users: Reader,
+    revisions: Iterable[Revision],
+    until: int,
+    keep: int,
 ) -> tuple[int, int]:
     """Returns the revision and the size."""
     source, facts = database.reader, database.facts
     writer = Writer(file, source.meta.page_size)
     keys = Tree(writer)
-    revision = min(until or facts.revision, facts.revision)
+    revision = min(until or facts.revision, keep or facts.revision, facts.revision)
     newest_entry = _copy_keys(source, keys, revision)
     if revision not in (1, newest_entry, facts.compacted):
         raise bbolt.damaged(f"it lacks revision {revision}")
@@ -180,7 +187,7 @@ def _write(
             for _, value in live_entries(source, revision):
                 if lease := entry_in(value).lease:
                     leases.add(lease, 0)
-        elif revision != until:
+        if revision != until:
             log = _Log(revision, leases)
             keys.extend(log.entries(revisions, until))
             revision = log.revision

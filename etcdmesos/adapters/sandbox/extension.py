@@ -9,6 +9,7 @@ from pathlib import Path
 
 from attrs import evolve
 
+from etcdmesos.adapters.etcd.overlap import after_overlap
 from etcdmesos.adapters.etcd.rewrite import MissingRevision, NotReadable, rewrite
 from etcdmesos.adapters.sandbox.data_copy import relayed
 from etcdmesos.adapters.sandbox.files import NotInSandbox, move, need_room
@@ -38,7 +39,9 @@ def write_extended(
         with closing(relayed(_WHAT, order.url, order.seconds, order.idle_seconds)) as blocks:
             revisions = decode_stream(order.cluster_id, _while(go_on, blocks))
             source = sandbox / command.snapshot.path
-            made = rewrite(source, new, revisions, until=order.revision, room=order.largest)
+            keep, rest = after_overlap(source, revisions, order.revision)
+            until = max(keep, order.revision)
+            made = rewrite(source, new, rest, until=until, keep=keep, room=order.largest)
         with new.open("rb") as file:
             os.fsync(file.fileno())
         move(new, path)

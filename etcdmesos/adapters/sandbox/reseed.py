@@ -17,6 +17,8 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from attrs import evolve
+
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
@@ -315,7 +317,11 @@ class Reseed(Port):
     # The stopped member
 
     def _read_log(self, command: ReadLog) -> Event:
-        return LogRead(end=read_log_end(self._sandbox / command.data_directory))
+        data = self._sandbox / command.data_directory
+        end = read_log_end(data)
+        with suppress(UnreadableDatabase):
+            end = evolve(end, revision=read_revision(data))
+        return LogRead(end=end)
 
     def _run_copy(self, command: RunCopy) -> Event:
         data = self._sandbox / command.data_directory

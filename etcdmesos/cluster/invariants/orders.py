@@ -292,7 +292,7 @@ def _check_newest(model: Model, reseed: Reseed) -> None:
             reseed.generation,
             model.record.cluster_id,
         )
-        if ours and report.snapshot.revision > reseed.chosen.revision and _runs(model, member):
+        if ours and report.snapshot.committed > reseed.chosen.revision and _runs(model, member):
             raise InvariantBroken(f"the seed member would have older data than {member.name}")
 
 

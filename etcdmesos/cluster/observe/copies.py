@@ -83,6 +83,9 @@ def take_description(context: Context, report: CopyReport, executor_id: str) -> 
     member = context.model.record.owner(report.task_id)
     if member is None or member.tasks[-1].id != report.task_id or not report.cluster_id:
         return context
+    if report.revision and status.state in TAKES_ORDERS:
+        # Its data is back, although its etcd cannot answer without a quorum.
+        context = context.update(lost_at=without(model.lost_at, member.name))
     return context.update_member(evolve(member, sandbox=report.sandbox or member.sandbox))
 
 

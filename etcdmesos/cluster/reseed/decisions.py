@@ -10,6 +10,7 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.schedule import send_survivor
 from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind, succeed
 from etcdmesos.cluster.decisions import Decision, Machine
+from etcdmesos.cluster.health.assessment import loading
 from etcdmesos.cluster.leftovers.choice import after_reseed
 from etcdmesos.cluster.leftovers.known import with_leftovers
 from etcdmesos.cluster.membership.changes import dismiss
@@ -274,7 +275,9 @@ def record_attempt(context: Context) -> Context:
         before=begun.before,
     )
     highest = highest_revision(model)
-    return context.update(unread_backup=None).update_record(
+    # An etcd that has never answered since its start has had its restart.
+    restarted = model.restarted_intact | {m.name for m in model.record.members if loading(model, m)}
+    return context.update(unread_backup=None, restarted_intact=restarted).update_record(
         reseed=reseed, attempted_generation=generation, highest_revision=highest
     )
 

@@ -202,14 +202,14 @@ class Candidate:
     """The committed revision of its snapshot without the change log; 0 if it gave none."""
 
     learns: bool
-    """It is a learner: it is tried last, and etcd can't run on a copy of its data."""
+    """It is a learner, so a voter with the same log comes first."""
 
-    def rank(self, among: Iterable[Candidate]) -> tuple[bool, int, int, int]:
+    def rank(self, among: Iterable[Candidate]) -> tuple[int, bool, int, int]:
         """Smallest first."""
         taken = self.snapshot
         applied, revision = (taken.applied_index, taken.revision) if taken else (0, 0)
         ahead = sum(other.position.ahead_of(self.position) for other in among)
-        return (self.learns, ahead, -applied, -revision)
+        return (ahead, self.learns, -applied, -revision)
 
 
 def candidates(model: Model) -> list[Candidate]:
@@ -245,7 +245,7 @@ def _candidate(member: Member, report: Report, learns: bool, reseed: Reseed) -> 
         fetched = taken if taken is not None and taken.sha256 == point.sha256 else None
         return Candidate(member=member, position=LogPosition(), snapshot=fetched, learns=learns)
     position = report.position
-    if learns or (reseed.member and failed(report, orders.MeasureCopy)):
+    if reseed.member and failed(report, orders.MeasureCopy):
         # Only a copy has the log's tail.  The operator has accepted this member without it.
         position = LogPosition(commit_index=position.commit_index, last_index=position.commit_index)
     whole = taken is not None and taken.reaches(position.last_index)

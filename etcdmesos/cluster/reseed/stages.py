@@ -213,23 +213,14 @@ def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
         return d.GivenUp(
             why=str(only_corrupt) if corrupt and not reseed.failures else _nobody(reseed)
         )
-    if best.learns and not reseed.by_operator:
+    if all(candidate.learns for candidate in candidates(model)) and not reseed.by_operator:
         return d.GivenUp(why=str(only_left([best.member])))
     if best.snapshot is not None:
         verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.position), now)
         if isinstance(verdict, Wait) and verdict.reason.code is Code.LOG_NEWER:
             return d.ExtensionNeeded(member=best.member.name)
         return verdict if isinstance(verdict, Wait) else d.SeedChosen(candidate=best, proven=proven)
-    if best.learns and reseed.point is None:
-        return d.CandidateFailed(member=best.member.name, why=UNSEEDABLE)
     return d.CopyNeeded(member=best.member.name, proven=proven)
-
-
-UNSEEDABLE = (
-    "is a learner that provided no snapshot while running (etcd before 3.5 never does), and etcd "
-    "cannot run on a copy of its data"
-)
-"""With `--force-new-cluster` it panics: "removed all voters" (seen on 3.4.23 and 3.5.30)."""
 
 
 def _nobody(reseed: Reseed) -> str:

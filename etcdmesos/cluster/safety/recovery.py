@@ -96,7 +96,10 @@ def may_reseed(model: Model, now: float) -> Verdict:
     if (intact := _stranded(model, now, "reseed") or _down_with_data(model)) is not None:
         return Wait(intact)
     search = change_log.failed_search(model)
-    if (newer := unreadable_copy(model, search)) is not None:
+    newer = unreadable_copy(model, search)
+    # A member with newer data may have returned since the last attempt.
+    shown = max(copies.of_member(model, member).revision for member in in_reach(model))
+    if newer is not None and newer.about["has"] > shown:
         return Wait(newer)
     may_be_newer = search or (backups_unreadable(model) and not change_log.followed(model))
     if may_be_newer and settings.reseed_policy is not ReseedPolicy.TIMEOUT:

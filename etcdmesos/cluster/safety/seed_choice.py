@@ -164,7 +164,8 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
             yield copy.revision, copy.holder
     for other in _ahead(model, act):
         revision = other.snapshot.revision if other.snapshot else other.own_revision
-        if revision > _shared(act.snapshot, other.position.last_term):
+        term = other.position.last_term
+        if term and revision > _shared(act.snapshot, term):
             yield revision, other.member.name
     search = change_log.search_for(model, act.member)
     if search is not None and search.found.last > act.snapshot.committed:

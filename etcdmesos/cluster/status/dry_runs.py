@@ -114,9 +114,7 @@ def _condition(model: Model, member: Member, now: float) -> str:
     if member not in in_reach(model):
         lost = out_of_reach(model, member)
         return "is unreachable, and may still serve" if lost else "has not been reported by Mesos"
-    last = (
-        "; it is a learner, so it is the last choice as the seed" if learns(model, member) else ""
-    )
+    last = "; it is a learner, so it may lack most of the data" if learns(model, member) else ""
     if silent_for(model, member, now):
         return f"{silence}, but its executor is reachable{last}"
     return f"is reachable, and its etcd would be stopped{last}"

@@ -15,7 +15,7 @@ from attrs import evolve, frozen
 
 from etcdmesos.adapters.backups.target import DirectoryTarget, Target, TargetFailed
 from etcdmesos.adapters.etcd.database import Database
-from etcdmesos.adapters.etcd.rewrite import facts_of
+from etcdmesos.adapters.etcd.rewrite import facts_of, rewrite
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.restore.changes import ChangesPort
 from etcdmesos.adapters.sandbox.extension import write_extended
@@ -53,14 +53,16 @@ class Scheduler:
         self.port.submit(command)
         return self.said.get(timeout=LIMIT)
 
-    def extends(self, source: Path, last: int, sandbox: Path, **changes: Any) -> Path:
+    def extends(
+        self, source: Path, last: int, sandbox: Path, ends: int = 0, **changes: Any
+    ) -> Path:
         """As an executor does with the snapshot `source`."""
         url = self.asks(PublishChanges(cluster_id=ID, after=LAST, last=last, seconds=LIMIT)).url
         own = SavedSnapshot(sha256="", size=1, revision=LAST, applied_index=7, path=str(source))
         order = evolve(extend(revision=last, url=url), **{"cluster_id": ID, **changes})
         command = WriteExtended(order=order, snapshot=own, path="reseed/2/extended.db")
         made = write_extended(command, sandbox, lambda: None)
-        assert (made.revision, made.applied_index) == (last, 7)
+        assert (made.revision, made.applied_index) == (ends or last, 7)
         assert made.sha256 == hashlib.sha256((sandbox / made.path).read_bytes()).hexdigest()
         return sandbox / made.path
 
@@ -115,6 +117,19 @@ def test_a_target_that_hangs_does_not_delay_what_is_in_memory(snapshot, tmp_path
     assert logged_keys(whole) == logged_keys(small) == set(range(LAST + 1, 91))
     assert (facts_of(whole).compacted, facts_of(small).compacted) == (20, 90)
     assert snapshot.read_bytes() == before
+
+
+@pytest.mark.parametrize(
+    ("agrees_until", "log_ends", "ends"), [(70, 60, 70), (70, 80, 80), (55, 60, 60), (LAST, 80, 80)]
+)
+def test_a_tail_stays_unless_the_log_has_other_writes(
+    snapshot, tmp_path, agrees_until, log_ends, ends
+) -> None:
+    replaced = (put(n, b"log/%d" % (1000 + n), 1) for n in range(agrees_until + 1, 71))
+    rewrite(snapshot, tmp_path / "tail", [*segment(LAST, agrees_until).revisions, *replaced])
+    with scheduler(stored(tmp_path / "target"), segment(20, log_ends)) as here:
+        made = here.extends(tmp_path / "tail", log_ends, tmp_path, ends)
+    assert logged_keys(made) == set(range(LAST + 1, ends + 1))
 
 
 def test_the_target_has_what_memory_lacks(snapshot, tmp_path) -> None:

@@ -152,7 +152,7 @@ CASES = {
     "the_best_is_the_seed": (
         (having(HOLDING), reported(2, index=7), reported(3), having(SEEDING)),
         (having(HOLDING), reported(2, index=9), reported(3), having(SEEDING)),
-        "the seed member etcd-3 has commit index 8, but etcd-2 has 9",
+        "seed member etcd-3 ends at (0, 8), but etcd-2 has (0, 9)",
     ),
     "the_held_stay_down": (
         (make.etcd_started(1),),

@@ -1,0 +1,49 @@
+"""Compares the last revisions of a snapshot with the same revisions in the change log.
+
+The change log has only committed writes.  A snapshot may end in writes that a later leader has
+replaced (`etcd/raft_log.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import chain, groupby
+from pathlib import Path
+
+from etcdmesos.adapters.etcd.bbolt_reader import Reader
+from etcdmesos.adapters.etcd.database import Database
+from etcdmesos.adapters.etcd.rewrite import MissingRevision
+from etcdmesos.backups.changes import Change, Revision
+from etcdmesos.etcd import bbolt, buckets
+
+
+def after_overlap(
+    snapshot: Path, revisions: Iterator[Revision], last: int
+) -> tuple[int, Iterator[Revision]]:
+    """The newest revision of `snapshot` that `revisions` do not contradict, and those that follow
+    it.  They are consecutive, and end with `last`.
+
+    Raises MissingRevision, NotReadable and OSError.
+    """
+    with Database(snapshot) as database:
+        facts, own, seen = database.facts, None, 0
+        for revision in revisions:
+            seen = revision.number
+            if seen > facts.revision:
+                return facts.revision, chain([revision], revisions)
+            if seen > facts.compacted:
+                own = own or _changes_from(database.reader, seen)
+                if next(own, None) != revision.changes:
+                    return seen - 1, chain([revision], revisions)
+    if seen < last <= facts.revision:
+        raise MissingRevision(last)
+    return facts.revision, revisions
+
+
+def _changes_from(reader: Reader, first: int) -> Iterator[tuple[Change, ...]]:
+    """The changes of each revision, beginning with `first`."""
+    start = buckets.first_name(first)
+    leaves = (leaf for _, leaf in reader.leaves(buckets.KEYS) if bbolt.span(leaf)[1] >= start)
+    entries = (entry for leaf in leaves for entry in bbolt.elements(leaf) if entry[0] >= start)
+    for _, group in groupby(entries, lambda entry: buckets.revision_in(entry[0])):
+        yield tuple(Change(buckets.is_delete(name), value) for name, value, _ in group)
