@@ -10,20 +10,20 @@ from __future__ import annotations
 from attrs import frozen
 
 
-@frozen(kw_only=True)
+@frozen(kw_only=True, order=True)
 class LogPosition:
     """The end of a member's log."""
 
     commit_index: int = 0
     last_index: int = 0
     last_term: int = 0
-    """The term of the last entry; 0 if the executor is too old to report the tail."""
+    """The term of the last entry; 0 if the log is unreadable, or the executor is too old."""
 
     def ahead_of(self, other: LogPosition) -> bool:
         """Whether this log may have committed entries that `other` lacks, as in a raft election."""
         overlap = self.commit_index <= other.last_index and other.commit_index <= self.last_index
         if not (overlap and self.last_term and other.last_term):
-            return self.commit_index > other.commit_index
+            return self > other  # by the commit index first
         return (self.last_term, self.last_index) > (other.last_term, other.last_index)
 
 

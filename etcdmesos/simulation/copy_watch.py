@@ -111,7 +111,9 @@ class CopyWatch:
             stored = list(self._on_disks())
             # All that lies beside a member's own data directory goes with it.
             named = "|".join(map(re.escape, request.members))
-            own = (one for one in stored if re.search(rf"/({named})(-[0-9]+|\.etcd)?$", one.path))
+            own = (
+                one for one in stored if re.search(rf"(^|/)({named})(-[0-9]+|\.etcd)?$", one.path)
+            )
             folders = {sandbox_of(one.path) for one in own}
             self._declared_gone |= {one.data for one in stored if sandbox_of(one.path) in folders}
 

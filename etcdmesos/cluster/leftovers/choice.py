@@ -37,7 +37,9 @@ def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
         return True
     if reseed.point is not None:
         return False  # the backup was chosen because it is newer than every member that is held
-    return not held.position.commit_index or held.position.ahead_of(chosen.position)
+    position = held.position
+    longer = not chosen.last_term and position.last_index > chosen.last_index
+    return longer or not position.commit_index or position.ahead_of(chosen.position)
 
 
 def after_restore(model: Model, point: Point, now: float) -> tuple[Leftover, ...]:
