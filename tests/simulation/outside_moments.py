@@ -29,9 +29,9 @@ def the_last_one_outside_is_away(cores: Cores | None = None) -> World:
     [last] = outsiders(durable(world))
     host = world.hosts[last.host]
     host.power_off()
-    world.undo_after(RESEEDS_WITHIN, host.power_on)
+    world.undo_after(2 * RESEEDS_WITHIN, host.power_on)
     next(iter(by_name(world).values())).kill()
-    world.run(RESEEDS_WITHIN)
+    world.run(2 * RESEEDS_WITHIN)
     assert durable(world).generation == 1
     return world
 

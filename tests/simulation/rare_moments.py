@@ -12,6 +12,7 @@ from typing import Any
 
 from etcdmesos.cluster.state.commands import AddLearner, Kill, Launch
 from etcdmesos.protocol import orders
+from etcdmesos.simulation.facts import DataMoved
 from etcdmesos.simulation.faults.base import at_order, hit
 from etcdmesos.simulation.faults.members import JoinerLosesItsAgent, VoterDiesAtChange
 from etcdmesos.simulation.faults.recoveries import BackupRots, EverybodyKilled
@@ -162,8 +163,7 @@ def a_seed_finds_no_room(cores: Cores | None = None) -> World:
     world = _of_three(cores)
 
     def fill(order: orders.Order) -> None:
-        # By then its data are set aside.
-        world.clock.call_after(0.6, hit, world, "disk", order.task_id, 20.0)
+        world.when(DataMoved, 1, lambda: hit(world, "disk", order.task_id, 20.0))
 
     at_order(world, orders.Seed, fill)
     _kill(world, "etcd-1", "etcd-2")
