@@ -1,7 +1,7 @@
 """Time from the loss of a majority with its data to the first write to the new cluster, beside its
 floor measured in the same run.
 
-    python bench/reseed.py [-size 3] [-runs 5] ETCD [ETCD ...]
+    python bench/reseed.py [-size 3] [-runs 5] [-mebibytes 0,100,1024] ETCD [ETCD ...]
 
 The floor is the same done by a bare script that knows at once what happened and what to do: a live
 snapshot of the survivor, its end, the restore under a new token, a start on that, a write.
@@ -13,10 +13,15 @@ when a write was taken, whether announced or not.
 
 A survivor that led says so for up to 2 s more, and nothing begins before that is over: there is a
 table for one that did and one for one that did not.
+
+Those tables are for an empty database.  For each other size in -mebibytes, a table gives the
+CPU-seconds of the survivor's executor and of all that it runs, until the first write.  That floor
+is `etcd --force-new-cluster` on the same data, which changes it in place and keeps the cluster ID.
 """
 
 from __future__ import annotations
 
+import argparse
 import base64
 import http.client
 import json
@@ -27,23 +32,30 @@ import time
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import stand
 
+from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 
 STAGES = ("measuring", "holding", "seeding")
 
 
 def main() -> None:
-    """Measure and print two tables; exit status 1 when a measurement does not come to its end."""
-    for led in (False, True):
-        stand.measure(
-            "time from the loss of a majority to the first write",
-            partial(_title, led),
-            ("noticed", "measured", "held", "written", "ours", "floor"),
-            partial(_measure, led),
-        )
+    """Measure and print the tables; exit status 1 when a measurement does not come to its end."""
+    parser = argparse.ArgumentParser(add_help=False)
+    parser.add_argument("-mebibytes", default="0,100,1024")
+    options, others = parser.parse_known_args()
+    about = "from the loss of a majority to the first write; -mebibytes=N,... sets the sizes"
+    for mebibytes in map(int, options.mebibytes.split(",")):
+        if mebibytes:
+            title = f"CPU time with {mebibytes} MiB; all but one of {{}} members killed".format
+            stand.measure(about, title, ("ours", "floor"), partial(_measure_cpu, mebibytes), others)
+            continue
+        for led in (False, True):
+            columns = ("noticed", "measured", "held", "written", "ours", "floor")
+            stand.measure(about, partial(_title, led), columns, partial(_measure, led), others)
 
 
 def _title(led: bool, size: int) -> str:
@@ -59,6 +71,63 @@ def _measure(led: bool, etcd: Path, size: int, block: int) -> tuple[float, ...]:
             with stand.scheduler(mesos, etcd, size, folder, block) as admin:
                 record = folder / "record" / "etcd-bench" / "record.json"
                 return *_reseeded(admin, record, led), floor
+
+
+def _measure_cpu(mebibytes: int, etcd: Path, size: int, block: int) -> tuple[float, float]:
+    """CPU-seconds of a reseed with that much data, and of its floor."""
+    with tempfile.TemporaryDirectory(prefix="etcd-mesos-bench-") as name:
+        folder, disk = Path(name), f"-sandbox-disk-limit={max(4096, 5 * mebibytes)}"
+        with (
+            stand.mesos(folder, size, block) as mesos,
+            stand.scheduler(mesos, etcd, size, folder, block, disk) as admin,
+        ):
+            survivor, *others = sorted(_healthy(admin), key=lambda member: member["leader"])
+            address = survivor["host"], survivor["clientPort"]
+            _fill("http://{}:{}".format(*address), mebibytes)
+            _healthy(admin)
+            executor = stand.executor_of(survivor["sandbox"])
+            before = _cpu_seconds(executor)
+            stand.lose(others)
+            lost = [member["name"] for member in others]
+            Path(others[-1]["sandbox"], "lost", lost[-1]).rename(folder / "m0")
+            stand.until(lambda: _announced(admin, lost) and _taken(*address), "the seed", 0.1)
+            ours = _cpu_seconds(executor) - before
+        peer, client = ports = stand.bare_ports(block, 0)
+        cluster = f"m0=http://127.0.0.1:{peer}"
+        forced = stand.start_bare(
+            etcd, folder, "m0", ports, cluster, options=["--force-new-cluster"]
+        )
+        try:
+            stand.until(lambda: _taken("127.0.0.1", client), "the forced cluster", 0.1)
+            return ours, _cpu_seconds(forced.process.pid)
+        finally:
+            forced.kill()
+
+
+def _healthy(admin: int) -> Any:
+    """The members, once the cluster is healthy."""
+    stand.until(lambda: stand.get(admin, "/stats").get("phase") == "healthy", "the scheduler")
+    return stand.get(admin, "/stats")["members"]
+
+
+def _fill(url: str, mebibytes: int) -> None:
+    """Write new keys of 1.7 kB, in transactions of 120, until the database has that size."""
+    gateway, value = Gateway(url, stand.LIMIT), base64.b64encode(os.urandom(1700)).decode()
+    while (status := gateway.status()).db_size < mebibytes << 20:
+        keys = (base64.b64encode(b"/%07d/%03d" % (status.revision, n)) for n in range(120))
+        puts = [{"request_put": {"key": key.decode(), "value": value}} for key in keys]
+        gateway.call("/v3/kv/txn", {"success": puts})
+
+
+def _cpu_seconds(pid: int) -> float:
+    """Of a process and its children, including those that have exited."""
+    ticks = 0
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):
+            fields = path.read_text().rpartition(")")[2].split()
+            if str(pid) in (path.parent.name, fields[1]):
+                ticks += sum(map(int, fields[11:15]))
+    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 def _bare(etcd: Path, size: int, folder: Path, block: int) -> float:
@@ -119,8 +188,7 @@ def _taken(host: str, port: int) -> bool:
 
 def _reseeded(admin: int, record: Path, led: bool) -> tuple[float, ...]:
     """Kill the executors of all members but one, the leader or another; seconds until each step."""
-    stand.until(lambda: stand.get(admin, "/stats").get("phase") == "healthy", "the scheduler")
-    members = stand.get(admin, "/stats")["members"]
+    members = _healthy(admin)
     survivor = next(member for member in members if member["leader"] is led)
     others = [member for member in members if member is not survivor]
     stand.until(lambda: _taken(survivor["host"], survivor["clientPort"]), "a write before")

@@ -117,7 +117,13 @@ class BareMember:
 
 
 def start_bare(
-    etcd: Path, folder: Path, name: str, ports: tuple[int, int], cluster: str, state: str = "new"
+    etcd: Path,
+    folder: Path,
+    name: str,
+    ports: tuple[int, int],
+    cluster: str,
+    state: str = "new",
+    options: Sequence[str] = (),
 ) -> BareMember:
     """Start one member on 127.0.0.1; `ports` are for peers and clients."""
     peer, client = ports
@@ -131,6 +137,7 @@ def start_bare(
         f"--advertise-client-urls=http://127.0.0.1:{client}",
         f"--initial-cluster={cluster}",
         f"--initial-cluster-state={state}",
+        *options,
     ]
     null = subprocess.DEVNULL
     return BareMember(name, peer, client, subprocess.Popen(command, stdout=null, stderr=null))

@@ -1,42 +1,64 @@
-"""How a member's disk is divided between programs, the write-ahead log and the database."""
+"""The quota that follows from the flags for a member's disk, and the checks of those flags."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from typing import NamedTuple
+
 from etcdmesos import units
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.disk_budget import MEBIBYTE, NEW_LOG, PROGRAMS, DiskBudget
 from etcdmesos.etcd.members import ETCD_DEFAULT_QUOTA
 
-MEBIBYTE = 1024 * 1024
-PROGRAMS = 72
-"""MiB in the sandbox for etcd, etcdutl, and the executor with its Python."""
-WRITE_AHEAD_LOG = 128
-"""MiB beside the data: etcd allocates the current log file and the next one in advance."""
-SPARE = 24
-"""MiB that each disk needs beyond these, for a small database or for log messages."""
-COPIES = 3
-"""During a reseed the disk holds the old database, a snapshot and the new database."""
+_SMALLEST_SANDBOX = PROGRAMS + NEW_LOG + 6 * MEBIBYTE
+_SMALLEST_VOLUME = NEW_LOG + 30 * MEBIBYTE
+"""An empty member, and a small database."""
+_SMALL_QUOTA = 20 * MEBIBYTE
+"""The default quota is not lowered below this to make room for a reseed."""
 
 
-def quota(sandbox: float, volume: float, given: str | None) -> int:
-    """etcd's quota in bytes, for a sandbox and a volume (0 for none) of so many MiB.  `given` is
-    the value of the option quota-backend-bytes.  Raises BadUsage if a disk is too small."""
+class Quota(NamedTuple):
+    """etcd's quota on a disk."""
+
+    disk: DiskBudget
+    size: int
+    earlier_default: int = 0
+    """See `Settings.earlier_quota_bytes`."""
+
+    def warnings(self) -> list[str]:
+        """A disk without room for a reseed is allowed, because agents may not enforce its size."""
+        if self.size <= self.disk.largest_database:
+            return []
+        warning = (
+            f"a reseed of a full database ({self.size / MEBIBYTE:.0f} MiB) may not fit on a "
+            f"member's disk: set {self.disk.enlarged_for(self.size)} or more"
+        )
+        return [warning]
+
+
+def quota(sandbox: float, volume: float, given: str | None, options: Sequence[str] = ()) -> Quota:
+    """For a sandbox and a volume (0 for none) of so many MiB.  `given` is the value of
+    quota-backend-bytes, and `options` are etcd's others.  Raises BadUsage."""
+    _check("-sandbox-disk-limit", sandbox, PROGRAMS if volume else _SMALLEST_SANDBOX)
     if volume:
-        _check("sandbox-disk-limit", sandbox, PROGRAMS)
-        flag, disk, empty = "volume-size", volume, WRITE_AHEAD_LOG
-    else:
-        flag, disk, empty = "sandbox-disk-limit", sandbox, PROGRAMS + WRITE_AHEAD_LOG
-    _check(flag, disk, empty)
-    most = int(disk * MEBIBYTE / 4)
+        _check("-volume-size", volume, _SMALLEST_VOLUME)
+    disk = DiskBudget.of(sandbox, volume, options)
     if given is not None:
-        return _chosen(given, most, flag)
-    return min(ETCD_DEFAULT_QUOTA, most, int((disk - empty) * MEBIBYTE / COPIES))
+        return Quota(disk, _chosen(given, disk.size // 4, disk.flag))
+    earlier = _earlier_default(disk)
+    return Quota(disk, min(earlier, max(disk.largest_database, _SMALL_QUOTA)), earlier)
 
 
-def _check(flag: str, disk: float, empty: int) -> None:
-    if disk < empty + SPARE:
+def _earlier_default(disk: DiskBudget) -> int:
+    """The default of earlier versions, which is still the upper bound."""
+    empty = (128 if disk.is_volume else 200) * MEBIBYTE
+    return min(ETCD_DEFAULT_QUOTA, disk.size // 4, (disk.size - empty) // 3)
+
+
+def _check(flag: str, mebibytes: float, needed: int) -> None:
+    if mebibytes < (least := needed // MEBIBYTE):
         raise BadUsage(
-            f"-{flag}={disk:g}MB is too small: an empty member needs about {empty}MB; set at least "
-            f"{empty + SPARE}MB"
+            f"{flag}={mebibytes:g}MB is too small for an empty member: set at least {least}MB"
         )
 
 
@@ -48,7 +70,7 @@ def _chosen(value: str, most: int, flag: str) -> int:
     if not 0 < chosen <= most or chosen != int(chosen):
         raise BadUsage(
             f"-etcd-option=quota-backend-bytes={value}: must be 1 to {most} bytes (a size such as "
-            f"512MB also works).  The limit is a quarter of -{flag}, because a reseed needs space "
+            f"512MB also works).  The limit is a quarter of {flag}, because a reseed needs space "
             "for copies of the data"
         )
     return int(chosen)

@@ -24,6 +24,7 @@ from etcdmesos.cluster.state.settings import (
     VolumeType,
 )
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.disk_budget import MEBIBYTE
 
 from . import flags as f
 from .secret_file import readable_by_all
@@ -90,7 +91,8 @@ def settings(values: Mapping[str, Any], artifacts: Artifacts) -> Settings:
         memory=values["sandbox_mem_limit"],
         disk=values["sandbox_disk_limit"],
         volumes=volumes(values),
-        quota_bytes=quota,
+        quota_bytes=quota.size,
+        earlier_quota_bytes=quota.earlier_default,
         refuse=values["mesos_offer_refuse_seconds"],
         probe_interval=values["probe_interval_seconds"],
         member_timeout=values["member_timeout"],
@@ -144,8 +146,8 @@ def constraints_of(values: Mapping[str, Any]) -> tuple[Constraint, ...]:
     return tuple(one for text in values["constraints"] for one in constraints.parse(text))
 
 
-def etcd_options(values: Mapping[str, Any]) -> tuple[tuple[str, ...], int]:
-    """(options for etcd, its quota in bytes).  Raises BadUsage."""
+def etcd_options(values: Mapping[str, Any]) -> tuple[tuple[str, ...], member_disk.Quota]:
+    """(options for etcd, its quota).  Raises BadUsage."""
     quota = None
     options: list[str] = []
     for option in values["etcd_option"]:
@@ -163,7 +165,7 @@ def etcd_options(values: Mapping[str, Any]) -> tuple[tuple[str, ...], int]:
         else:
             options.append(f"--{name}={value}")
     sandbox, volume = values["sandbox_disk_limit"], values["volume_size"]
-    return tuple(options), member_disk.quota(sandbox, volume, quota)
+    return tuple(options), member_disk.quota(sandbox, volume, quota, options)
 
 
 def derived(values: Mapping[str, Any]) -> etcd_trial.Derived:
@@ -171,9 +173,9 @@ def derived(values: Mapping[str, Any]) -> etcd_trial.Derived:
     options, quota = etcd_options(values)
     retention = f.auto_compaction_beside(values["auto_compaction_retention"], options)
     return etcd_trial.Derived(
-        memory=int(values["sandbox_mem_limit"] * member_disk.MEBIBYTE),
-        disk=int((values["volume_size"] or values["sandbox_disk_limit"]) * member_disk.MEBIBYTE),
-        quota_bytes=quota,
+        memory=int(values["sandbox_mem_limit"] * MEBIBYTE),
+        disk=quota.disk.size,
+        quota_bytes=quota.size,
         auto_compaction=retention or AUTO_COMPACTION,
         plain_metrics=values["plain_metrics"],
     )
@@ -234,6 +236,7 @@ def warnings(values: Mapping[str, Any]) -> list[str]:
             f"-certificate-lifetime={given:g} is raised to {used:g}: certificates must stay valid "
             "for as long as Mesos keeps members running without a scheduler"
         )
+    lines += etcd_options(values)[1].warnings()
     lines += readable_by_all(values)
     lines += master_flags.warnings_about_passwords(values)
     record = values["zk_framework_persist_zookeeper"]

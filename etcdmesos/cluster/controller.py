@@ -21,6 +21,7 @@ from etcdmesos.cluster.defrag import running as defrag
 from etcdmesos.cluster.health import assessment
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.health.availability import note_availability
+from etcdmesos.cluster.health.space import keep_quota
 from etcdmesos.cluster.invariants.step import FENCED, check
 from etcdmesos.cluster.leftovers import orders as leftover_orders
 from etcdmesos.cluster.leftovers import plan as leftovers
@@ -228,7 +229,7 @@ class Controller(controller.Controller[Context, Model, Record]):
 
     def _finish(self, before: Model, context: Context) -> Step[Model, Record]:
         """The finished step, with a number for its save."""
-        save, context = None, note_availability(follow(context))
+        save, context = None, note_availability(keep_quota(follow(context)))
         exits = tuple(c for c in context.commands if isinstance(c, Exit))
         if exits:
             # Exit only; everything else is left to the next scheduler.

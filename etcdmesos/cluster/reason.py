@@ -497,6 +497,10 @@ class Code(enum.Enum):
         "the database of {member} uses {size}, {percent} % of its quota of {quota}, and {outlook} "
         "(defragmenting would free {free})"
     )
+    NO_ROOM_TO_RESEED = (
+        "a reseed may not fit on the disk of {member}, which has room for a database of {most}, "
+        "not {size}: roll out {limit} or more"
+    )
     FULL_SOON = "will be full in {left} at the current rate"
     NO_GROWTH = "is not growing"
     GROWTH_UNKNOWN = "its growth has not been measured yet"

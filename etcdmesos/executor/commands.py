@@ -200,6 +200,8 @@ class SaveSnapshot(Paced):
     generation: int
     client_url: str
     path: str
+    data_directory: str = ""
+    """If its database does not change meanwhile, that file is copied, which is faster."""
     user_token: str = field(default="", repr=False)
     room: Room = Room()
 
@@ -263,6 +265,8 @@ class WriteExtended(Paced):
     order: ExtendSnapshot
     snapshot: SavedSnapshot
     path: str
+    quota: int = 0
+    """Replaces `order.largest` if the disk has no room to write the snapshot twice."""
     room: Room = Room()
 
 

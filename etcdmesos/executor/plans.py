@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 from itertools import takewhile
 
+from etcdmesos.etcd.disk_budget import LOG_FILES, RECENT_SHARE, DiskBudget
 from etcdmesos.etcd.members import secure_options
 from etcdmesos.etcd.versions import option, option_name
 from etcdmesos.executor.certificates import AUTHORITIES, CERTIFICATE, lacking
@@ -147,9 +148,6 @@ ETCD_SHARE = 0.8
 """Of the container's memory; the executor, and pages of the database, need the rest."""
 LOG_SHARE = 0.55
 """Of the container's memory, for writes that followers may still ask for."""
-LOG_DISK_SHARE = 1 / 8
-"""Of the container's disk, for writes since the last snapshot.  The log has more: etcd removes old
-files every 30 s, and keeps five."""
 LARGEST_WRITE = 1.5 * 1024**2
 """etcd's own limit for a request."""
 
@@ -215,13 +213,15 @@ def log_arguments(memory: int, disk: int, version: str) -> tuple[str, ...]:
     if not memory and not disk:
         return ()
     in_memory = int(memory * LOG_SHARE / LARGEST_WRITE)
-    on_disk = int(disk * LOG_DISK_SHARE / LARGEST_WRITE)
+    on_disk = int(disk * RECENT_SHARE / LARGEST_WRITE)
     most = min(in_memory // 3 if memory else 10_000, on_disk if disk else 10_000, 10_000)
     snapshot_count = max(most, 10)
     options = [f"--snapshot-count={snapshot_count}"]
     if memory:  # versions without this option always keep 5,000 more
         catch_up = min(max(in_memory - snapshot_count, 20), 5_000)
         options += option("snapshot-catchup-entries", catch_up, version)
+    if disk and (files := DiskBudget(size=disk).log_files) < LOG_FILES:
+        options.append(f"--max-wals={files}")
     return tuple(options)
 
 

@@ -100,6 +100,7 @@ def plan_snapshot(context: Context) -> Context:
             generation=model.record.generation,
             client_url=model.spec.client_url,
             path=f"{FOLDER}/{model.record.generation}/snapshot.db",
+            data_directory=model.data_directory,
             room=room_of(model),
             user_token=reseed.user_token,
         )
@@ -142,10 +143,17 @@ def _extend(context: Context, order: ExtendSnapshot) -> Context:
     """A second extension gets another file, as the first one may still become the seed."""
     model, reseed = context.model, context.model.reseed
     assert reseed.snapshot is not None
+    assert model.spec is not None
     path = f"{FOLDER}/{order.generation}/extended.db"
     if reseed.extended is not None and reseed.extended.path == path:
         path = f"{FOLDER}/{order.generation}/extended-again.db"
-    writing = WriteExtended(order=order, snapshot=reseed.snapshot, path=path, room=room_of(model))
+    writing = WriteExtended(
+        order=order,
+        snapshot=reseed.snapshot,
+        path=path,
+        quota=model.spec.quota_bytes,
+        room=room_of(model),
+    )
     return context.ask(writing)
 
 

@@ -359,7 +359,8 @@ def test_other_options_reach_etcd() -> None:
     ("disk", "quota"),
     [
         (4096, 1024 * MIB),
-        (800, 200 * MIB),
+        (2048, 462 * MIB),
+        (1024, 125 * MIB),
         (260, 20 * MIB),
         (8192, 2048 * MIB),
         (100_000, 2048 * MIB),

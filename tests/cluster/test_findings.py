@@ -170,4 +170,5 @@ def test_the_names_never_change() -> None:
         *("principal", "etcd_version", "quota", "record_exposed", "lost_writes", "certificate"),
         *("no_quorum", "role", "memory", "mixed_versions", "data_loss"),
         *("near_quota", "slow_disk", "drill", "change_log", "not_compared"),
+        "reseed_space",
     }

@@ -18,7 +18,7 @@ SHORTEST = {
     "corruption": ["-mebibytes=8", "-seconds=4", "ETCD"],
     "heal": ["-runs=1", "ETCD"],
     "proxy": ["-only=throughput", "-only=gaps", "-only=replacement", "-runs=1", "ETCD"],
-    "reseed": ["-runs=1", "ETCD"],
+    "reseed": ["-mebibytes=0,1", "-runs=1", "ETCD"],
     "restart": ["-runs=1", "ETCD"],
     "simulated_etcd": ["-seconds=0.1"],
     "simulation": ["-seeds=1"],

@@ -6,9 +6,10 @@ import os
 
 import pytest
 
-from etcdmesos.adapters.sandbox.files import SPARE_BYTES, NotInSandbox, free_bytes
+from etcdmesos.adapters.sandbox.files import NotInSandbox, free_bytes
 from etcdmesos.adapters.sandbox.own_data import move_in
 from etcdmesos.adapters.sandbox.reseed import ContainerDisk
+from etcdmesos.etcd.disk_budget import MARGIN
 from etcdmesos.executor.commands import Room
 from etcdmesos.executor.events import KeptRemoved
 from tests.executor.scripted_agent import ScriptedAgent
@@ -38,7 +39,7 @@ def sandbox(tmp_path):
 
 
 def room(mib):
-    return Room(limit=mib * MIB + SPARE_BYTES, spare=KEPT[:2], set_aside=KEPT[2:])
+    return Room(limit=mib * MIB + MARGIN, spare=KEPT[:2], set_aside=KEPT[2:])
 
 
 def left(sandbox):
@@ -71,7 +72,7 @@ def test_what_never_fits_is_refused(agent, sandbox):
     """The agent would end the container, and the member with it."""
     agent.flags = ENFORCED
     with pytest.raises(
-        NotInSandbox, match=r"the sandbox is limited to 66 MiB \(-sandbox-disk-limit\)"
+        NotInSandbox, match=r"the sandbox is limited to 18 MiB \(-sandbox-disk-limit\)"
     ):
         ContainerDisk(Posted(), sandbox).need(2 * MIB, room(2))
     assert left(sandbox) == [KEPT[2]], "deleting it would not have helped"
@@ -102,5 +103,5 @@ def test_on_a_volume_its_own_size_counts(agent, tmp_path):
         disk = ContainerDisk(Posted(), tmp_path)
         disk.need(2 * MIB, room(3))
         (tmp_path / "data" / "db").write_bytes(os.urandom(2 * MIB))
-        with pytest.raises(NotInSandbox, match=r"the volume has 67 MiB \(-volume-size\)"):
+        with pytest.raises(NotInSandbox, match=r"the volume has 19 MiB \(-volume-size\)"):
             disk.need(2 * MIB, room(3))

@@ -17,11 +17,14 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
+from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.snapshot import SnapshotHash
 from etcdmesos.adapters.sandbox import data_copy
 from etcdmesos.adapters.sandbox.files import FILE, HELD_FILE, SandboxRecord
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_log_end
+from etcdmesos.etcd.buckets import LEASES
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import (
     CancelWork,
@@ -159,9 +162,8 @@ def test_from_the_survivor_to_the_seed_and_back(
     """Live snapshot without quorum; the log ends where Status said; the seed is a new cluster of
     one with every write; put back, the data is byte for byte what it was."""
     status = Gateway(survivor.client_url, PATIENCE).status()
-    work.submit(
-        SaveSnapshot(generation=2, client_url=survivor.client_url, path="reseed/2/snapshot.db")
-    )
+    url, path = survivor.client_url, "reseed/2/snapshot.db"
+    work.submit(SaveSnapshot(generation=2, client_url=url, path=path, data_directory=DATA))
     saved = posted.next(ev.SnapshotSaved)
     assert saved.snapshot.revision == status.revision == 41
     assert saved.snapshot.applied_index == status.applied_index
@@ -188,6 +190,22 @@ def test_from_the_survivor_to_the_seed_and_back(
     posted.next(ev.CommandDone)
     assert contents(tmp_path / DATA) == before
     assert (tmp_path / "aside/failed-2/member").is_dir()
+
+
+def test_a_snapshot_has_what_etcd_has_not_yet_written_to_its_file(
+    version: str, work: Reseed, posted: Posted, tmp_path: Path
+) -> None:
+    """A lease has no revision that shows its absence.  Without the file, etcd sends its data."""
+    with etcd_cluster(version, 1, tmp_path, "--backend-batch-interval=1h") as cluster:
+        url = cluster.members[0].client_url
+        for leases, data in enumerate((DATA, "deleted"), 1):
+            post(url, "/v3/lease/grant", {"TTL": "1000"})
+            work.submit(SaveSnapshot(generation=2, client_url=url, path="s", data_directory=data))
+            saved, found = posted.next(ev.SnapshotSaved).snapshot, SnapshotHash()
+            found.take((tmp_path / "s").read_bytes())
+            assert (found.sound, found.size, found.sha256) == (True, saved.size, saved.sha256)
+            with Database(tmp_path / "s") as database:
+                assert len(list(database.reader.entries(LEASES))) == leases
 
 
 def test_a_copy_has_every_acknowledged_write(
@@ -369,7 +387,7 @@ def test_a_disk_without_room_takes_no_copy(
     full = os.statvfs_result((4096, 4096, 10, 10, 10, 1, 1, 1, 0, 255))
     monkeypatch.setattr(os, "statvfs", lambda _: full)
     reason = failing(posted, tmp_path, lambda work: work.submit(COPY))
-    assert reason == "the disk has 0 MiB free, but 64 MiB are needed"
+    assert reason == "the disk has 0 MiB free, but 186 MiB are needed"
 
 
 def test_an_etcd_that_cannot_run_is_no_measure(posted: Posted, tmp_path: Path) -> None:

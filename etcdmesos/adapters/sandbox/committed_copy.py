@@ -14,7 +14,8 @@ from pathlib import Path
 
 from etcdmesos.adapters.etcd.grpc_call import Message, encoded
 from etcdmesos.adapters.sandbox import wal
-from etcdmesos.adapters.sandbox.files import copy_file
+from etcdmesos.adapters.sandbox.files import copy_file, size_of
+from etcdmesos.etcd.disk_budget import to_run
 from etcdmesos.executor.model import LogEnd
 
 _REQUEST, _MEMBERSHIP_CHANGE = 0, 1
@@ -23,7 +24,13 @@ _ADD, _REMOVE = 0, 1
 """Types of membership changes."""
 
 
-def state_files(data: Path) -> list[Path]:
+def bytes_to_run(data: Path, *, link: bool) -> int:
+    """The disk space that etcd needs on a copy of `data`.  Raises OSError."""
+    log = 0 if link else size_of(data / wal.FOLDER)
+    return to_run(sum(file.stat().st_size for file in _state_files(data))) + log
+
+
+def _state_files(data: Path) -> list[Path]:
     """The database and raft's snapshots, without etcd's temporary files."""
     patterns = ("db", "*.snap", "*.snap.db")
     return [file for pattern in patterns for file in (data / "member/snap").glob(pattern)]
@@ -40,7 +47,7 @@ def copy_committed(data: Path, target: Path, go_on: Callable[[], None], *, link:
         raise wal.UnreadableLog("the write-ahead log is empty")
     completed = [file for file in wal.files_of(data) if file < last_file]
     target.mkdir(mode=0o700)
-    for file in (*state_files(data), *completed, last_file):
+    for file in (*_state_files(data), *completed, last_file):
         new = target / file.relative_to(data)
         new.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         if link and file in completed:

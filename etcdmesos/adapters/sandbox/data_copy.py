@@ -8,30 +8,37 @@ from __future__ import annotations
 
 import hashlib
 import logging
+import os
 import shutil
 import threading
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
 from attrs import frozen
 
 from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.etcd.bbolt_reader import Reader, last_transaction
+from etcdmesos.adapters.etcd.facts import facts_in
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotHash
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
 from etcdmesos.adapters.http.pinned import unpinned
 from etcdmesos.adapters.processes.child_process import CannotStart
 from etcdmesos.adapters.processes.reseed_programs import Cancelled, Programs
-from etcdmesos.adapters.sandbox.committed_copy import copy_committed
+from etcdmesos.adapters.sandbox.committed_copy import bytes_to_run, copy_committed
 from etcdmesos.adapters.sandbox.files import (
     NotInSandbox,
+    copy_file,
+    move,
     need_room,
     sha256_of,
     size_of,
     write_whole,
 )
+from etcdmesos.etcd.bbolt import NotReadable
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.executor.commands import FetchSnapshot
 from etcdmesos.protocol.orders import COPIED, SavedSnapshot, Tool
@@ -47,7 +54,6 @@ COPY_SERVES_WITHIN = 120.0
 COPY_LOOK_EVERY = 0.02
 DATABASE = "member/snap/db"
 """In a data directory."""
-BLOCK_BYTES = 1024 * 1024
 
 
 @frozen(kw_only=True)
@@ -66,22 +72,52 @@ def save_snapshot(
     status: MemberHealth,
     user_token: str = "",
     who: Who | None = None,
+    data: Path | None = None,
 ) -> Saved:
-    """Write a snapshot of the etcd there, whose Status was `status`.
+    """Write a snapshot of the etcd there, whose Status was `status`.  `data` is its data directory.
 
     Raises SnapshotFailed, NotInSandbox and OSError: then there is no such file.
     """
     file.parent.mkdir(parents=True, exist_ok=True)
     need_room(file.parent, status.db_size)
-    with LiveSnapshot(
+    live = partial(
+        LiveSnapshot,
         client_url,
         idle_seconds=IDLE_WITHIN,
         seconds=SNAPSHOT_WITHIN,
         user_token=user_token,
         who=who,
-    ) as snapshot:
+    )
+    if data is not None:
+        with live():
+            pass  # before etcd sends a snapshot, it commits all that it has applied to its file
+        if saved := _copy_if_idle(data / DATABASE, file, status.revision):
+            return saved
+    with live() as snapshot:
         write_whole(file, snapshot)
     return Saved(size=snapshot.size, sha256=snapshot.sha256, revision=status.revision)
+
+
+def _copy_if_idle(database: Path, file: Path, revision: int) -> Saved | None:
+    """A snapshot from the file of a running etcd, for a quarter of the CPU time of streaming it.
+    None if the file changes, cannot be read, or has another revision."""
+    new = file.with_name(file.name + ".new")
+    try:
+        with open(database, "rb") as source:
+            before = Reader(source.fileno())
+            if facts_in(before).revision != revision:
+                return None
+            copy_file(database, new, lambda: None)
+        # bbolt reuses the pages of a transaction only after it has committed another.
+        with open(database, "rb") as source:
+            if last_transaction(source.fileno()) != before.meta:
+                return None
+        return _seal(new, file, revision)
+    except (OSError, NotReadable) as error:
+        log.info("the database file cannot be copied", extra={"reason": str(error)})
+        return None
+    finally:
+        new.unlink(missing_ok=True)
 
 
 def snapshot_of_copy(
@@ -106,36 +142,30 @@ def snapshot_of_copy(
     Raises CannotStart, Cancelled, NotInSandbox, UnreadableLog and OSError.
     """
     target.parent.mkdir(parents=True, exist_ok=True)
-    # The copy, and the snapshot of it.
-    need_room(target.parent, 2 * size_of(data))
+    need_room(target.parent, bytes_to_run(data, link=link))
     try:
         copy_committed(data, target, programs.go_on, link=link)
         with programs.copy_of(etcd, str(target), name, ports, tls) as running:
             within = COPY_SERVES_WITHIN + size_of(data) / COPIED
             status = _serving(running.client_url, running.ended, programs.go_on, who, within)
             running.stop()
-        size, sha256 = _sealed(target / DATABASE, file)
-        return Saved(size=size, sha256=sha256, revision=status.revision)
+        return _seal(target / DATABASE, file, status.revision)
     finally:
         shutil.rmtree(target, ignore_errors=True)
 
 
-def _sealed(database: Path, file: Path) -> tuple[int, str]:
-    """Write a stopped etcd's database as a snapshot; its size and SHA-256."""
-    hashed = SnapshotHash()
-
-    def blocks() -> Iterator[bytes]:
-        content = hashlib.sha256()
-        with open(database, "rb") as source:
-            while block := source.read(BLOCK_BYTES):
-                content.update(block)
-                hashed.take(block)
-                yield block
-        hashed.take(content.digest())
-        yield content.digest()
-
-    write_whole(file, blocks())
-    return hashed.size, hashed.sha256
+def _seal(database: Path, file: Path, revision: int) -> Saved:
+    """Turn a copy of a database into the snapshot `file`: its pages, followed by their hash."""
+    with open(database, "r+b") as content:
+        meta = last_transaction(content.fileno())
+        size = content.truncate(meta.pages * meta.page_size)
+        computed = hashlib.file_digest(content, "sha256")
+        size += content.write(computed.digest())
+        content.flush()
+        os.fsync(content.fileno())
+    computed.update(computed.digest())
+    move(database, file)
+    return Saved(size=size, sha256=computed.hexdigest(), revision=revision)
 
 
 def _serving(

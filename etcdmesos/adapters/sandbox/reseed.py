@@ -17,11 +17,14 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from attrs import evolve
+
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
 from etcdmesos.adapters.mesos.executor import agent_of
 from etcdmesos.adapters.processes.reseed_programs import Programs
+from etcdmesos.adapters.sandbox.committed_copy import bytes_to_run
 from etcdmesos.adapters.sandbox.data_copy import (
     STATUS_WITHIN,
     Saved,
@@ -46,6 +49,7 @@ from etcdmesos.adapters.sandbox.own_data import has_v2_keys, old_entry, refused_
 from etcdmesos.adapters.sandbox.revision import UnreadableDatabase, read_revision
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_ids, read_log_end
 from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.etcd.disk_budget import MARGIN, NEW_LOG, to_run
 from etcdmesos.executor.commands import (
     CancelWork,
     FetchSnapshot,
@@ -117,6 +121,11 @@ class ContainerDisk:
                 "needed"
             )
 
+    def fits(self, wanted: int, room: Room) -> bool:
+        """Delete spare snapshots as needed, and return whether that makes enough room."""
+        self.make(wanted, evolve(room, set_aside=()))
+        return self._missing(wanted, room.limit) <= 0
+
     def make(self, wanted: int, room: Room, *, all_or_nothing: bool = False) -> int:
         """Make room for so many bytes more, and some to spare; how many the container would still
         hold too much.  With `all_or_nothing`, set-aside data is deleted only if that is enough."""
@@ -149,7 +158,7 @@ class ContainerDisk:
 
     def _over(self, wanted: int, limit: int) -> int:
         """How much there would be beyond the limit, if that counts."""
-        over = size_of(self._disk) + wanted + SPARE_BYTES - limit if limit else 0
+        over = size_of(self._disk) + wanted + MARGIN - limit if limit else 0
         return over if over > 0 and self._counts() else 0
 
     def _counts(self) -> bool:
@@ -172,8 +181,6 @@ def disk_enforced() -> bool | None:
 
 
 RESTORE_WITHIN = 600.0
-LOG_BYTES = 64 * 1024 * 1024
-"""Each file of a log takes so much at once, and the next one is made in advance."""
 CLOSE_WITHIN = 3.0
 
 
@@ -293,7 +300,8 @@ class Reseed(Port):
         before = gateway.status()
         path = self._sandbox / command.path
         self._room.need(before.db_size, command.room)
-        saved = save_snapshot(command.client_url, path, before, command.user_token, self._who)
+        data = self._sandbox / command.data_directory if command.data_directory else None
+        saved = save_snapshot(command.client_url, path, before, command.user_token, self._who, data)
         after = gateway.status()
         if (before.revision, before.applied_index) != (after.revision, after.applied_index):
             raise NotInSandbox("the data changed while the snapshot was taken")
@@ -319,7 +327,7 @@ class Reseed(Port):
 
     def _run_copy(self, command: RunCopy) -> Event:
         data = self._sandbox / command.data_directory
-        self._room.need(size_of(data) + size_of(data / "member/snap"), command.room)
+        self._room.need(bytes_to_run(data, link=True), command.room)
         saved = snapshot_of_copy(
             self._programs,
             self._etcd,
@@ -341,6 +349,9 @@ class Reseed(Port):
         return SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved)
 
     def _extend(self, command: WriteExtended) -> Event:
+        if not self._room.fits(bytes_needed(command), command.room):
+            largest = max(command.order.largest, command.quota)
+            command = evolve(command, order=evolve(command.order, largest=largest))
         self._room.need(bytes_needed(command), command.room)
         saved = write_extended(command, self._sandbox, self._programs.go_on)
         return SnapshotExtended(snapshot=saved)
@@ -352,14 +363,15 @@ class Reseed(Port):
         if (found := sha256_of(snapshot)) != command.sha256:
             raise NotInSandbox(f"{command.snapshot} is damaged: its SHA-256 is now {found}")
         size = snapshot.stat().st_size
-        self._room.need(size + 2 * LOG_BYTES, command.room)
-        need_room(data.parent, 2 * size + LOG_BYTES)
+        self._room.need(to_run(size), command.room)
+        need_room(data.parent, to_run(size))
         if aside.exists():
             raise NotInSandbox(f"{command.aside} already exists")
         self._programs.go_on()
         move(data, aside)
         within = RESTORE_WITHIN + size / COPIED
-        self._programs.run(tool, restore_arguments(command), within)
+        # The hash was checked above.
+        self._programs.run(tool, (*restore_arguments(command), "--skip-hash-check"), within)
         self._programs.go_on()
         data.chmod(0o700)
         return SeedRestored(generation=command.generation)
@@ -379,7 +391,7 @@ class Reseed(Port):
         for path in command.paths:
             remove(self._sandbox / path)
         if command.room.limit:
-            self._room.make(2 * LOG_BYTES, command.room)
+            self._room.make(NEW_LOG, command.room)
         return CommandDone(command=command)
 
 

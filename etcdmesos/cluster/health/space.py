@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import math
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from etcdmesos.cluster.health.assessment import fresh_view, serves, voters
-from etcdmesos.cluster.rollout.given import quota_of
-from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.rollout.given import launched_with, quota_of
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import Member
+from etcdmesos.etcd.disk_budget import DiskBudget
 
 NEARLY_FULL = 0.8
 """The part of its quota from which a database is reported."""
@@ -70,3 +72,29 @@ def spaces(model: Model, now: float) -> list[Space]:
         and view.latest is not None
         and serves(model.record, view.latest)
     ]
+
+
+def disk_of(model: Model, member: Member) -> DiskBudget:
+    """The disk that `member` was launched with."""
+    had = launched_with(model, member)
+    sandbox = float(had.get("disk", model.settings.disk))
+    return DiskBudget.of(sandbox, member.volume, had.get("options", "").split())
+
+
+def keep_quota(context: Context) -> Context:
+    """A cluster that has the larger default quota of an earlier version keeps it.  Otherwise an
+    upgrade of the scheduler could stop its writes, or prevent the replacement of its members."""
+    model, settings = context.model, context.model.settings
+    earlier = settings.earlier_quota_bytes
+    if earlier <= settings.quota_bytes or model.flags is not None:
+        return context
+
+    def has_it(member: Member) -> bool:
+        if member.given:
+            return quota_of(member, settings) == earlier
+        latest = model.view(member.name).latest  # the record does not have its quota
+        return latest is not None and latest.db_size >= NEARLY_FULL * settings.quota_bytes
+
+    if not any(map(has_it, model.record.members)):
+        return context
+    return context.update(settings=evolve(settings, quota_bytes=earlier))

@@ -249,6 +249,8 @@ class Settings:
     quota_bytes: int = 1024 * 1024 * 1024
     """etcd's `--quota-backend-bytes`: at most a quarter of the volume, or of `disk` without one, as
     reseeding needs room for copies of the data."""
+    earlier_quota_bytes: int = 0
+    """The default that earlier versions derived from the same flags; 0 if the quota was given."""
     executor_cpus: float = 0.1
     """The executor's part of `cpus`; Mesos demands that it has one."""
     executor_memory: float = 64.0

@@ -140,6 +140,9 @@ findings:
   near_quota:
     means: A member's database uses 80 % of its quota or more.  At 100 % etcd refuses writes
     do: Delete keys, run `etcd-mesos-ctl defrag`, or raise [the quota](etcd.md#the-quota)
+  reseed_space:
+    means: A member's disk is too small to reseed its database.  If agents enforce disk limits, a reseed may fail
+    do: Roll out the disk size in the message, or delete keys and run `etcd-mesos-ctl defrag`; see [disk space](etcd.md#disk-space)
   nospace:
     means: The database has reached etcd's quota, so writes are refused
     do: Run `etcd-mesos-ctl defrag`; see [the quota](etcd.md#the-quota)

@@ -41,7 +41,7 @@ from etcdmesos.cluster.status.disks import slow_disks
 from etcdmesos.cluster.status.leftovers import lost_writes
 from etcdmesos.cluster.status.progress import remedy
 from etcdmesos.cluster.status.recovery import of_the_loss
-from etcdmesos.cluster.status.space import nearly_full
+from etcdmesos.cluster.status.space import nearly_full, no_room_to_reseed
 from etcdmesos.cluster.status.starts import is_held_up, more_memory, not_started
 from etcdmesos.etcd.errors import distrusts
 from etcdmesos.etcd.members import UNKNOWN
@@ -69,6 +69,7 @@ class FindingKind(enum.Enum):
     STUCK_APPLIED_INDEX = "stuck_applied_index"
     SLOW_DISK = "slow_disk"
     NEAR_QUOTA = "near_quota"
+    RESEED_SPACE = "reseed_space"
     NOSPACE = "nospace"
     CORRUPT = "corrupt"
     CLOSED = "closed"
@@ -120,6 +121,7 @@ def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
         *_of_corruption(model),
         *_of_alarms(model, state),
         *(_finding(FindingKind.NEAR_QUOTA, r, name) for name, r in nearly_full(model, state, now)),
+        *(_finding(FindingKind.RESEED_SPACE, r, name) for name, r in no_room_to_reseed(model, now)),
         *_of_progress(model, state, now),
         *(_finding(FindingKind.SLOW_DISK, reason, name) for name, reason in slow_disks(model, now)),
         *(_finding(FindingKind.MEMORY, reason, name) for name, reason in more_memory(model)),

@@ -1,4 +1,4 @@
-"""The warning that a member's database is close to its quota."""
+"""The warnings that a member's database is close to its quota, or too large for a reseed."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterator
 
 from etcdmesos.cluster.health.assessment import NOSPACE, Assessment
-from etcdmesos.cluster.health.space import spaces
+from etcdmesos.cluster.health.space import disk_of, spaces
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.state.model import Model
 
@@ -29,6 +29,23 @@ def nearly_full(model: Model, state: Assessment, now: float) -> Iterator[tuple[s
                 outlook=(_outlook(space.seconds_left),),
             )
             yield space.member, warning
+
+
+def no_room_to_reseed(model: Model, now: float) -> Iterator[tuple[str, Reason]]:
+    """The first member whose disk is too small for a reseed, with the warning."""
+    members = {member.name: member for member in model.record.members}
+    for space in spaces(model, now):
+        disk = disk_of(model, members[space.member])
+        if space.size > disk.largest_database:
+            warning = Reason(
+                Code.NO_ROOM_TO_RESEED,
+                member=space.member,
+                size=mebibytes(space.size),
+                most=mebibytes(max(0, disk.largest_database)),
+                limit=disk.enlarged_for(max(space.size, space.quota)),
+            )
+            yield space.member, warning
+            return
 
 
 def _outlook(seconds: float | None) -> Reason:

@@ -15,7 +15,7 @@ __all__ = ["EtcdOptions", "Version"]
 
 _WITHOUT_EFFECT = (
     "logger", "log-outputs", "log-level", "listen-peer-urls", "listen-client-urls",
-    "auto-compaction-mode", "auto-compaction-retention",
+    "auto-compaction-mode", "auto-compaction-retention", "max-wals",
     "cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "peer-cert-file",
     "peer-key-file", "peer-trusted-ca-file", "peer-cert-allowed-hostname",
     "experimental-peer-skip-client-san-verification", "peer-skip-client-san-verification",

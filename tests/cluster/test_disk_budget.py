@@ -1,0 +1,61 @@
+"""The quota, the warning at start-up and the finding agree on what a disk has room for."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.cli.member_disk import quota
+from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.rollout.running import outdated
+from etcdmesos.cluster.status.findings import FindingKind, findings
+from etcdmesos.etcd.disk_budget import MEBIBYTE
+from etcdmesos.executor.plans import log_arguments
+from tests.cluster.test_findings import ALL, staged
+
+
+@pytest.mark.parametrize("disk", [600, 1024, 2048, 4096, 20_000])
+def test_the_default_quota_needs_no_warning(disk):
+    assert quota(disk, 0, None).warnings() == quota(256, disk, None).warnings() == []
+
+
+@pytest.mark.parametrize("options", [(), ("--max-wals=12",)])
+def test_the_warning_names_a_size_that_is_enough(options):
+    [warning] = quota(1024, 0, "256MB", options).warnings()
+    enough = int(re.search(r"set -sandbox-disk-limit=(\d+)MB", warning)[1])
+    assert not quota(enough, 0, "256MB", options).warnings()
+    assert quota(enough - 4, 0, "256MB", options).warnings()
+
+
+def test_etcd_keeps_fewer_log_files_on_a_small_disk():
+    assert "--max-wals=2" in log_arguments(0, 512 * MEBIBYTE, "3.5.30")
+    assert "max-wals" not in str(log_arguments(0, 1024 * MEBIBYTE, "3.5.30"))
+
+
+def test_status_warns_as_soon_as_a_reseed_would_not_fit():
+    model, now = staged("given healthy")
+
+    def warnings(mebibytes):
+        view = model.view("etcd-2")
+        view = evolve(view, latest=evolve(view.latest, db_size=mebibytes * MEBIBYTE))
+        grown = evolve(model, views={**model.views, "etcd-2": view})
+        found = findings(grown, assess(grown, now), now)
+        return [finding.text for finding in found if finding.kind is FindingKind.RESEED_SPACE]
+
+    assert not warnings(1059)
+    [warning] = warnings(1060)
+    assert re.search(r"disk of etcd-2.*roll out -sandbox-disk-limit=4\d+MB", warning)
+
+
+@pytest.mark.parametrize(("earlier", "kept"), [(1024 * MEBIBYTE, True), (512 * MEBIBYTE, False)])
+def test_a_running_cluster_keeps_the_default_quota_of_an_earlier_version(earlier, kept):
+    """Unless the disk size has changed, too."""
+    model, now = staged(
+        f"given healthy\nstart quota_bytes=10000 earlier_quota_bytes={earlier}\nrecord stored\n"
+        f"subscribed fw-1\nstate\nrunning etcd-1 etcd-2 etcd-3 reconciled\n{ALL}\ntick 1"
+    )
+    kinds = [finding.kind for finding in findings(model, assess(model, now), now)]
+    assert kinds == ([] if kept else [FindingKind.QUOTA])
+    assert bool(outdated(model)) is not kept
