@@ -99,7 +99,7 @@ def save_snapshot(
 
 
 def _copy_if_idle(database: Path, file: Path, revision: int) -> Saved | None:
-    """A snapshot from the file of a running etcd, for a quarter of the CPU time of streaming it.
+    """A snapshot from the file of a running etcd, which is much cheaper than streaming it.
     None if the file changes, cannot be read, or has another revision."""
     new = file.with_name(file.name + ".new")
     try:

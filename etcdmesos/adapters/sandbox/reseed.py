@@ -370,8 +370,7 @@ class Reseed(Port):
         self._programs.go_on()
         move(data, aside)
         within = RESTORE_WITHIN + size / COPIED
-        # The hash was checked above.
-        self._programs.run(tool, (*restore_arguments(command), "--skip-hash-check"), within)
+        self._programs.run(tool, restore_arguments(command), within)
         self._programs.go_on()
         data.chmod(0o700)
         return SeedRestored(generation=command.generation)
@@ -412,6 +411,7 @@ def restore_arguments(command: RestoreSeed) -> tuple[str, ...]:
         "snapshot",
         "restore",
         command.snapshot,
+        "--skip-hash-check",  # the executor has just checked the hash of the whole file
         f"--name={command.name}",
         f"--data-dir={command.data_directory}",
         f"--initial-cluster={command.name}={command.peer_url}",
