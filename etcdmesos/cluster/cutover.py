@@ -65,7 +65,7 @@ def succeed(context: Context, seed: Member, generation: int, **recorded: Any) ->
         attempts=Attempts(),
         quorum_watch=None,
         unread_backup=None,
-        restarted_intact=frozenset(),
+        restarted_intact={},
         reports={} if report is None else {report.task_id: report},
         setback=(),
         comparison=ComparisonView(),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 from attrs import evolve, frozen
@@ -10,7 +11,7 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.schedule import send_survivor
 from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind, succeed
 from etcdmesos.cluster.decisions import Decision, Machine
-from etcdmesos.cluster.health.assessment import loading
+from etcdmesos.cluster.health.assessment import copying, loading
 from etcdmesos.cluster.leftovers.choice import after_reseed
 from etcdmesos.cluster.leftovers.known import with_leftovers
 from etcdmesos.cluster.membership.changes import dismiss
@@ -276,8 +277,8 @@ def record_attempt(context: Context) -> Context:
     )
     highest = highest_revision(model)
     # An etcd that has never answered since its start has had its restart.
-    restarted = model.restarted_intact | {m.name for m in model.record.members if loading(model, m)}
-    return context.update(unread_backup=None, restarted_intact=restarted).update_record(
+    context = _restarted(context, (m.name for m in model.record.members if loading(model, m)))
+    return context.update(unread_backup=None).update_record(
         reseed=reseed, attempted_generation=generation, highest_revision=highest
     )
 
@@ -372,11 +373,19 @@ def _note_the_log(context: Context, best: Candidate) -> Context:
     if reseed.living:
         return context
     if reseed.point is None:
-        extended = best.snapshot.committed > best.own_revision
-        context = context.update_reseed(survivor_revision=best.own_revision if extended else 0)
+        context = context.update_reseed(survivor_revision=_before_extension(model, best))
     highest = max(model.record.highest_revision, change_log.end(model))
     fault = change_log.fault(model, best.member)
     return context.update_record(highest_revision=highest).update_reseed(log_fault=fault)
+
+
+def _before_extension(model: Model, best: Candidate) -> int:
+    """The revision from which the change log has added to its snapshot; 0 if it added nothing."""
+    report = report_of(model, best.member)
+    own, extended = (report.snapshot, report.extended) if report else (None, None)
+    if own is None or extended is None or extended.revision == own.revision:
+        return 0
+    return own.revision if extended.revision > own.revision else own.committed
 
 
 def take_over(context: Context) -> Context:
@@ -425,8 +434,12 @@ def release(context: Context) -> Context:
 
 def note_restart(context: Context) -> Context:
     """Note which members are restarted, so that the next attempt does not repeat that."""
-    model = context.model
-    return context.update(restarted_intact=model.restarted_intact | held(model))
+    return _restarted(context, held(context.model))
+
+
+def _restarted(context: Context, names: Iterable[str]) -> Context:
+    seconds = dict.fromkeys(names, copying(context.model))
+    return context.update(restarted_intact={**seconds, **context.model.restarted_intact})
 
 
 def count_failure(context: Context) -> Context:

@@ -199,7 +199,7 @@ def quorum_is_back(context: Context) -> Context:
     record = context.model.record
     if not record.quorum_lost_at and not record.reseed_failures:
         return context
-    context = context.update(unread_backup=None, restarted_intact=frozenset())
+    context = context.update(unread_backup=None, restarted_intact={})
     return context.update_record(quorum_lost_at=0.0, reseed_failures=0, reseed_setback="")
 
 

@@ -141,7 +141,8 @@ def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
     # A reseed would stop members that are reading their data, and read the same data again.
     loaders = [member for member in model.record.members if loading(model, member)]
     patience = settings.reseed_timeout
-    patience += settings.load_limit if _complete_a_quorum(model, loaders, possible) else 0.0
+    if _complete_a_quorum(model, loaders, possible):
+        patience += max(model.restarted_intact.get(m.name, settings.load_limit) for m in loaders)
     if now < (at := since + patience):
         return Wait(Reason(Code.RESEED_TIMEOUT, members=others, left=at - now), at)
     outage = float(round(now - writes_stopped_at(model, now)))
@@ -227,7 +228,7 @@ def _majority_to_restart(model: Model) -> tuple[str, ...]:
         if (report := report_of(model, member)) and report.commit_index and not down(model, member)
     )
     quorum = any(has_quorum(len(one & intact), len(one)) for one in configurations(model.record))
-    return tuple(sorted(intact)) if quorum and not intact <= model.restarted_intact else ()
+    return tuple(sorted(intact)) if quorum and intact.difference(model.restarted_intact) else ()
 
 
 def _stopped(model: Model, name: str) -> bool:

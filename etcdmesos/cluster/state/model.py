@@ -435,8 +435,9 @@ class Model(Stateful):
     the backup target has nothing newer than this scheduler knows of."""
     log_search: LogSearch | None = None
     unread_backup: UnreadBackup | None = None
-    restarted_intact: frozenset[str] = frozenset()
-    """The members whose etcd was restarted instead of a reseed, since quorum was lost."""
+    restarted_intact: Mapping[str, float] = {}
+    """The members whose etcd was restarted instead of a reseed, since quorum was lost, each with
+    the seconds that it may need to load its data."""
     comparison: ComparisonView = field(factory=ComparisonView)
     defrag: DefragRun | None = None
     """The last or present run that frees space in etcd."""
