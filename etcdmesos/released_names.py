@@ -42,6 +42,7 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.adapters.etcd.snapshot_hash": "etcdmesos.adapters.etcd.snapshot",
     "etcdmesos.adapters.etcd.unauthenticated": "etcdmesos.adapters.etcd.http",
     "etcdmesos.adapters.etcd3_import": "etcdmesos.adapters.etcd.client",
+    "etcdmesos.adapters.etcd.watch_queue": "etcdmesos.adapters.etcd.ttl_queue",
     "etcdmesos.adapters.etcd_client": "etcdmesos.adapters.etcd.client",
     "etcdmesos.adapters.etcd_gateway": "etcdmesos.adapters.etcd.gateway",
     "etcdmesos.adapters.etcd_grpc": "etcdmesos.adapters.etcd.grpc_call",

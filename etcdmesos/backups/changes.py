@@ -11,7 +11,7 @@ import hashlib
 import json
 import re
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple, overload
 
 from attrs import frozen
@@ -43,6 +43,34 @@ class Revision(NamedTuple):
     def size(self) -> int:
         """About how many bytes of memory it takes."""
         return 200 + sum(100 + len(change.entry) for change in self.changes)
+
+    def with_ttls(self, ttls: Mapping[int, int]) -> Revision:
+        """With these TTLs, by lease, in place of unknown ones."""
+        leases = tuple((lease, ttl or ttls.get(lease, 0)) for lease, ttl in self.leases)
+        return self._replace(leases=leases)
+
+
+class Ttl(NamedTuple):
+    """The TTL of a lease that a revision uses."""
+
+    revision: int
+    lease: int
+    seconds: int
+
+
+def by_revision(ttls: Iterable[Ttl]) -> dict[int, dict[int, int]]:
+    """The seconds by revision and lease."""
+    found: dict[int, dict[int, int]] = {}
+    for revision, lease, seconds in ttls:
+        found.setdefault(revision, {})[lease] = seconds
+    return found
+
+
+class ClockStep(NamedTuple):
+    """From `since` in the log's time, the system clock was ahead of that by `seconds`."""
+
+    since: float
+    seconds: float
 
 
 SEGMENT = ".seg"
@@ -103,6 +131,12 @@ class Segment:
     unwatched: tuple[tuple[float, float], ...] = ()
     """From when to when no member answered, if revisions arrived afterwards.  Those may have been
     written at any time in between."""
+    late_ttls: tuple[Ttl, ...] = ()
+    """For revisions of earlier segments."""
+    awaits_ttls: int = 0
+    """The oldest revision for which a later segment may have a TTL; 0 if there is none."""
+    clock_step: ClockStep | None = None
+    """The step that lasted when the segment was made."""
 
 
 class Missed(EtcdMesosError):
@@ -131,6 +165,12 @@ def encode(segment: Segment) -> bytes:
         "users": [[at, *users] for at, users in segment.users],
         "unwatched": segment.unwatched,
     }
+    optional = {
+        "late_ttls": segment.late_ttls,
+        "awaits_ttls": segment.awaits_ttls,
+        "clock_step": segment.clock_step,
+    }
+    header |= {name: value for name, value in optional.items() if value}
     parts = [json.dumps(header).encode(), b"\n"]
     for _, at, changes, leases in segment.revisions:
         parts.append(_REVISION.pack(at, len(changes), len(leases)))
@@ -153,15 +193,23 @@ def decode(data: bytes, cluster_id: str, extent: Extent) -> Segment:
             raise BadSegment("was written by a newer version")
         if (header["cluster_id"], header["file"]) != (cluster_id, extent.file):
             raise BadSegment("is damaged: it holds another segment")
-        users = tuple((float(at), Users(int(n), bool(on))) for at, n, on in header["users"])
-        unwatched = tuple((float(a), float(b)) for a, b in header.get("unwatched", ()))
         offsets = _offsets(data, start, extent.last - extent.after)
-    except (ValueError, KeyError, TypeError, RecursionError, struct.error):
+        step = header.get("clock_step")
+        return Segment(
+            cluster_id=cluster_id,
+            extent=extent,
+            revisions=_Stored(data, range(extent.after + 1, extent.last + 1), offsets),
+            users=tuple(
+                (float(at), Users(int(revision), None if enabled is None else bool(enabled)))
+                for at, revision, enabled in header["users"]
+            ),
+            unwatched=tuple((float(a), float(b)) for a, b in header.get("unwatched", ())),
+            late_ttls=tuple(Ttl(*map(int, ttl)) for ttl in header.get("late_ttls", ())),
+            awaits_ttls=int(header.get("awaits_ttls", 0)),
+            clock_step=ClockStep(*map(float, step)) if step else None,
+        )
+    except (ValueError, KeyError, TypeError, OverflowError, RecursionError, struct.error):
         raise BadSegment("is damaged: it cannot be read") from None
-    revisions = _Stored(data, range(extent.after + 1, extent.last + 1), offsets)
-    return Segment(
-        cluster_id=cluster_id, extent=extent, revisions=revisions, users=users, unwatched=unwatched
-    )
 
 
 def _offsets(data: bytes, at: int, count: int) -> list[int]:

@@ -21,8 +21,8 @@ def merged(extents: Iterable[Extent]) -> tuple[Extent, ...]:
             continue
         run = runs[-1]
         end = max(run, one, key=lambda extent: (extent.last, extent.until))
-        since, until = min(run.since, one.since), max(run.until, one.until)
-        runs[-1] = evolve(end, after=run.after, since=since, until=until, resumed=run.resumed)
+        since = min(run.since, one.since)
+        runs[-1] = evolve(end, after=run.after, since=since, resumed=run.resumed)
     return tuple(runs)
 
 
@@ -80,11 +80,13 @@ def windows(
         ours = (one for one in found if one.cluster_id == backup.cluster_id)
         if backup.leftover or any(one.first <= backup.revision <= one.last for one in ours):
             continue
-        related = (one.name for one in backups if same_cluster(one, backup))
-        run = run_from((one for name in related for one in logs.get(name, ())), backup.revision)
-        if run is not None:
+        related = [one for one in backups if same_cluster(one, backup)]
+        extents = (extent for other in related for extent in logs.get(other.name, ()))
+        if (run := run_from(extents, backup.revision)) is not None:
+            # The first backup's date is too late if the clock was ahead then.
+            taken_at = min(other.taken_at for other in related if other.revision >= backup.revision)
             window = Window(
-                since=min(max(run.since, backup.taken_at), run.until),
+                since=min(max(run.since, taken_at), run.until),
                 until=run.until,
                 first=backup.revision,
                 last=run.last,

@@ -49,10 +49,12 @@ def why_backup(follower: Follower, *, closing: bool = False) -> str:
         return ""
     if tail.stored > follower.end:
         return f"the revisions after {follower.end} could not be stored"
-    if follower.base_users not in (None, tail.users) and tail.users is not None:
+    saved, users = follower.base_users, tail.users
+    if saved is not None and users is not None and users.differs_from(saved):
         return "users or roles have changed"
     closing = closing or bool(follower.situation.closed_at)
-    if closing and follower.base.users is None:
+    now_known = saved is not None and users is not None and users.known and not saved.known
+    if now_known or (closing and follower.base.users is None):
         return "the users in the last backup are not known"
     return "the log is too long" if follower.segments >= MOST_SEGMENTS and not closing else ""
 
@@ -82,7 +84,8 @@ def _closes(model: Follower, tail: TailState) -> bool:
     closed_at, run = model.situation.closed_at, model.run
     if not closed_at or tail.last != closed_at or why_backup(model):
         return False
-    return model.read_closed_at == closed_at or (run is not None and run.closed)
+    complete = model.read_closed_at == closed_at and not tail.awaits_ttls
+    return complete or (run is not None and run.closed)
 
 
 # Conditions
@@ -134,7 +137,7 @@ def stale(context: Context) -> bool:
 
 
 def _unstored(model: Follower) -> bool:
-    return model.tail is not None and model.tail.last > model.tail.stored
+    return model.tail is not None and model.tail.unstored
 
 
 # What is heard
@@ -182,7 +185,7 @@ def _with_tail(context: Context, tail: TailState) -> Context:
     since = context.now if model.unstored_since is None else model.unstored_since
     context = context.update(
         tail=tail,
-        unstored_since=since if tail.last > tail.stored else None,
+        unstored_since=since if tail.unstored else None,
         base_users=model.base_users or tail.users,
     )
     if model.base is not None and tail.last <= model.end and tail.until > model.complete_until:
@@ -215,11 +218,13 @@ def take_segment(context: Context) -> Context:
         store_failure="",
         unstored_since=model.store_asked_at,
         stored_users=event.tail.users,
+        stored_until=event.extent.until,
         marked=event.extent.closed,
     )
     if event.extent.last <= context.model.end and event.tail.unstored_bytes < SEGMENT_BYTES:
-        until = max(model.complete_until, event.extent.until)
-        context = context.update(complete_at=model.store_asked_at, complete_until=until)
+        context = context.update(
+            complete_at=model.store_asked_at, complete_until=event.extent.until
+        )
     return _with_tail(context, event.tail)
 
 
@@ -313,7 +318,7 @@ def _store_at(model: Follower, tail: TailState, closed: bool, now: float) -> flo
     """None while there is nothing to store."""
     assert model.base is not None
     situation, runs = model.situation, model.logs.get(model.base.name, ())
-    if not runs or tail.users != model.stored_users:
+    if not runs or tail.users != model.stored_users or tail.unstored_step:
         return now
     if tail.last >= runs[-1].last and {runs[-1].closed, model.marked} != {closed}:
         return now
@@ -323,7 +328,7 @@ def _store_at(model: Follower, tail: TailState, closed: bool, now: float) -> flo
         return now if urgent else model.unstored_since + STORE_AFTER * situation.interval
     if closed:
         return None
-    idle = tail.until - max(run.until for run in runs)
+    idle = tail.until - (model.stored_until or runs[-1].until)
     return now if idle >= (situation.interval if cut_off else IDLE_EVERY) else None
 
 

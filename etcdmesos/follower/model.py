@@ -59,6 +59,19 @@ class TailState:
     until: float
     """The last Unix time at which `last` was known to be the cluster's revision."""
     users: Users | None
+    awaits_ttls: bool = False
+    """Whether etcd has yet to give the TTL of a lease."""
+    unstored_ttls: bool = False
+    """Whether TTLs have arrived for revisions that were stored without them."""
+    clock_step: float = 0.0
+    """By how many seconds the system clock is ahead of the log's clock."""
+    unstored_step: bool = False
+    """Whether a step of the system clock has begun or ended since the last segment."""
+
+    @property
+    def unstored(self) -> bool:
+        """Whether revisions or TTLs wait to be stored."""
+        return self.last > self.stored or self.unstored_ttls
 
 
 # Commands
@@ -187,6 +200,8 @@ class Follower(Stateful):
     unstored_since: float | None = None
     store_asked_at: float = -math.inf
     stored_users: Users | None = None
+    stored_until: float = 0.0
+    """The Unix time at which the last segment that it stored ends."""
     store_failure: str = ""
     complete_at: float = 0.0
     """When every revision was last known to be restorable, or following began."""

@@ -9,9 +9,11 @@ from etcdmesos.backups import manifest
 from etcdmesos.backups.changes import (
     BadSegment,
     Change,
+    ClockStep,
     Extent,
     Revision,
     Segment,
+    Ttl,
     Users,
     decode,
     encode,
@@ -32,9 +34,16 @@ def segments(draw):
     extent = Extent(
         after=after, last=after + count, since=1.001, until=99.999, closed=draw(st.booleans())
     )
-    users = ((1.0, Users(3, True)),)
+    users = ((1.0, Users(3, True)), (2.0, Users(0, None)))
     return Segment(
-        cluster_id="c1", extent=extent, revisions=revisions, users=users, unwatched=((2.0, 5.0),)
+        cluster_id="c1",
+        extent=extent,
+        revisions=revisions,
+        users=users,
+        unwatched=((2.0, 5.0),),
+        late_ttls=(Ttl(after, 2**64 - 1, 5),),
+        awaits_ttls=after,
+        clock_step=draw(st.sampled_from([None, ClockStep(3.0, -7.5)])),
     )
 
 
@@ -114,6 +123,7 @@ def test_a_gap_splits_the_window_and_the_next_one_begins_at_a_backup():
     ]
 
 
-def test_a_manifest_with_users_is_read_back():
-    made = evolve(backed_up.manifest(backed_up.name_at(0)), users=Users(3, True))
+@pytest.mark.parametrize("users", [Users(3, True), Users(0, None)])
+def test_a_manifest_with_users_is_read_back(users):
+    made = evolve(backed_up.manifest(backed_up.name_at(0)), users=users)
     assert manifest.decode(manifest.encode(made), made.cluster, made.name) == made

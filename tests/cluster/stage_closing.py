@@ -12,6 +12,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups.change_log import ChangeLog
 from etcdmesos.adapters.backups.following import Following
+from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.backups.target import DirectoryTarget
 from etcdmesos.adapters.backups.timeline import Timeline
 from etcdmesos.adapters.restore.checking import point_of
@@ -93,10 +94,13 @@ class ClosingDirectives:
     def answer_follower(self, command: FollowerCommand) -> Event:
         """How one of the follower's commands ends."""
 
-        def watch(_: Command, after: int, take: Callable[[Sequence[Revision]], None]) -> _Watch:
+        def watch(
+            _: Command, after: int, take: Callable[[Sequence[Revision]], None], _ttls: object
+        ) -> _Watch:
             return _Watch(self, after, take)
 
-        self.following = self.following or Following(watch, self._target, self.unix_time)
+        clock = LogClock(self.unix_time, self.unix_time)
+        self.following = self.following or Following(watch, self._target, clock)
         if not isinstance(command, StoreSegment) or self.target == "up":
             return self.following.carry_out(command)
         if self.target == "mute":

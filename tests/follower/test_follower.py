@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -11,12 +12,13 @@ from pyrage import x25519
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.change_log import ChangeLog
 from etcdmesos.adapters.backups.following import Following
+from etcdmesos.adapters.backups.log_clock import SETTLE, LogClock
 from etcdmesos.adapters.backups.target import DirectoryTarget, TargetFailed
 from etcdmesos.adapters.backups.timeline import Timeline
 from etcdmesos.backups.changes import Change, Missed, Revision, Users
 from etcdmesos.backups.manifest import Catalogue
 from etcdmesos.backups.moment import Moment
-from etcdmesos.backups.source import Source
+from etcdmesos.backups.source import NoSuchBackup, Source
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.follower.controller import BACKLOG, MOST_SEGMENTS, controller
 from etcdmesos.follower.model import Follower, RequestBackup, Situation, StoreSegment, Watched
@@ -32,6 +34,8 @@ class Etcd:
     def __init__(self, cluster_id):
         self.cluster_id, self.revisions, self.compacted = cluster_id, [], 0
         self.users, self.up, self.watches = Users(1, False), True, []
+        self.ttls = {}
+        """Of the leases for which it answers: one batch at each look."""
 
     @property
     def revision(self):
@@ -39,18 +43,15 @@ class Etcd:
 
 
 class Watch:
-    def __init__(self, site, after, take):
+    def __init__(self, site, after, take, ttls):
         self.site, self.etcd, self.after, self.take = site, site.etcd, after, take
+        self.ttls = ttls
         self.etcd.watches.append(self)
 
     def send(self):
-        if not self.site.waits_for_ttls:
-            self._hand_over()
-
-    def _hand_over(self):
         if self.etcd.up and self.after >= self.etcd.compacted:
             new = self.etcd.revisions[self.after - 1 :]
-            self.take([one._replace(at=self.site.unix_time()) for one in new])
+            self.take(new)
             self.after += len(new)
 
     def look(self):
@@ -59,11 +60,11 @@ class Watch:
         if self.after < self.etcd.compacted:
             raise Missed("compacted")
         self.send()
+        ttls = self.etcd.ttls
+        self.ttls.ask(lambda leases: {lease: ttls[lease] for lease in leases if lease in ttls}, 0)
         return self.etcd.revision, self.etcd.users
 
     def close(self):
-        if self.site.waits_for_ttls:
-            self._hand_over()
         self.etcd.watches.remove(self)
 
 
@@ -83,7 +84,7 @@ class Site:
         self.folder, self.options, self.target = folder, options, Folder(folder)
         self.now, self.etcd, self.backups, self.requests = 0.0, Etcd("c1"), (), 0
         self.closed_at, self.obliges, self.following = 0, True, None
-        self.serving_from, self.waits_for_ttls = 0.0, False
+        self.serving_from, self.clock_error = 0.0, 0.0
         self.store_delay, self._late = 0.0, []
         self.start_scheduler()
 
@@ -95,16 +96,17 @@ class Site:
             self.following.stop_watch()
         self.follower = Follower()
         self.following = Following(
-            lambda _, after, take: Watch(self, after, take),
+            lambda _, after, take, ttls: Watch(self, after, take, ttls),
             lambda: self.target,
-            self.unix_time,
+            LogClock(lambda: self.unix_time() + self.clock_error, lambda: self.now),
             **self.options,
         )
 
-    def write(self, count=1, size=10):
+    def write(self, count=1, size=10, leases=()):
         for _ in range(count):
             entry = str(self.etcd.revision).encode().ljust(size)
-            self.etcd.revisions.append(Revision(self.etcd.revision + 1, 0, (Change(False, entry),)))
+            changes, unknown = (Change(False, entry),), tuple((lease, 0) for lease in leases)
+            self.etcd.revisions.append(Revision(self.etcd.revision + 1, 0, changes, unknown))
         for watch in self.etcd.watches:
             watch.send()
 
@@ -113,7 +115,7 @@ class Site:
             backed_up.manifest(backed_up.name_at(len(self.backups))),
             cluster_id=self.etcd.cluster_id,
             revision=self.etcd.revision,
-            taken_at=self.unix_time(),
+            taken_at=self.unix_time() + self.clock_error,
             users=self.etcd.users,
         )
         self.backups = (made, *self.backups)
@@ -248,14 +250,6 @@ def test_a_read_that_is_reported_before_an_earlier_store_shows_no_gap(site):
     site.write(500)
     site.store_delay = 1.5
     site.run(20, writes_per_tick=1)
-    site.run(10)
-    assert site.restorable() == site.etcd.revision
-    assert site.requests == 0
-
-
-def test_revisions_that_wait_for_their_ttls_are_not_skipped(site):
-    site.waits_for_ttls = True
-    site.write(BACKLOG + 1)
     site.run(10)
     assert site.restorable() == site.etcd.revision
     assert site.requests == 0
@@ -416,3 +410,126 @@ def test_a_closing_cluster_requests_backups_often_but_not_without_a_pause(site):
     site.etcd.users = Users(2, True)
     site.run(60)
     assert 10 <= site.requests <= 13
+
+
+# What a watch does not report
+
+
+def stored_ttls(site, revision):
+    [found] = site.timeline().revisions(site.backups[-1], revision - 1, revision)
+    return dict(found.leases)
+
+
+@pytest.mark.parametrize("writes", [0, 1])
+def test_late_ttls_are_restored_from_later_segments(site, writes):
+    """The answers take 30 s, and continue with another watch and after another backup."""
+    site.etcd.ttls = {lease: 1000 + lease for lease in range(1, 3001)}
+    site.write(leases=site.etcd.ttls)
+    site.run(10, writes)
+    assert 0 in stored_ttls(site, 2).values()
+    site.following.stop_watch()
+    site.back_up()
+    site.run(30, writes)
+    assert stored_ttls(site, 2) == site.etcd.ttls
+    assert len(site.segments()) < 12
+
+
+def test_a_reused_lease_id_has_the_ttl_of_each_grant(site):
+    for ttl in (5, 3600):
+        site.etcd.ttls[7] = ttl
+        site.write(leases=[7])
+        site.run(2)
+    site.run(10)
+    assert [stored_ttls(site, 2), stored_ttls(site, 3)] == [{7: 5}, {7: 3600}]
+
+
+def test_the_closed_mark_waits_for_ttls(site):
+    site.write(leases=[7])
+    site.closed_at = site.etcd.revision
+    site.run(10)
+    assert not site.timeline().route(Source()).closed
+    site.etcd.ttls[7] = 600
+    site.run(2)
+    assert site.timeline().route(Source()).closed
+    assert stored_ttls(site, 2) == {7: 600}
+
+
+def test_unknown_users_need_a_backup_only_once_they_are_known_again(site):
+    site.etcd.users = Users(0, None)
+    site.run(20, writes_per_tick=1)
+    site.back_up()
+    site.run(20)
+    assert (site.restorable(), site.requests) == (site.etcd.revision, 0)
+    site.etcd.users = Users(1, False)
+    site.run(20)
+    assert site.requests == 1
+
+
+def moments(site, seconds, every=4):
+    """Writes for so long.  Returns the revision at some true times."""
+    found = {}
+    for _ in range(round(seconds / every)):
+        site.write()
+        site.run(every)
+        found[site.unix_time() - 1] = site.etcd.revision
+    return found
+
+
+def restored(site, wanted):
+    """The revision that each of these times gives, unless it is refused."""
+    found, timeline = {}, site.timeline()
+    for time in wanted:
+        with suppress(NoSuchBackup):
+            route = timeline.route(Source(at=Moment(time=time)))
+            assert (route.at, route.stepped) == (time, False)
+            found[time] = route.revision
+    return found
+
+
+STEPS = pytest.mark.parametrize("step", [7200, 30, -30, -7200])
+
+
+@STEPS
+def test_a_brief_clock_step_changes_no_time(site, step):
+    wanted = moments(site, 40)
+    site.clock_error = step
+    wanted |= moments(site, 12)
+    site.back_up()
+    site.clock_error = 0
+    wanted |= moments(site, 40)
+    moments(site, 12)
+    assert restored(site, wanted) == wanted
+    assert site.timeline().windows(backed_up.ORIGIN)[-1].until <= site.unix_time()
+
+
+@STEPS
+def test_times_are_refused_until_a_corrected_clock_has_settled(tmp_path, step):
+    site = Site(tmp_path)
+    site.clock_error = step
+    site.start_scheduler()
+    site.back_up()
+    moments(site, 40)
+    site.clock_error = 0
+    uncertain = moments(site, SETTLE - 20, every=20)
+    assert restored(site, uncertain) == {}
+    assert site.timeline().route(Source()).stepped
+    moments(site, 60)
+    site.back_up()
+    wanted = moments(site, 20)
+    moments(site, 12, every=12)
+    assert restored(site, uncertain | wanted) == wanted
+    assert site.restorable(site.backups[-1]) == site.etcd.revision
+    assert site.follower.complete_until <= site.unix_time()
+
+
+def test_a_time_that_two_schedulers_have_used_is_refused(site):
+    wanted = moments(site, 40)
+    moments(site, 8)
+    twice = moments(site, 32)
+    moments(site, 20)
+    site.clock_error = -56
+    site.start_scheduler()
+    moments(site, 100)
+    assert restored(site, wanted | twice) == wanted
+    with pytest.raises(NoSuchBackup, match=r"clock was changed.*specify a revision"):
+        site.timeline().route(Source(at=Moment(time=min(twice))))

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from attrs import evolve
 
 from etcdmesos.adapters.backups.change_log import ChangeLog
+from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.backups.tail import TAIL_BYTES, Tail
 from etcdmesos.adapters.backups.target import NotThere, Target, TargetFailed
+from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.backups.changes import Extent, Missed, Revision, Segment, Users
 from etcdmesos.backups.history import merged, reach, same_cluster
 from etcdmesos.backups.manifest import Manifest
@@ -41,8 +42,9 @@ class Watching(Protocol):
         ...
 
 
-StartWatch = Callable[[ReadChanges, int, Callable[[Sequence[Revision]], None]], Watching]
-"""Starts a watch on the command's member that hands over the revisions above this one."""
+StartWatch = Callable[[ReadChanges, int, Callable[[Sequence[Revision]], None], TtlQueue], Watching]
+"""Starts a watch on the command's member that hands over the revisions above this one, and asks
+for the TTLs in the queue."""
 
 
 class Following:
@@ -52,7 +54,7 @@ class Following:
         self,
         start_watch: StartWatch,
         opener: Callable[[], Target],
-        wall_clock: Callable[[], float] = time.time,  # noqa: TID251
+        clock: LogClock | None = None,
         *,
         recipients: Sequence[str] = (),
         tail_bytes: int = TAIL_BYTES,
@@ -60,7 +62,7 @@ class Following:
         """`opener` opens the cluster's folder.  Segments are encrypted for `recipients`."""
         self._start_watch = start_watch
         self._opener = opener
-        self._wall_clock = wall_clock
+        self._clock = clock or LogClock()
         self._recipients = recipients
         self._tail_bytes = tail_bytes
         self._tail: Tail | None = None
@@ -95,7 +97,7 @@ class Following:
             return
         storing = StoreSegment(cluster_id=last.cluster_id, backup=last.name)
         with contextlib.suppress(EtcdMesosError):
-            while tail.state().unstored_bytes:
+            while tail.state().unstored:
                 self.carry_out(storing)
 
     def stop_watch(self) -> None:
@@ -107,9 +109,9 @@ class Following:
         tail, cluster_id = self._tail_for(command), command.cluster_id
         if self._watch is None or self._watch[0] != command.client_url:
             self.stop_watch()
-            watch = self._start_watch(command, tail.state().last, tail.add)
+            watch = self._start_watch(command, tail.state().last, tail.add, tail.ttls)
             self._watch = command.client_url, watch
-        asked_at = self._wall_clock()
+        asked_at = self._clock.now()
         try:
             revision, users = self._watch[1].look()
         except EtcdMesosError as error:
@@ -123,13 +125,11 @@ class Following:
     def _tail_for(self, command: ReadChanges) -> Tail:
         tail, at = self._tail, command.restart_at
         if tail is not None and tail.cluster_id == command.cluster_id:
-            if at > tail.state().last:
-                self.stop_watch()  # which hands over the revisions that wait for TTLs
             state = tail.state()
             if not at or state.stored <= at <= state.last:  # the watch has caught up meanwhile
                 return tail
         self.stop_watch()
-        self._tail = Tail(command.cluster_id, at, self._wall_clock(), self._tail_bytes)
+        self._tail = Tail(command.cluster_id, at, self._clock, self._tail_bytes)
         return self._tail
 
     def _open(self, command: OpenLog, log: ChangeLog) -> Event:

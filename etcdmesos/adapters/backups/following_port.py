@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 from etcdmesos.adapters.backups.following import Following, StartWatch, Watching
 from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch import Watch
 from etcdmesos.backups.changes import Revision
@@ -23,10 +24,12 @@ def watcher(*, user: EtcdUser | None, who: Who | None, who_outside: Who | None) 
     """Watches real members; the arguments are those of EtcdAdapter."""
 
     def start(
-        command: ReadChanges, after: int, take: Callable[[Sequence[Revision]], None]
+        command: ReadChanges, after: int, take: Callable[[Sequence[Revision]], None], ttls: TtlQueue
     ) -> Watching:
         identity = (who_outside or who) if command.outside else who
-        return Watch(command.client_url, command.cluster_id, after, take, user=user, who=identity)
+        return Watch(
+            command.client_url, command.cluster_id, after, take, ttls, user=user, who=identity
+        )
 
     return start
 

@@ -11,7 +11,9 @@ import threading
 from collections import deque
 from collections.abc import Sequence
 
-from etcdmesos.backups.changes import Extent, Revision, Segment, Users
+from etcdmesos.adapters.backups.log_clock import LogClock
+from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
+from etcdmesos.backups.changes import ClockStep, Extent, Revision, Segment, Ttl, Users, by_revision
 from etcdmesos.follower.model import SEGMENT_BYTES, TailState
 
 TAIL_BYTES = 64 * 1024 * 1024
@@ -25,9 +27,14 @@ _TICK = 0.001
 class Tail:
     """May be used from any thread."""
 
-    def __init__(self, cluster_id: str, after: int, now: float, limit: int = TAIL_BYTES) -> None:
-        """It begins above revision `after`, which the cluster has at `now` (Unix time)."""
+    def __init__(
+        self, cluster_id: str, after: int, clock: LogClock, limit: int = TAIL_BYTES
+    ) -> None:
+        """It begins above revision `after`, which the cluster has now."""
+        now = clock.now()
         self.cluster_id = cluster_id
+        self.ttls = TtlQueue(self._add_ttls)
+        self._clock = clock
         self._limit = limit
         self._lock = threading.Lock()
         self._revisions: deque[Revision] = deque()
@@ -39,23 +46,37 @@ class Tail:
         self._unstored_bytes = 0
         self._users: list[tuple[float, Users]] = []
         self._unwatched: deque[tuple[float, float]] = deque()
+        self._offered = after
+        """The last revision of any segment that may have reached the target."""
+        self._late_ttls: list[Ttl] = []
+        """For revisions up to `_offered`, and not stored yet."""
+        self._stored_step: ClockStep | None = None
 
     def add(self, revisions: Sequence[Revision]) -> None:
-        """Append those that continue it."""
+        """Append those that continue it, with the present time."""
         with self._lock:
-            for revision in revisions:
-                if revision.number != self._last + 1:
+            now = max(self._clock.now(), self._until)
+            for number, _, changes, leases in revisions:
+                if number != self._last + 1:
                     continue
-                if revision.at < self._until:  # the clock was set back
-                    revision = revision._replace(at=self._until)
-                elif revision.at > self._until + UNWATCHED:
-                    self._unwatched.append((self._until, revision.at))
+                if now > self._until + UNWATCHED:
+                    self._unwatched.append((self._until, now))
+                revision = Revision(number, now, changes, leases)
                 self._revisions.append(revision)
+                if leases:
+                    self.ttls.add(revision)
                 self._last, self._until, size = revision.number, revision.at, revision.size
                 self._bytes += size
                 self._unstored_bytes += size
             while self._bytes > self._limit and len(self._revisions) > 1:
                 self._drop_oldest()
+
+    def _add_ttls(self, ttls: Sequence[Ttl]) -> None:
+        with self._lock:
+            self._late_ttls += (ttl for ttl in ttls if ttl.revision <= self._offered)
+            for number, seconds in by_revision(ttls).items():
+                if (index := number - self._after - 1) >= 0:
+                    self._revisions[index] = self._revisions[index].with_ttls(seconds)
 
     def _drop_oldest(self) -> None:
         oldest = self._revisions.popleft()
@@ -72,12 +93,13 @@ class Tail:
         """A member that was asked at `at` had this revision and these users."""
         with self._lock:
             if revision <= self._last:
-                self._until = max(self._until, at)
+                self._until = max(self._until, min(at, self._clock.now()))
             if not self._users or self._users[-1][1] != users:
                 self._users.append((self._until, users))
 
     def state(self) -> TailState:
         with self._lock:
+            step = self._clock.step
             return TailState(
                 after=self._after,
                 last=self._last,
@@ -85,12 +107,19 @@ class Tail:
                 unstored_bytes=self._unstored_bytes,
                 until=self._until,
                 users=self._users[-1][1] if self._users else None,
+                awaits_ttls=bool(self.ttls.oldest()),
+                unstored_ttls=bool(self._late_ttls),
+                clock_step=step.seconds if step else 0.0,
+                unstored_step=step != self._stored_step,
             )
 
     def next_segment(self, *, closed: bool = False) -> Segment:
         """The oldest revisions that are not stored; it may be empty.  It is `closed` only if it has
         all of them."""
         with self._lock:
+            if self._stored_step is not None:
+                # Segments that end at the same revision are ordered by their times.
+                self._shift(self._clock.follow_step(backwards=self._last > self._offered))
             newest_first = itertools.islice(reversed(self._revisions), self._last - self._stored)
             taken: list[Revision] = []
             size = 0
@@ -99,14 +128,28 @@ class Tail:
                     break
                 taken.append(revision)
                 size += revision.size
+            self._offered = max(self._offered, self._stored + len(taken))
             complete = self._stored + len(taken) == self._last
             until = max(self._until if complete else taken[-1].at, self._stored_until + _TICK)
             return self._segment(
                 taken, self._stored, self._stored_until, until, closed and complete
             )
 
+    def _shift(self, seconds: float) -> None:
+        """Move all times with the clock.  From now on, earlier moments are found at the target."""
+        if not seconds:
+            return
+        self._revisions = deque(old._replace(at=old.at + seconds) for old in self._revisions)
+        self._users = [(at + seconds, users) for at, users in self._users]
+        self._unwatched = deque((a + seconds, b + seconds) for a, b in self._unwatched)
+        self._since = self._stored_until = self._stored_until + seconds
+        self._until = max(self._until + seconds, self._since)
+
     def mark_stored(self, segment: Segment) -> None:
+        """`segment` is the last one from `next_segment`."""
         with self._lock:
+            del self._late_ttls[: len(segment.late_ttls)]
+            self._stored_step = segment.clock_step
             new = (one for one in segment.revisions if one.number > self._stored)
             self._unstored_bytes -= sum(one.size for one in new)
             if segment.extent.last >= self._stored:
@@ -133,6 +176,9 @@ class Tail:
             revisions=tuple(revisions),
             users=self._users_between(since, until),
             unwatched=tuple(one for one in self._unwatched if since < one[1] <= until),
+            late_ttls=tuple(self._late_ttls),
+            awaits_ttls=self.ttls.oldest(),
+            clock_step=self._clock.step,
         )
 
     def _users_between(self, since: float, until: float) -> tuple[tuple[float, Users], ...]:

@@ -8,8 +8,17 @@ from attrs import evolve, frozen
 
 from etcdmesos.adapters.backups.age import NoKey
 from etcdmesos.adapters.backups.change_log import ChangeLog, path_of
-from etcdmesos.backups import history
-from etcdmesos.backups.changes import SEGMENT, BadSegment, Extent, Revision, Segment, Users
+from etcdmesos.backups import history, times
+from etcdmesos.backups.changes import (
+    SEGMENT,
+    BadSegment,
+    Extent,
+    Revision,
+    Segment,
+    Ttl,
+    Users,
+    by_revision,
+)
 from etcdmesos.backups.history import Window, same_cluster
 from etcdmesos.backups.manifest import LOG, Catalogue, Manifest, is_blank, origin_in
 from etcdmesos.backups.moment import END, Moment
@@ -42,6 +51,8 @@ class Route:
     """The users at that time; None if they are not known."""
     closed: bool = False
     """Whether the cluster was stopped for good at that revision."""
+    stepped: bool = False
+    """Whether `at` is uncertain, because the scheduler's clock was stepped."""
 
 
 Filed = tuple[Extent, Manifest | None]
@@ -65,6 +76,9 @@ class Timeline:
         self.catalogue = catalogue
         self._recent = recent
         self._listed: dict[str, tuple[Extent, ...]] = {}
+        self._last_read: tuple[Filed, Segment] | None = None
+        self._headers: dict[Filed, Segment | None] = {}
+        """Segments without their revisions; None for those that cannot be read."""
 
     def note_idle(self, cluster_id: str, revision: int, until: float) -> None:
         """That cluster still had `revision` at `until`, which no stored segment may say yet."""
@@ -73,7 +87,9 @@ class Timeline:
         since = max((one.until for one, _ in filed if one.last == revision), default=until)
         if since < until:
             extent = Extent(after=revision, last=revision, since=since, until=until)
-            self._recent = Segment(cluster_id=cluster_id, extent=extent)
+            before = next(self._headers_of(one for one in filed if one[0].until == since), None)
+            step = None if before is None else before.clock_step
+            self._recent = Segment(cluster_id=cluster_id, extent=extent, clock_step=step)
 
     # What there is
 
@@ -135,7 +151,17 @@ class Timeline:
         if backup is None:
             assert self._recent is not None
             return self._recent
-        return self._log.read(backup, extent)
+        if self._last_read is None or self._last_read[0] != filed:
+            self._last_read = filed, self._log.read(backup, extent)
+        return self._last_read[1]
+
+    def _headers_of(self, choices: Iterable[Filed]) -> Iterator[Segment]:
+        for filed in choices:
+            if filed not in self._headers:
+                segment = next(self._sound([filed]), None)
+                self._headers[filed] = segment and evolve(segment, revisions=())
+            if (header := self._headers[filed]) is not None:
+                yield header
 
     # Reading
 
@@ -153,8 +179,24 @@ class Timeline:
                 raise LogBroken(_missing(backup, after, until, waiting), "is missing", after, at)
             segment = self._any_sound(begun, after, at)
             first = segment.extent.after
-            yield from segment.revisions[after - first : until - first]
+            late = by_revision(self._late_ttls(segment, [*begun, *waiting]))
+            for revision in segment.revisions[after - first : until - first]:
+                ttls = late.get(revision.number)
+                yield revision.with_ttls(ttls) if ttls else revision
             after, at = segment.extent.last, segment.extent.until
+
+    def _late_ttls(self, segment: Segment, filed: list[Filed]) -> Iterator[Ttl]:
+        """The TTLs that arrived after `segment` was stored, also after the moment to restore."""
+        extent = segment.extent
+        if not 0 < segment.awaits_ttls <= extent.last:
+            return
+        later = (one for one in filed if (one[0].last, one[0].until) > (extent.last, extent.until))
+        for header in self._headers_of(sorted(later, key=lambda one: (one[0].last, one[0].until))):
+            yield from (
+                ttl for ttl in header.late_ttls if extent.after < ttl.revision <= extent.last
+            )
+            if not 0 < header.awaits_ttls <= extent.last:
+                return
 
     def _any_sound(self, choices: list[Filed], after: int, at: float) -> Segment:
         broken = None
@@ -225,7 +267,8 @@ class Timeline:
         closed = stored is not None and stored.closed
         if last == base.revision and not closed:  # a closed one must have the last users, too
             return Route(base=base, at=max(at, base.taken_at))
-        return Route(base=base, revision=last, at=at, users=self._users(ends, at), closed=closed)
+        users, stepped = self._users(ends, at), times.during_step(self._final(base, last), at)
+        return Route(base=base, revision=last, at=at, users=users, closed=closed, stepped=stepped)
 
     def _usable(
         self, source: Source, origin: str, refused: tuple[str, ...]
@@ -250,6 +293,7 @@ class Timeline:
                 raise self._behind_a_gap(moment, usable, origin) or self.outside(moment, origin)
             usable = [one for one in usable if one.cluster_id == window.cluster_id]
             revision, at = self._revision_at(usable[0], window, at)
+            self._require_certain(usable[0], moment, revision, at)
         base = self._base_for(revision, usable)
         if base is None:
             raise self.outside(moment, origin)
@@ -257,7 +301,24 @@ class Timeline:
         around = [one for one in around if revision <= one[0].last]
         at = at or self._time_of(around, revision)
         users = self._users(around, moment.time or at)
-        return Route(base=base, revision=revision, exact=True, at=at, users=users)
+        stepped = times.during_step(self._final(base, revision), at)
+        return Route(base=base, revision=revision, exact=True, at=at, users=users, stepped=stepped)
+
+    def _final(self, backup: Manifest, revision: int) -> Iterator[Segment]:
+        """The headers of the `final_extents` from `revision` on."""
+        filed = dict(one for one in self.filed(backup, revision) if one[0].last >= revision)
+        final = sorted(times.final_extents(filed))
+        return self._headers_of((extent, filed[extent]) for extent in final)
+
+    def _require_certain(self, backup: Manifest, moment: Moment, revision: int, at: float) -> None:
+        """The log has `revision` as of `at` for that moment.  Raises NoSuchBackup."""
+        extents = [extent for extent, _ in self.filed(backup)]
+        twice = times.occurs_twice(extents, moment.time, revision)
+        if twice or times.during_step(self._final(backup, 0), moment.time, at):
+            raise NoSuchBackup(
+                f"{moment} cannot be restored: the scheduler's clock was changed, so that time is "
+                "ambiguous; specify a revision from `etcd-mesos-ctl changes`"
+            )
 
     def outside(self, moment: Moment, origin: str) -> NoSuchBackup:
         """The refusal of a moment that cannot be restored."""

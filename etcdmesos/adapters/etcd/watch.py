@@ -18,9 +18,9 @@ from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.grpc_call import REFUSED, MessageTooLong, StreamFailed
 from etcdmesos.adapters.etcd.grpc_stream import batches
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within
+from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch_messages import Answers, Received, request_from
-from etcdmesos.adapters.etcd.watch_queue import WatchQueue
 from etcdmesos.adapters.http.client import Cancellation
 from etcdmesos.backups.changes import Missed, Revision, Users
 from etcdmesos.errors import EtcdMesosError
@@ -46,7 +46,8 @@ class WatchFailed(EtcdMesosError):
 
 
 class Watch:
-    """A thread of its own calls `take` with whole, consecutive revisions above `after`."""
+    """A thread of its own calls `take` with whole, consecutive revisions above `after`.  They have
+    no times and no TTLs.  Another thread asks for the TTLs in `ttls`."""
 
     def __init__(
         self,
@@ -54,17 +55,17 @@ class Watch:
         cluster_id: str,
         after: int,
         take: Callable[[Sequence[Revision]], None],
+        ttls: TtlQueue | None = None,
         *,
         user: EtcdUser | None = None,
         who: Who | None = None,
-        wall_clock: Callable[[], float] = time.time,  # noqa: TID251
     ) -> None:
         """Returns at once."""
         self._client_url = client_url
         self._answers = Answers(cluster_id)
         self._who = who
         self._take = take
-        self._wall_clock = wall_clock
+        self._ttls = ttls
         self._after = max(1, after)
         """Revision 1 is the empty database, and has no event."""
         self._last = self._after
@@ -78,7 +79,7 @@ class Watch:
         self._behind: tuple[int, float] | None = None
         """The revision that the stream has stayed at while the member was ahead, and since when."""
         self._closing = Cancellation()
-        self._queue: WatchQueue | None = None
+        self._handing_over = threading.Lock()
         run = partial(self._run, cluster_id, user)
         threading.Thread(target=run, name="etcd-watch", daemon=True).start()
 
@@ -104,10 +105,9 @@ class Watch:
         return revision, users
 
     def close(self) -> None:
-        """Hands over what has arrived.  `take` is not called afterwards."""
-        self._closing.cancel()
-        if self._queue is not None:
-            self._queue.finish()
+        """`take` is not called afterwards."""
+        with self._handing_over:
+            self._closing.cancel()
 
     def _raise_failure(self) -> None:
         if self._failure is not None:
@@ -147,13 +147,14 @@ class Watch:
     def _follow(self, member: WatchedMember) -> None:
         """Ends only by raising."""
         answers, stream = member.with_token(self._open, _START_SECONDS)
-        queue = self._queue = WatchQueue(self._take, member.known_ttl, member.lease_ttls)
-        with contextlib.closing(stream), contextlib.ExitStack() as at_the_end:
-            at_the_end.callback(queue.finish)
+        with contextlib.closing(stream):
+            if self._ttls is not None:
+                asking = partial(member.ask_for_ttls, self._ttls)
+                threading.Thread(target=asking, name="etcd-leases", daemon=True).start()
             self._member = member
             self._started.set()
             while not self._closing.cancelled:
-                self._hand_over(member, queue, answers)
+                self._hand_over(answers)
                 answers = next(stream)
         raise WatchFailed("the watch was closed")
 
@@ -181,17 +182,17 @@ class Watch:
             unless_accepted.pop_all()
         return answers, stream
 
-    def _hand_over(
-        self, member: WatchedMember, queue: WatchQueue, answers: Sequence[bytes]
-    ) -> None:
+    def _hand_over(self, answers: Sequence[bytes]) -> None:
         """Pass the revisions in `answers` to `take`, also those before a failure."""
-        at, found = self._wall_clock(), list[Revision]()
+        found = list[Revision]()
         try:
             for number, changes, leases in self._consecutive(answers):
-                ttls = tuple([(one, member.known_ttl(one)) for one in leases])
-                found.append(Revision(number, at, tuple(changes), ttls))
+                ttls = tuple([(lease, 0) for lease in leases])
+                found.append(Revision(number, 0.0, tuple(changes), ttls))
         finally:
-            queue.add(found)
+            with self._handing_over:
+                if found and not self._closing.cancelled:
+                    self._take(found)
             self._last += len(found)
 
     def _consecutive(self, answers: Sequence[bytes]) -> Iterator[Received]:

@@ -9,42 +9,39 @@ import contextlib
 import re
 import threading
 import time
-from collections import OrderedDict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
 import grpc
+from cryptography import x509
 
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd import etcdrpc
 from etcdmesos.adapters.etcd.client import client_of_one
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within, ask
+from etcdmesos.adapters.etcd.ttl_queue import BATCH, TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch_messages import OTHER_CLUSTER
 from etcdmesos.backups.changes import Users
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.etcd.errors import lacks_access
+from etcdmesos.etcd.errors import lacks_access, users_are_off
 
 T = TypeVar("T")
 rpc: Any = etcdrpc
 
-LEASE_SECONDS = 1.5
-"""How long one batch of revisions may wait for the TTLs of its leases."""
-CATCH_UP_SECONDS = 30.0
-"""How long after the start of a watch revisions may wait instead: a backlog has many leases."""
-SILENT_SECONDS = 5.0
-"""How long a batch waits for a leader that gives no answer at all."""
-_ASK_AGAIN_SECONDS = 0.25
-LEASES_KEPT = 20_000
-_LEASES_AT_ONCE = 100
+LEASE_SECONDS = 5.0
+"""The timeout of a request for a TTL."""
+_PAUSE_SECONDS = 0.05
+"""After a batch that was not full, so that many puts with one lease share a request."""
+_RETRY_SECONDS = 0.25
 _AUTH_REVISION = re.compile(rb"\netcd_debugging_auth_revision (\d+(?:\.\d+)?(?:e\+\d\d)?)\n")
 _FUTURE_REVISION = 2**63 - 1
 
 
 class WatchedMember:
-    """`look` and `lease_ttls` may each be used from one thread."""
+    """`look` and `ask_for_ttls` may each be used from one thread."""
 
     def __init__(
         self, client_url: str, cluster_id: str, user: EtcdUser | None, who: Who | None
@@ -55,8 +52,9 @@ class WatchedMember:
         self._user = user
         self._who = who
         self._client = client_of_one(client_url, LEASE_SECONDS, who)
-        self._ttls = OrderedDict[int, int]()
-        self._catch_up_until = time.monotonic() + CATCH_UP_SECONDS
+        self._has_metrics = False
+        self._may_be_root = who is not None and _names_a_user(who().certificate)
+        """Then a call that succeeds without a token does not show that authentication is off."""
         self._closed = threading.Event()
         self._users: tuple[int, Users] | None = None
         """The applied index before they were last read, and the users."""
@@ -93,17 +91,44 @@ class WatchedMember:
             return answer.header.revision, Users(self._auth_revision(within), enabled=True)
         self._check(answer)
         if self._users is None or self._users[0] != answer.raftAppliedIndex:
-            users = Users(self._auth_revision(within), self._auth_is_enabled(within))
-            self._users = answer.raftAppliedIndex, users
+            self._users = answer.raftAppliedIndex, self._read_users(within)
         return answer.header.revision, self._users[1]
 
-    def _auth_revision(self, within: Within) -> int:
-        metrics = ask(self._client_url, "/metrics", within, who=self._who).body
-        if found := _AUTH_REVISION.search(metrics):
-            return max(1, int(float(found[1])))
-        raise GatewayError(Outcome.NOT_ETCD, "/metrics lacks etcd_debugging_auth_revision")
+    def _read_users(self, within: Within) -> Users:
+        refused, revision = self._needs_user(within), self._auth_revision(within)
+        if refused or not self._may_be_root:
+            return Users(revision, refused)
+        if not revision:
+            return Users(revision, None)
+        # Disabling raises the revision, so etcd has to log only one failed login for each.
+        enabled = Users(revision, enabled=True)
+        if self._users is not None and self._users[1] == enabled:
+            return enabled
+        return Users(revision, self._takes_logins(within))
 
-    def _auth_is_enabled(self, within: Within) -> bool:
+    def _auth_revision(self, within: Within) -> int:
+        """0 if unknown.  With --listen-client-http-urls, the client URL has no /metrics."""
+        try:
+            metrics = ask(self._client_url, "/metrics", within, who=self._who).body
+        except GatewayError as error:
+            if self._has_metrics or error.outcome is Outcome.UNREACHABLE:
+                raise
+            return 0
+        found = _AUTH_REVISION.search(metrics)
+        self._has_metrics = found is not None
+        return max(1, int(float(found[1]))) if found else 0
+
+    def _takes_logins(self, within: Within) -> bool | None:
+        """Tries a login without a name.  None if there is no answer, as without a quorum."""
+        login = rpc.AuthStub(self._client.channel).Authenticate
+        try:
+            _call(login, rpc.AuthenticateRequest(), within)
+        except GatewayError as error:
+            if not error.lacks_access:
+                return False if users_are_off(str(error)) else None
+        return True
+
+    def _needs_user(self, within: Within) -> bool:
         """Asks for the hash of a revision that does not exist: etcd checks the user first, and logs
         neither refusal.  AuthStatus goes through raft, and a refused read is logged as an error."""
         request = rpc.HashKVRequest(revision=_FUTURE_REVISION)
@@ -116,51 +141,31 @@ class WatchedMember:
                 raise
         return False
 
-    def known_ttl(self, lease: int) -> int:
-        """The TTL if it was asked for before; else 0.  May be called from any thread."""
-        return self._ttls.get(lease, 0)
+    def ask_for_ttls(self, queue: TtlQueue) -> None:
+        """Answer `queue` until this is closed."""
+        while not self._closed.is_set():
+            if 0 < queue.ask(self._lease_ttls, _RETRY_SECONDS) < BATCH:
+                self._closed.wait(_PAUSE_SECONDS)
 
-    def lease_ttls(self, leases: Collection[int]) -> dict[int, int]:
+    def _lease_ttls(self, leases: Sequence[int]) -> dict[int, int]:
         """The granted TTL by unsigned ID.  It is 0 if the lease is gone, and is left out if no
         answer came in time."""
-        ttls = {lease: self._ttls[lease] for lease in leases if lease in self._ttls}
-        unknown = [lease for lease in leases if lease not in ttls]
-        self._remember(ttls)
-        answered_at = time.monotonic()
-        until = max(answered_at + LEASE_SECONDS, self._catch_up_until)
-        while unknown and not self._closed.is_set():
-            left = min(until, answered_at + SILENT_SECONDS) - time.monotonic()
-            if left <= 0:
-                break
-            some, rest = unknown[:_LEASES_AT_ONCE], unknown[_LEASES_AT_ONCE:]
-            answers = {}
-            # gRPC raises ValueError once the channel is closed.
-            with contextlib.suppress(EtcdMesosError, ValueError):
-                answers = self.with_token(partial(self._ask_ttls, some, left), left)
-            if answers:
-                answered_at = time.monotonic()
-            else:
-                self._closed.wait(min(left, _ASK_AGAIN_SECONDS))
-            self._remember(answers)
-            ttls |= answers
-            unknown = [lease for lease in some if lease not in answers] + rest
-        return ttls
+        # gRPC raises ValueError once the channel is closed.
+        with contextlib.suppress(EtcdMesosError, ValueError):
+            if ttls := self.with_token(partial(self._ask_ttls, leases), LEASE_SECONDS):
+                return ttls
+        self._closed.wait(_RETRY_SECONDS)
+        return {}
 
-    def _remember(self, ttls: Mapping[int, int]) -> None:
-        for lease, ttl in ttls.items():
-            if ttl:
-                self._ttls[lease] = ttl
-                self._ttls.move_to_end(lease)
-        while len(self._ttls) > LEASES_KEPT:
-            self._ttls.popitem(last=False)
-
-    def _ask_ttls(self, leases: Sequence[int], seconds: float, token: str) -> dict[int, int]:
+    def _ask_ttls(self, leases: Sequence[int], token: str) -> dict[int, int]:
         """Those that the leader answers.  Raises GatewayError only if another token may help, since
         the user would drop its token after a timeout."""
         begin = self._client.leasestub.LeaseTimeToLive.future
         metadata = (("token", token),) if token else ()
         signed = (int.from_bytes(one.to_bytes(8), signed=True) for one in leases)
-        calls = [begin(rpc.LeaseTimeToLiveRequest(ID=one), seconds, metadata) for one in signed]
+        calls = [
+            begin(rpc.LeaseTimeToLiveRequest(ID=one), LEASE_SECONDS, metadata) for one in signed
+        ]
         ttls = {}
         for lease, call in zip(leases, calls, strict=True):
             if call.exception() is None:
@@ -169,6 +174,14 @@ class WatchedMember:
             elif lacks_access(call.details() or ""):
                 raise GatewayError(Outcome.REFUSED, call.details())
         return ttls
+
+
+def _names_a_user(certificate: bytes) -> bool:
+    """`common_name` of an identity misses a certificate that is for clients only."""
+    if not certificate:
+        return False
+    subject = x509.load_pem_x509_certificate(certificate).subject
+    return bool(subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME))
 
 
 def _call(method: Any, request: Any, within: Within) -> Any:

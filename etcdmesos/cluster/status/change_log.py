@@ -62,6 +62,9 @@ def log_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     if follower.requested_at > was.requested_at and follower.requests:
         gap = follower.tail is not None and follower.tail.stored > follower.end
         yield f"the change log needs a new backup, because {why_backup(follower)}", gap
+    if follower.tail and follower.tail.clock_step and not (was.tail and was.tail.clock_step):
+        step = f"the scheduler's clock has jumped by {follower.tail.clock_step:+.0f} s"
+        yield f"{step}; restore by revision until the clock has settled", True
     if follower.store_failure and not was.store_failure:
         yield f"the change log cannot be stored: {follower.store_failure}", True
     elif was.store_failure and not follower.store_failure and follower.base is not None:

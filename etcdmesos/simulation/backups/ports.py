@@ -15,6 +15,7 @@ from attrs import define, evolve
 
 from etcdmesos.adapters.backups.library import BackupPort as RealPort
 from etcdmesos.adapters.backups.library import Library, carry_out
+from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.backups.target import SHORT, TargetFailed
 from etcdmesos.adapters.restore.changes import found_at_target, found_in_memory, published_revisions
 from etcdmesos.backups.changes import Revision, Segment
@@ -174,7 +175,7 @@ class ChangeLogPort(_TargetPort):
         self.following = world.cores.following(
             partial(Watch, world, process.clock, process.party),
             lambda: self._target,
-            lambda: self._storage.unix_time,
+            LogClock(lambda: self._storage.unix_time, lambda: world.clock.now),
             tail_bytes=world.options.tail_bytes,
         )
 

@@ -12,9 +12,9 @@ from etcdmesos.backups.changes import BadSegment, Change, Extent, Revision, Segm
 __all__ = ["Filed", "Segments", "keys_in", "revision_of"]
 
 
-def revision_of(number: int, key: str, at: float) -> Revision:
+def revision_of(number: int, key: str) -> Revision:
     """A simulated write: one put, whose entry is its key."""
-    return Revision(number, at, (Change(deleted=False, entry=key.encode()),))
+    return Revision(number, 0.0, (Change(deleted=False, entry=key.encode()),))
 
 
 def keys_in(revisions: Iterable[Revision]) -> dict[int, str]:

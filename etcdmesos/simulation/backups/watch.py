@@ -13,7 +13,6 @@ from etcdmesos.backups.changes import Missed, Revision, Users
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.follower.model import ReadChanges
 from etcdmesos.simulation.backups.segments import revision_of
-from etcdmesos.simulation.backups.storage import UNIX_START
 from etcdmesos.simulation.clock import ProcessClock
 from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.etcd.members import hexadecimal
@@ -51,7 +50,9 @@ class Watch:
         command: ReadChanges,
         after: int,
         take: Callable[[Sequence[Revision]], None],
+        _ttls: object,
     ) -> None:
+        """Simulated keys have no leases."""
         self._world = world
         self._clock = clock
         self._party = party
@@ -122,11 +123,11 @@ class Watch:
         process = self._connected()
         if process is None:
             return
-        state, now = process.raft.state, UNIX_START + self._clock.now
+        state = process.raft.state
         if self._sent < state.compacted:
             self._end(Missed(f"the member has compacted its history to {state.compacted}"))
             return
         written = state.written_after(self._sent)
         self._sent = max(self._sent, state.revision)
         self._world.observer.log.delivered(written.values())
-        self._take([revision_of(number, key, now) for number, key in written.items()])
+        self._take([revision_of(number, key) for number, key in written.items()])

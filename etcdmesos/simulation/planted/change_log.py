@@ -33,12 +33,14 @@ def renumbers_what_it_reads() -> Cores:
 
     class Renumbering(Following):
         def __init__(self, start_watch: Any, *others: Any, **named: Any) -> None:
-            def start(command: ReadChanges, after: int, take: Callable[..., None]) -> Any:
+            def start(
+                command: ReadChanges, after: int, take: Callable[..., None], ttls: Any
+            ) -> Any:
                 def renumbered(revisions: Sequence[Revision]) -> None:
                     take([one._replace(number=one.number + 1) for one in revisions])
 
                 early = after > 1
-                return start_watch(command, after - early, renumbered if early else take)
+                return start_watch(command, after - early, renumbered if early else take, ttls)
 
             super().__init__(start, *others, **named)
 

@@ -10,6 +10,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups.drill import DrillPort, Tools
 from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.backups.tail import Tail
 from etcdmesos.adapters.backups.target import DirectoryTarget
 from etcdmesos.adapters.etcd.gateway import Gateway
@@ -99,7 +100,7 @@ def _log(source, *values):
     """One segment for each of these later writes."""
     cluster_id = Gateway(source.url, PATIENCE).status().cluster_id
     manifest = source.backup(cluster_id=cluster_id)
-    tail = Tail(cluster_id, manifest.revision, time.time())
+    tail = Tail(cluster_id, manifest.revision, LogClock())
     with closing(Watch(source.url, cluster_id, manifest.revision, tail.add)):
         for value in values:
             revision = put(source.url, "later", value)

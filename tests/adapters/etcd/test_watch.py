@@ -11,8 +11,10 @@ from typing import Any
 
 import pytest
 
+from etcdmesos.adapters.backups.log_clock import LogClock
+from etcdmesos.adapters.backups.tail import Tail
 from etcdmesos.adapters.certificates.identity import Who, of_files
-from etcdmesos.adapters.etcd import etcdrpc, watch, watched_member
+from etcdmesos.adapters.etcd import etcdrpc, watch
 from etcdmesos.adapters.etcd.client import client_of_one, grpc
 from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
@@ -36,8 +38,6 @@ def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """For a loaded machine."""
     monkeypatch.setattr(watch, "LOOK_SECONDS", PATIENCE)
     monkeypatch.setattr(watch, "_START_SECONDS", PATIENCE)
-    for limit in ("LEASE_SECONDS", "SILENT_SECONDS"):
-        monkeypatch.setattr(watched_member, limit, PATIENCE)
 
 
 class Etcd:
@@ -106,6 +106,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
         patch.chdir(folder)
         ctl.run(["ca", "init"], {})
         ctl.run(["client-cert", "m", "-serves=127.0.0.1"], {})
+        ctl.run(["client-cert", "root", "-as-user"], {})
     return folder
 
 
@@ -168,7 +169,7 @@ def test_hands_over_exactly_what_etcd_stores(etcd: Etcd) -> None:
 
     assert [one.number for one in etcd.taken] == list(range(after + 1, last + 1))
     assert as_stored(etcd.taken) == etcd.stored(b"key")[1:]
-    assert [one.leases for one in etcd.taken if one.leases] == [((2**64 - 5, 600),)]
+    assert [one.leases for one in etcd.taken if one.leases] == [((2**64 - 5, 0),)]
     assert following.look()[0] == last
 
     following.close()
@@ -179,30 +180,51 @@ def test_hands_over_exactly_what_etcd_stores(etcd: Etcd) -> None:
     assert closed[-1].number == last
 
 
-def test_knows_the_ttl_of_each_lease_that_still_exists(
-    etcd: Etcd, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """While a watch catches up, it asks for longer than a new revision may wait."""
-    monkeypatch.setattr(watched_member, "_LEASES_AT_ONCE", 7)
-    monkeypatch.setattr(watched_member, "LEASE_SECONDS", 0.0)
+def test_knows_the_ttl_of_each_lease_that_still_exists(etcd: Etcd) -> None:
+    """There are more than one request takes, and an ID is granted again."""
     etcd.enable_users()
-    for n in range(1, 21):
+    for n in (*range(1, 121), -5):
         etcd.put(f"k{n}", lease=etcd.client.lease(600 + n, lease_id=n).id)
-    etcd.client.revoke_lease(20)
-    etcd.watch(1)
-    etcd.wait_for(22)
-    expected = [(n, 600 + n) for n in range(1, 20)]
-    assert [lease for one in etcd.taken for lease in one.leases] == [*expected, (20, 0)]
+    etcd.client.revoke_lease(120)
+    tail, user = Tail(etcd.cluster_id, 1, LogClock()), EtcdUser(lambda: ("root", "secret"))
+
+    def ttls(last: int) -> list[tuple[int, int]]:
+        until(lambda: (state := tail.state()).last == last and not state.awaits_ttls, "all TTLs")
+        return [lease for revision in tail.whole().revisions for lease in revision.leases]
+
+    expected = [*((n, 600 + n) for n in range(1, 120)), (120, 0), (2**64 - 5, 595)]
+    with closing(Watch(etcd.url, etcd.cluster_id, 1, tail.add, tail.ttls, user=user, who=etcd.who)):
+        assert ttls(etcd.put("unleased")) == expected
+        etcd.client.revoke_lease(7)
+        last = etcd.put("again", lease=etcd.client.lease(3600, lease_id=7).id)
+        assert ttls(last) == [*expected, (7, 3600)]
 
 
-def test_a_new_revision_does_not_wait_long_for_a_ttl(
-    etcd: Etcd, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for limit in ("LEASE_SECONDS", "CATCH_UP_SECONDS"):
-        monkeypatch.setattr(watched_member, limit, 0.0)
-    etcd.watch(1)
-    etcd.wait_for(etcd.put("a", lease=etcd.client.lease(600, lease_id=7).id))
-    assert [one.leases for one in etcd.taken] == [((7, 0),)]
+def test_a_root_certificate_does_not_hide_authentication(etcd: Etcd, certificates: Path) -> None:
+    root = of_files(*(str(certificates / name) for name in ("ca.crt", "root.crt", "root.key")))
+    with closing(Watch(etcd.url, etcd.cluster_id, 1, etcd.taken.extend, who=root)) as following:
+        assert following.look()[1] == Users(4, enabled=False)
+        etcd.enable_users()
+        assert following.look()[1] == Users(4, enabled=True)
+        etcd.auth.AuthDisable(rpc.AuthDisableRequest(), PATIENCE, etcd.client.metadata)
+        assert following.look()[1] == Users(5, enabled=False)
+
+
+@pytest.mark.parametrize("tls", [False, True])
+def test_goes_on_without_metrics(tmp_path: Path, certificates: Path, tls: bool) -> None:
+    ca, certificate, key = (str(certificates / name) for name in ("ca.crt", "m.crt", "m.key"))
+    scheme, who = ("https", of_files(ca, certificate, key)) if tls else ("http", None)
+    options = [f"--cert-file={certificate}", f"--key-file={key}"] * tls
+    options.append(f"--listen-client-http-urls={scheme}://127.0.0.1:0")
+    with etcd_cluster("3.5.30", 0, tmp_path) as cluster:
+        member = EtcdProcess("3.5.30", "m", cluster.folder)
+        cluster.members.append(member)
+        url = member.client_url = member.client_url.replace("http", scheme)
+        member.start(f"m={member.peer_url}", options=options)
+        with client_of_one(url, PATIENCE, who) as client:
+            header = until(lambda: client.put("a", "b"), "a write", ignoring=(Exception,)).header
+        with closing(Watch(url, f"{header.cluster_id:x}", 1, lambda _: None, who=who)) as following:
+            assert following.look() == (header.revision, Users(0, enabled=False))
 
 
 def test_sees_the_users_as_a_snapshot_has_them_and_writes_nothing(etcd: Etcd) -> None:
@@ -306,9 +328,8 @@ def test_goes_on_when_the_database_is_full(
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_needs_no_quorum(version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_needs_no_quorum(version: str, tmp_path: Path) -> None:
     """Without a leader the TTL is unknown, and the revision is handed over all the same."""
-    monkeypatch.setattr(watched_member, "SILENT_SECONDS", 0.2)
     with etcd_cluster(version, 2, tmp_path, FAST_LOGIN) as cluster, ExitStack() as stack:
         leader = cluster.leading()
         etcd = Etcd(next(one for one in cluster.members if one is not leader), None, stack)

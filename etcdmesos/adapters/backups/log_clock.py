@@ -1,0 +1,54 @@
+"""The clock of the change log: Unix time that does not follow a brief step of the system clock."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable
+
+from etcdmesos.backups.changes import ClockStep
+
+TOLERANCE = 1.0
+"""Seconds.  A smaller step is followed at once."""
+SETTLE = 300.0
+"""A step that has lasted so many seconds counts as a correction."""
+
+
+class LogClock:
+    """During a step it advances with the monotonic clock.  May be used from any thread."""
+
+    def __init__(
+        self,
+        wall_clock: Callable[[], float] = time.time,  # noqa: TID251
+        monotonic: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._wall_clock = wall_clock
+        self._monotonic = monotonic
+        self._lock = threading.Lock()
+        self._offset = wall_clock() - monotonic()
+        self.step: ClockStep | None = None
+        """How the system clock differed at the last reading; None if it agreed."""
+
+    def now(self) -> float:
+        with self._lock:
+            before, wall, after = self._monotonic(), self._wall_clock(), self._monotonic()
+            steady = after + self._offset
+            if after - before > TOLERANCE / 10:  # the thread was paused between the readings
+                return steady
+            if abs(wall - steady) <= TOLERANCE:
+                self._offset, self.step = wall - after, None
+                return wall
+            if self.step is None or abs(wall - steady - self.step.seconds) > TOLERANCE:
+                self.step = ClockStep(self.step.since if self.step else steady, wall - steady)
+            return steady
+
+    def follow_step(self, *, backwards: bool) -> float:
+        """Follow a step that has lasted, but into the past only if `backwards`.  Returns by how
+        many seconds this clock has moved."""
+        now = self.now()
+        with self._lock:
+            step = self.step
+            if step is None or now < step.since + SETTLE or (step.seconds < 0 and not backwards):
+                return 0.0
+            self._offset, self.step = self._offset + step.seconds, None
+            return step.seconds
