@@ -22,6 +22,7 @@ from etcdmesos.adapters.backups.timeline import Route, Timeline
 from etcdmesos.backups.drill import Drill, NotRestorable, described
 from etcdmesos.backups.manifest import Manifest, origin_in
 from etcdmesos.backups.purpose import purpose
+from etcdmesos.backups.restored import lease_id
 from etcdmesos.cli import flags as f
 from etcdmesos.cli import programs
 from etcdmesos.cli.logs import BOLD, RED, complain
@@ -227,6 +228,7 @@ def _told(route: Route, made: Rebuilt) -> dict[str, Any]:
         "revision": made.revision,
         "as_of": iso_ms(route.at) if route.at else None,
         "caveat": made.caveat,
+        "guessed_ttls": {lease_id(lease): ttl for lease, ttl in made.doubts.guessed_ttls.items()},
     }
 
 

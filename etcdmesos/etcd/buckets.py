@@ -9,6 +9,7 @@ from etcdmesos.etcd.bbolt import damaged
 KEYS = b"key"
 """An entry for each change of a key.  Its name is the revision, and its value a KeyValue."""
 LEASES = b"lease"
+ALARMS = b"alarm"
 META = b"meta"
 AUTH = b"auth"
 USERS = (AUTH, b"authRoles", b"authUsers")

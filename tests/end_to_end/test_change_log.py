@@ -18,9 +18,9 @@ from attrs import frozen
 
 from etcdmesos.adapters.etcd.client import etcd3
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.adapters.etcd.rewrite import UNKNOWN_TTL
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.backups import manifest
+from etcdmesos.backups.restored import UNKNOWN_TTL
 from etcdmesos.etcd.users import Users
 from tests.age_keys import Key
 from tests.end_to_end.clusters import Cluster, cluster

@@ -23,13 +23,17 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.backups.keys import Entry, names_of
 from etcdmesos.backups.leases import describe, leased_changes
+from etcdmesos.backups.restored import access_warning
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.restore.permission import failure_of, source_of
 from etcdmesos.cluster.restore.setting_back import backup_check
+from etcdmesos.cluster.restore.users import present_users
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.status.dry_runs import dry_run_of_restore
 from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.etcd.users import Users
 
 PAGE_SECONDS = 10.0
 CLUSTER_SECONDS = 120.0
@@ -58,13 +62,22 @@ class LeasedKeys:
         if not self._busy.acquire(timeout=QUEUE_SECONDS):
             raise Refused(503, "another comparison is running: try again", {"Retry-After": "10"})
         try:
-            return self._compare(check, keys, without_leased=restore["without_leased"])
+            result = self._compare(
+                check, keys, present_users(model), without_leased=restore["without_leased"]
+            )
         except Refused:
             raise
         except (EtcdMesosError, OSError) as error:
             raise Refused(502, str(error)) from None
         finally:
             self._busy.release()
+        dry_run = dry_run_of_restore(
+            model, restore["source"], over_living=True, now=now, at=source.at
+        )
+        return {
+            **result,
+            "lines": [line for line in result["lines"] if line not in dry_run["lines"]],
+        }
 
     def _cluster(self, model: Model, now: float) -> Keys:
         serving = assess(model, now).agreeing
@@ -73,7 +86,9 @@ class LeasedKeys:
             raise Refused(409, "this scheduler sees no member that serves: check its status")
         return Keys([Gateway(url, PAGE_SECONDS, self.user, self.identity) for url in urls])
 
-    def _compare(self, check: CheckBackup, keys: Keys, *, without_leased: bool) -> dict[str, Any]:
+    def _compare(
+        self, check: CheckBackup, keys: Keys, users: Users, *, without_leased: bool
+    ) -> dict[str, Any]:
         with closing(self.open_snapshots()) as snapshots:
             found = snapshots.check(check)
             if isinstance(found, BackupDamaged):
@@ -85,11 +100,16 @@ class LeasedKeys:
                 changes = leased_changes(
                     database.newest(b""), _in_time(keys.below(b"")), without_leased=without_leased
                 )
+        # Only the snapshot shows these, so the dry run may not have them.
+        warnings = (
+            found.point.caveat and f"warning: {found.point.caveat}",
+            access_warning(database.facts.users, users),
+        )
         return {
             "backup": found.point.name,
             "revision": database.facts.revision,
             **{effect: names_of(names) for effect, names in changes.items()},
-            "lines": list(describe(changes)),
+            "lines": [*describe(changes), *filter(None, warnings)],
         }
 
 

@@ -18,6 +18,7 @@ from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.change_log import ChangeLog
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed, Withheld
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
+from etcdmesos.adapters.etcd.stored_alarms import noticing_alarms
 from etcdmesos.backups import drill as drills
 from etcdmesos.backups import manifest as names
 from etcdmesos.backups.drill import DRILL, Drill
@@ -77,6 +78,8 @@ class Library:
         """`target` is the folder of that cluster; `wall_clock` gives Unix time.  Only `check` and
         `fetch` need `keys`, for encrypted backups."""
         self.log = ChangeLog(target, keys)
+        self.with_alarms: set[str] = set()
+        """The backups that were read, and may have an alarm."""
         self._keys = keys
         self._target = target
         self._cluster = cluster
@@ -166,11 +169,11 @@ class Library:
     ) -> Iterator[Iterator[bytes]]:
         """The snapshot's blocks, in plaintext.  Raises TargetFailed and NoKey."""
         with self._target.read(name + names.SNAPSHOT, seconds=seconds) as blocks:
-            if encryption is None:
-                yield blocks
-                return
             try:
-                yield age.decrypt(blocks, self._keys, name, encryption.recipients)
+                plain = blocks
+                if encryption is not None:
+                    plain = age.decrypt(blocks, self._keys, name, encryption.recipients)
+                yield noticing_alarms(plain, lambda: self.with_alarms.add(name))
             except age.NotDecrypted as error:
                 raise Damaged(f"{name} {error}") from None
 

@@ -5,24 +5,27 @@ from __future__ import annotations
 import tempfile
 from pathlib import Path
 
-from attrs import frozen
+from attrs import Factory, evolve, frozen
 
 from etcdmesos.adapters.backups.library import Damaged, Library
 from etcdmesos.adapters.backups.timeline import Route, Timeline
-from etcdmesos.adapters.etcd.database import NotReadable
+from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.rewrite import (
     Compacted,
     Facts,
     MissingRevision,
     Written,
     facts_of,
+    remove_leased,
     rewrite,
 )
+from etcdmesos.adapters.etcd.stored_alarms import alarms_in
 from etcdmesos.backups.manifest import origin_in
 from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.restored import Doubts, Origin, buckets_from, caveat
+from etcdmesos.cluster.closing.alarm import is_closing
 from etcdmesos.errors import EtcdMesosError
-
-OTHER_USERS = "users or roles changed after the backup, and those changes are not restored"
+from etcdmesos.etcd.members import Alarm
 
 
 @frozen(kw_only=True)
@@ -34,8 +37,12 @@ class Rebuilt:
     sha256: str
     changed: bool = False
     """Whether it differs from the backup's snapshot."""
-    caveat: str = ""
-    """How it differs from the cluster at that moment; "" if it does not."""
+    doubts: Doubts = Factory(Doubts)
+
+    @property
+    def caveat(self) -> str:
+        """How it may differ from the cluster at that moment; "" if it does not."""
+        return caveat(self.doubts)
 
 
 def rebuild(
@@ -54,14 +61,18 @@ def rebuild(
         fetched, result = Path(folder) / "base.db", Path(folder) / "result.db"
         library.fetch(base, fetched, seconds=seconds)
         try:
-            facts = facts_of(fetched)
+            facts, alarms = facts_of(fetched), _alarms_of(fetched)
             other_users = _other_users(route, facts)
             donor = _donor(library, timeline, route, Path(folder), seconds) if other_users else None
-            caveat = OTHER_USERS if other_users and donor is None else ""
+            doubts = Doubts(
+                other_users=other_users and donor is None,
+                unknown_users=route.users is not None and not route.users.known,
+                clock_stepped=route.stepped,
+            )
             revision = route.revision if route.exact else max(route.revision, facts.revision)
-            if revision == facts.revision and donor is None:
+            if revision == facts.revision and donor is None and not (alarms and route.exact):
                 fetched.replace(path)
-                return Rebuilt(revision=revision, size=base.size, sha256=base.sha256, caveat=caveat)
+                return Rebuilt(revision=revision, size=base.size, sha256=base.sha256, doubts=doubts)
             revisions = timeline.revisions(base, facts.revision, revision)
             made = rewrite(
                 fetched,
@@ -69,6 +80,7 @@ def rebuild(
                 revisions,
                 until=revision,
                 users_from=donor,
+                emptied=buckets_from(Origin.NOWHERE),
                 room=room,
                 verified=True,
             )
@@ -77,17 +89,40 @@ def rebuild(
         except (Compacted, MissingRevision):
             raise timeline.outside(Moment(revision=route.revision), origin_in(base.name)) from None
         result.replace(path)
+    doubts = evolve(doubts, guessed_ttls=made.guessed_ttls, corrupt_alarm=_corrupt(alarms))
     return Rebuilt(
-        revision=made.revision, size=made.size, sha256=made.sha256, changed=True, caveat=caveat
+        revision=made.revision, size=made.size, sha256=made.sha256, changed=True, doubts=doubts
     )
+
+
+def strip(snapshot: Path, to: Path, *, leases: bool) -> Rebuilt:
+    """Write a snapshot without what is never restored, and with `leases` also without those and
+    their keys.  Raises NotReadable and OSError."""
+    if leases:
+        made = remove_leased(snapshot, to)
+    else:
+        made = rewrite(snapshot, to, emptied=buckets_from(Origin.NOWHERE))
+    doubts = Doubts(corrupt_alarm=_corrupt(_alarms_of(snapshot)))
+    return Rebuilt(
+        revision=made.revision, size=made.size, sha256=made.sha256, changed=True, doubts=doubts
+    )
+
+
+def _alarms_of(snapshot: Path) -> tuple[Alarm, ...]:
+    with Database(snapshot) as database:
+        return alarms_in(database.reader)
+
+
+def _corrupt(alarms: tuple[Alarm, ...]) -> bool:
+    return any(alarm.kind == "CORRUPT" and not is_closing(alarm) for alarm in alarms)
 
 
 def _other_users(route: Route, facts: Facts) -> bool:
     """At the end of the log, a snapshot that is as new may have newer users, too."""
     users = route.users
-    if users is None or users == facts.users:
+    if users is None or not users.differs_from(facts.users):
         return False
-    newer = route.revision > facts.revision and users.revision >= facts.users.revision
+    newer = route.revision > facts.revision and not 0 < users.revision < facts.users.revision
     return route.exact or route.closed or newer
 
 
@@ -95,12 +130,13 @@ def _donor(
     library: Library, timeline: Timeline, route: Route, folder: Path, seconds: float
 ) -> Path | None:
     """Another snapshot of the cluster that has the users of that moment, if there is one."""
-    path, base = folder / "users.db", route.base
+    path, base, users = folder / "users.db", route.base, route.users
+    assert users is not None
     for other in timeline.related(base):
-        if other != base and other.users == route.users:
+        if other != base and other.users == users:
             try:
                 library.fetch(other, path, seconds=seconds)
-                return path if facts_of(path).users == route.users else None
+                return None if users.differs_from(facts_of(path).users) else path
             except (Damaged, NotReadable):
                 continue
     return None

@@ -58,7 +58,7 @@ def live_entries(
         for name, value, at in reader.placed_entries(buckets.KEYS):
             if name >= end:
                 return
-            if (key := _key_in(value)).startswith(prefix):
+            if (key := key_in(value)).startswith(prefix):
                 yield key, name, at, len(value)
 
     with scratch_table("newest (key BLOB PRIMARY KEY, name, at, size)") as index:
@@ -99,7 +99,7 @@ def entry_in(key_value: bytes) -> Entry:
     )
 
 
-def _key_in(key_value: bytes) -> bytes:
+def key_in(key_value: bytes) -> bytes:
     """The key alone, which comes first; b"" if there is none."""
     if not key_value or key_value[0] != _KEY << 3 | 2:
         return b""

@@ -1,8 +1,8 @@
 """Writes a snapshot of another revision: a snapshot plus later revisions, or minus its last ones.
 
 etcd stores each change as the KeyValue that a watch sends, so nothing is replayed.  The source's
-leaves are copied whole, and new leaves follow them.  Memory does not grow with the size of the
-files, and the same input always gives the same bytes.
+leaves are copied whole, and new leaves follow them.  Memory grows only with the unknown
+TTLs, and the same input always gives the same bytes.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import os
 import sqlite3
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack
 from itertools import chain, takewhile
 from pathlib import Path
@@ -18,17 +18,16 @@ from typing import BinaryIO, NamedTuple
 
 from etcdmesos.adapters.etcd.bbolt_reader import Reader
 from etcdmesos.adapters.etcd.bbolt_writer import Tree, Writer
-from etcdmesos.adapters.etcd.database import Database, entry_in, live_entries, scratch_table
+from etcdmesos.adapters.etcd.database import Database, entry_in, key_in, live_entries, scratch_table
 from etcdmesos.adapters.etcd.facts import Facts as Facts
-from etcdmesos.adapters.etcd.grpc_call import encoded
+from etcdmesos.adapters.etcd.grpc_call import Message, StreamFailed, encoded
 from etcdmesos.adapters.etcd.snapshot import HASH_BYTES
-from etcdmesos.backups.changes import Revision
+from etcdmesos.backups.changes import Change, Revision
+from etcdmesos.backups.restored import UNKNOWN_TTL, Origin, buckets_from
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd import bbolt, buckets
 from etcdmesos.etcd.bbolt import NotReadable as NotReadable
 
-UNKNOWN_TTL = 60
-"""Seconds for a lease whose TTL is unknown: enough for its client to reconnect and renew it."""
 _LEASE_ID, _LEASE_TTL = 1, 2
 """The fields of etcd's Lease."""
 _KEY = 1
@@ -46,6 +45,8 @@ class Written(NamedTuple):
     """Of the whole file with its trailing hash, in hex."""
     compacted: bool
     """Whether its history was left out to save space."""
+    guessed_ttls: Mapping[int, int] = {}
+    """The seconds of each lease that has a key, and whose TTL was unknown."""
 
 
 class Compacted(EtcdMesosError):
@@ -77,6 +78,7 @@ def rewrite(
     *,
     until: int = 0,
     users_from: Path | None = None,
+    emptied: Collection[bytes] = (),
     room: int = 0,
     verified: bool = False,
 ) -> Written:
@@ -85,7 +87,8 @@ def rewrite(
     With `until` the result has exactly that revision, and no later one is taken from `revisions`.
     With `users_from` it has the users and roles of that snapshot.  If it would be larger than
     `room` bytes, it is compacted at its revision; it may then still be larger.  `verified`
-    says that the caller has checked the hashes of these files.
+    says that the caller has checked the hashes of these files.  The `emptied` buckets lose their
+    entries.
 
     `to` is replaced, is not synced to disk, and is removed after an error.  Raises NotReadable,
     Compacted, MissingRevision, OSError, and whatever `revisions` raises.
@@ -100,25 +103,30 @@ def rewrite(
             if 0 < until < database.facts.compacted:
                 raise Compacted(until, database.facts.compacted)
             file = stack.enter_context(_create(to))
-            revision, size = _write(file, database, users.reader, revisions, until)
+            revision, size, guessed = _write(
+                file, database, users.reader, revisions, until, emptied
+            )
             if compacted := 0 < room < size + HASH_BYTES:
                 whole, file = Reader(file.fileno()), stack.enter_context(_create(to))
                 size = _write_compacted(file, whole, revision)
-            return Written(revision, size + HASH_BYTES, _append_hash(file, size), compacted)
+            return Written(
+                revision, size + HASH_BYTES, _append_hash(file, size), compacted, guessed
+            )
     except BaseException:
         to.unlink(missing_ok=True)
         raise
 
 
 def remove_leased(source: Path, to: Path) -> Written:
-    """Write `source` as the snapshot `to`, without its leases, their keys and its history.
+    """Write `source` as the snapshot `to`, for a restore without leases, their keys and history.
 
     A client whose lease survived would believe that it still has its lock.  Raises NotReadable and
     OSError.
     """
     with _verified(source) as database, _create(to) as file:
         revision = database.facts.revision
-        size = _write_compacted(file, database.reader, revision, leased=False)
+        emptied = {buckets.LEASES, *buckets_from(Origin.NOWHERE)}
+        size = _write_compacted(file, database.reader, revision, emptied)
         return Written(revision, size + HASH_BYTES, _append_hash(file, size), compacted=True)
 
 
@@ -163,9 +171,14 @@ def _hash_of(descriptor: int, size: int) -> hashlib._Hash:
 
 
 def _write(
-    file: BinaryIO, database: Database, users: Reader, revisions: Iterable[Revision], until: int
-) -> tuple[int, int]:
-    """Returns the revision and the size."""
+    file: BinaryIO,
+    database: Database,
+    users: Reader,
+    revisions: Iterable[Revision],
+    until: int,
+    emptied: Collection[bytes],
+) -> tuple[int, int, dict[int, int]]:
+    """Returns the revision, the size and the guessed TTLs."""
     source, facts = database.reader, database.facts
     writer = Writer(file, source.meta.page_size)
     keys = Tree(writer)
@@ -178,8 +191,9 @@ def _write(
         if revision < facts.revision:
             # The source has no entry for a lease that expired or was revoked since then.
             for _, value in live_entries(source, revision):
-                if lease := entry_in(value).lease:
-                    leases.add(lease, 0)
+                entry = entry_in(value)
+                if entry.lease and not leases.stored_ttl(entry.lease):
+                    leases.add_unknown(entry.key, entry.lease)
         elif revision != until:
             log = _Log(revision, leases)
             keys.extend(log.entries(revisions, until))
@@ -188,15 +202,16 @@ def _write(
             raise MissingRevision(revision + 1)
         writer.add_bucket(buckets.KEYS, keys)
         writer.add_entries(buckets.LEASES, leases.entries())
+        guessed = leases.guessed()
     meta = dict(source.entries(buckets.META))
     if newest_entry < facts.compacted == revision:
         # The compaction has deleted all it had to.  etcd 3.4 takes its revision from this mark.
         meta[buckets.FINISHED_COMPACTION] = buckets.first_name(revision)
     writer.add_entries(buckets.META, sorted(meta.items()))
-    _copy_buckets(users, writer, users.buckets.intersection(buckets.USERS))
-    written = {buckets.KEYS, buckets.LEASES, buckets.META, *buckets.USERS}
-    _copy_buckets(source, writer, source.buckets - written)
-    return revision, writer.finish()
+    matching = buckets_from(Origin.MATCHING_BACKUP)
+    _copy_buckets(users, writer, users.buckets & matching, emptied)
+    _copy_buckets(source, writer, source.buckets - matching - buckets_from(Origin.LOG), emptied)
+    return revision, writer.finish(), guessed
 
 
 def _copy_keys(source: Reader, keys: Tree, revision: int) -> int:
@@ -216,9 +231,11 @@ def _copy_keys(source: Reader, keys: Tree, revision: int) -> int:
     return buckets.revision_in(newest) if newest else 0
 
 
-def _copy_buckets(source: Reader, writer: Writer, names: Iterable[bytes]) -> None:
+def _copy_buckets(
+    source: Reader, writer: Writer, names: Iterable[bytes], emptied: Collection[bytes]
+) -> None:
     for name in sorted(names):
-        writer.add_entries(name, source.entries(name))
+        writer.add_entries(name, () if name in emptied else source.entries(name))
 
 
 class _Leases:
@@ -227,9 +244,46 @@ class _Leases:
     def __init__(self, table: sqlite3.Connection, source: Reader) -> None:
         self._table = table
         self._ttls: dict[int, int] = {}
+        self.doubtful_keys: dict[int, int] = {}
+        """By the hash of each key that was last put with an unknown TTL: its lease."""
+        self._unknown: set[int] = set()
+        """The leases whose TTL was unknown at their last put."""
         table.executemany("INSERT INTO leases VALUES (?, ?)", source.entries(buckets.LEASES))
 
-    def add(self, lease: int, ttl: int) -> None:
+    def follow(self, changes: Iterable[Change], ttls: Mapping[int, int]) -> None:
+        """Take the changes of a revision, and the TTLs of its leases."""
+        for lease, ttl in ttls.items():
+            if ttl:
+                self._unknown.discard(lease)
+                self._add(lease, ttl)
+        complete = all(ttls.values())
+        for _, entry in changes if self.doubtful_keys or not complete else ():
+            key = key_in(entry)
+            self.doubtful_keys.pop(hash(key), None)
+            if not complete and ttls.get(lease := entry_in(entry).lease) == 0:
+                self.add_unknown(key, lease)
+
+    def add_unknown(self, key: bytes, lease: int) -> None:
+        self.doubtful_keys[hash(key)] = lease
+        self._unknown.add(lease)
+        self._add(lease, 0)
+
+    def guessed(self) -> dict[int, int]:
+        """A former TTL is a guess too, because the ID may have been granted again."""
+        self._store()
+        leases = self._unknown.intersection(self.doubtful_keys.values())
+        return {lease: self.stored_ttl(lease) for lease in sorted(leases)}
+
+    def stored_ttl(self, lease: int) -> int:
+        """0 if the table lacks that lease."""
+        name = buckets.NUMBER.pack(lease)
+        row = self._table.execute("SELECT value FROM leases WHERE name = ?", (name,)).fetchone()
+        try:
+            return Message(row[0]).number(_LEASE_TTL) if row else 0
+        except StreamFailed:
+            raise bbolt.damaged("a lease cannot be read") from None
+
+    def _add(self, lease: int, ttl: int) -> None:
         """The last known TTL counts; 0 is unknown."""
         if ttl or lease not in self._ttls:
             self._ttls[lease] = ttl
@@ -270,8 +324,8 @@ class _Log:
             for position, (deleted, entry) in enumerate(changes):
                 name = pack(number, separator, position)
                 yield name + buckets.DELETED if deleted else name, entry
-            for lease, ttl in leases:
-                self._leases.add(lease, ttl)
+            if leases or self._leases.doubtful_keys:
+                self._leases.follow(changes, dict(leases))
             self.revision = number
             if number == until:
                 return
@@ -280,9 +334,11 @@ class _Log:
 # Without history
 
 
-def _write_compacted(file: BinaryIO, source: Reader, revision: int, *, leased: bool = True) -> int:
+def _write_compacted(
+    file: BinaryIO, source: Reader, revision: int, emptied: Collection[bytes] = ()
+) -> int:
     """Keep each key's last entry, and all of the last revision, from which a watch may start.
-    Leases and their keys are kept only if `leased`.  Returns the size."""
+    If the leases are `emptied`, their keys are left out.  Returns the size."""
     writer = Writer(file, source.meta.page_size)
     mark = buckets.first_name(revision)
     keys = Tree(writer)
@@ -290,13 +346,12 @@ def _write_compacted(file: BinaryIO, source: Reader, revision: int, *, leased: b
         takewhile(lambda entry: entry[0] < mark, live_entries(source, revision)),
         (entry for entry in source.entries(buckets.KEYS) if entry[0] >= mark),
     )
-    keys.extend(entries if leased else _unleased(entries, mark))
+    keys.extend(_unleased(entries, mark) if buckets.LEASES in emptied else entries)
     writer.add_bucket(buckets.KEYS, keys)
     meta = dict(source.entries(buckets.META))
     meta[buckets.SCHEDULED_COMPACTION] = meta[buckets.FINISHED_COMPACTION] = mark
     writer.add_entries(buckets.META, sorted(meta.items()))
-    for name in sorted(source.buckets - {buckets.KEYS, buckets.META}):
-        writer.add_entries(name, source.entries(name) if leased or name != buckets.LEASES else ())
+    _copy_buckets(source, writer, source.buckets - {buckets.KEYS, buckets.META}, emptied)
     return writer.finish()
 
 

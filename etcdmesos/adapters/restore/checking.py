@@ -84,7 +84,7 @@ def _sound(
         raise Unsound(base.name, NO_WHOLE) from error
     except (Damaged, NotRestorable) as error:
         raise Unsound(base.name, str(error).removeprefix(f"{base.name} ")) from error
-    return point_of(base)
+    return evolve(point_of(base), without_alarms=base.name in library.with_alarms)
 
 
 def moved(route: Route, made: Rebuilt) -> Point:
@@ -96,7 +96,7 @@ def moved(route: Route, made: Rebuilt) -> Point:
         size=made.size,
         sha256=made.sha256,
         moment=Moment(time=route.at, revision=made.revision) if made.changed else None,
-        closed=route.closed,
+        closed=route.closed and not made.doubts.other_users,
         caveat=made.caveat,
     )
 

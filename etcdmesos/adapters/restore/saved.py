@@ -24,13 +24,16 @@ from etcdmesos.adapters.backups.drill import Tools as Tools
 from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.rebuild import NotInSnapshot, move_back
 from etcdmesos.adapters.backups.target import DirectoryTarget
+from etcdmesos.adapters.etcd.bbolt_reader import Reader
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
+from etcdmesos.adapters.etcd.stored_alarms import alarms_in
 from etcdmesos.adapters.http.client import BLOCK_BYTES
 from etcdmesos.adapters.processes.child_process import environment, through_loader
 from etcdmesos.adapters.processes.reseed_programs import Programs
 from etcdmesos.adapters.sandbox.data_copy import snapshot_of_copy
 from etcdmesos.backups.manifest import SNAPSHOT, Manifest, is_name
 from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.restored import Doubts, caveat
 from etcdmesos.backups.source import (
     LATEST,
     NoSuchBackup,
@@ -63,6 +66,9 @@ class Snapshot:
     @contextlib.contextmanager
     def read(self) -> Iterator[Iterator[bytes]]:
         yield _blocks(self.content.fileno())
+
+    def has_alarms(self) -> bool:
+        return bool(alarms_in(Reader(self.content.fileno())))
 
 
 def backup_at(
@@ -201,6 +207,11 @@ def set_back(saved: Snapshot, at: Moment, folder: Path) -> Snapshot:
     except NotInSnapshot as error:
         raise NotSaved(str(error)) from None
     point = evolve(
-        saved.point, revision=made.revision, size=made.size, sha256=made.sha256, moment=at
+        saved.point,
+        revision=made.revision,
+        size=made.size,
+        sha256=made.sha256,
+        moment=at,
+        caveat=caveat(Doubts(guessed_ttls=made.guessed_ttls)),
     )
     return Snapshot(point=point, content=result.open("rb"))

@@ -16,11 +16,10 @@ from attrs import evolve
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.drill import Tools, rehearse, try_snapshot
 from etcdmesos.adapters.backups.library import Library, named
-from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild
+from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild, strip
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
 from etcdmesos.adapters.backups.target import DirectoryTarget, Target
 from etcdmesos.adapters.backups.timeline import Route, Timeline
-from etcdmesos.adapters.etcd.rewrite import remove_leased
 from etcdmesos.adapters.http.artifacts import Reading
 from etcdmesos.adapters.restore.checking import checked, moved
 from etcdmesos.adapters.restore.saved import (
@@ -87,15 +86,19 @@ class Snapshots:
     def check(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
         """Raises EtcdMesosError and OSError if a retry may succeed, as do `reading` and `copy`."""
         answer = self._check(command)
-        if isinstance(answer, BackupDamaged) or not command.source.without_leased:
+        if isinstance(answer, BackupDamaged):
             return answer
-        saved = self._without_leased(answer.point, command.seconds, command.room)
-        return evolve(answer, point=saved.point)
+        point = evolve(answer.point, without_leased=command.source.without_leased)
+        if self._saved is not None:
+            point = evolve(point, without_alarms=self._saved.has_alarms())
+        if _is_stripped(point):
+            point = self._stripped(point, command.seconds, command.room).point
+        return evolve(answer, point=point)
 
     def reading(self, point: Point, seconds: float, room: int) -> tuple[Point, Reading]:
         """How to read the snapshot of `point`.  If another scheduler has checked it, it is built
         again, and the returned point may have another size and hash."""
-        if not (point.path or point.moment is not None or point.without_leased):
+        if not (point.path or point.moment is not None or _is_stripped(point)):
             return point, partial(self._read, Source(name=point.name), seconds)
         saved = self._saved
         if saved is None or _recipe(saved.point) != _recipe(point):
@@ -112,11 +115,14 @@ class Snapshots:
                 file.writelines(blocks)
             yield path
 
-    def _without_leased(self, point: Point, seconds: float, room: int) -> Snapshot:
-        with self.copy(evolve(point, without_leased=False), seconds, room) as whole:
-            path = whole.with_name("unleased.db")
-            made = remove_leased(whole, path)
-            point = evolve(point, size=made.size, sha256=made.sha256, without_leased=True)
+    def _stripped(self, point: Point, seconds: float, room: int) -> Snapshot:
+        original = evolve(point, without_leased=False, without_alarms=False)
+        with self.copy(original, seconds, room) as whole:
+            path = whole.with_name("stripped.db")
+            made = strip(whole, path, leases=point.without_leased)
+            point = evolve(point, size=made.size, sha256=made.sha256)
+            if made.caveat not in point.caveat:  # another scheduler may have added it
+                point = evolve(point, caveat="; ".join(filter(None, [point.caveat, made.caveat])))
             saved = Snapshot(point=point, content=path.open("rb"))
         self._keep(saved)
         return saved
@@ -276,8 +282,8 @@ class Snapshots:
         return opened
 
     def _made_again(self, point: Point, seconds: float, room: int) -> Snapshot:
-        if point.without_leased:
-            return self._without_leased(point, seconds, room)
+        if _is_stripped(point):
+            return self._stripped(point, seconds, room)
         if point.moment is None:
             return self._open(Path(point.path), backup_at(Path(point.path), _wall_clock))
         source = Source(name="" if point.path else point.name, path=point.path, at=point.moment)
@@ -294,6 +300,10 @@ class Snapshots:
             before.content.close()
 
 
-def _recipe(point: Point) -> tuple[str, Moment | None, bool]:
-    """What decides the keys in a snapshot."""
-    return point.name, point.moment, point.without_leased
+def _is_stripped(point: Point) -> bool:
+    return point.without_leased or point.without_alarms
+
+
+def _recipe(point: Point) -> tuple[str, Moment | None, bool, bool]:
+    """What decides the content of a snapshot."""
+    return point.name, point.moment, point.without_leased, point.without_alarms

@@ -152,7 +152,7 @@ def _former(model: Model, point: Point) -> str:
     """Whether the cluster that a new one is restored from was closed."""
     if model.record.served:
         return ""
-    if point.closed and not point.caveat:
+    if point.closed:
         return CLOSED
     return NOT_CLOSED if model.settings.change_log else ""
 

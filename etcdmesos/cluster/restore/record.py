@@ -57,6 +57,8 @@ class Point:
     """How it differs from the cluster at that moment; "" if it does not."""
     without_leased: bool = False
     """Its leases and their keys were removed.  The size and the hash describe the result."""
+    without_alarms: bool = False
+    """The same for its alarms."""
 
 
 @frozen(kw_only=True)

@@ -577,7 +577,13 @@ _converter.register_unstructure_hook(
 _converter.register_unstructure_hook(
     Point,
     make_dict_unstructure_fn(
-        Point, _converter, moment=_later, closed=_later, caveat=_later, without_leased=_later
+        Point,
+        _converter,
+        moment=_later,
+        closed=_later,
+        caveat=_later,
+        without_leased=_later,
+        without_alarms=_later,
     ),
 )
 _converter.register_unstructure_hook(

@@ -38,6 +38,7 @@ from etcdmesos.cluster.restore.permission import (
     unfit,
 )
 from etcdmesos.cluster.restore.setting_back import objection_to_setting_back
+from etcdmesos.cluster.restore.users import users_warning
 from etcdmesos.cluster.safety.copies import log_end, newest_backup, of_member
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Model
@@ -208,6 +209,8 @@ def dry_run_of_restore(
         return {"refused": refused, "backup": None, "lines": [_nothing(refused)]}
     refused = refused or unfit(model, source) or outside_the_log(model, source, now)
     found = _of_the_source(model, source, backup, living=living)
+    if warning := users_warning(model, source, backup):
+        steps.append(warning)
     lines = [*found, *([_nothing(refused)] if refused else steps)]
     name = backup.name if backup else None
     told = {"refused": refused, "backup": name, "over_living": living, "lines": lines}

@@ -14,8 +14,9 @@ from hypothesis import strategies as st
 
 from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.grpc_call import Message, encoded
-from etcdmesos.adapters.etcd.rewrite import UNKNOWN_TTL, MissingRevision, facts_of, rewrite
+from etcdmesos.adapters.etcd.rewrite import MissingRevision, facts_of, rewrite
 from etcdmesos.backups.changes import Change, Revision
+from etcdmesos.backups.restored import UNKNOWN_TTL
 from tests.adapters.etcd.recorded_etcd import running
 from tests.real_etcd import VERSIONS
 from tests.waiting import LIMIT
@@ -49,7 +50,7 @@ def test_the_same_input_gives_the_same_private_file(snapshot, tmp_path):
     overlapping = [*range(2, 50), *range(45, 60)]
     assert rewrite(snapshot, second, map(put, overlapping), room=written.size) == written
     content = second.read_bytes()
-    assert written == (59, len(content), hashlib.sha256(content).hexdigest(), False)
+    assert written == (59, len(content), hashlib.sha256(content).hexdigest(), False, {})
     assert first.read_bytes() == content
     assert first.stat().st_mode & 0o777 == second.stat().st_mode & 0o777 == 0o600
 
@@ -59,7 +60,7 @@ def test_history_is_dropped_only_if_it_does_not_fit(snapshot, tmp_path):
     whole = rewrite(snapshot, path, revisions)
     small = rewrite(snapshot, path, iter(revisions), room=whole.size - 1)
     content = path.read_bytes()
-    assert small == (89, len(content), hashlib.sha256(content).hexdigest(), True)
+    assert small == (89, len(content), hashlib.sha256(content).hexdigest(), True, {})
     assert small.size < whole.size / 3
     assert list(tmp_path.iterdir()) == [path]
 
@@ -110,6 +111,14 @@ def test_each_lease_has_its_last_known_ttl(snapshot, tmp_path):
         stored = [Message(value) for _, value in database.reader.entries(b"lease")]
     expected = [(1, 1000), (2, UNKNOWN_TTL), (3, 5), (4, 6), (5, 7), *many, (2**64 - 1, 9)]
     assert [(one.number(1), one.number(2)) for one in stored] == expected
+
+
+def test_reports_the_guessed_ttls_of_leases_that_have_a_key(snapshot, tmp_path):
+    """Lease 1 has a former TTL, 3 becomes known, and 4 loses its key."""
+    puts = [(b"a", 1, 0), (b"b", 2, 0), (b"c", 3, 0), (b"d", 3, 9), (b"e", 4, 0), (b"e", 0, 0)]
+    revisions = (put(n, key, 1, lease, ttl) for n, (key, lease, ttl) in enumerate(puts, LAST + 1))
+    assert rewrite(snapshot, tmp_path / "new", revisions).guessed_ttls == {1: 1000, 2: UNKNOWN_TTL}
+    assert rewrite(snapshot, tmp_path / "old", until=30).guessed_ttls == {}
 
 
 @given(st.data())

@@ -13,8 +13,9 @@ from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
 from etcdmesos.adapters.etcd.grpc_call import Message, encoded
-from etcdmesos.adapters.etcd.rewrite import UNKNOWN_TTL, Compacted, facts_of, rewrite
+from etcdmesos.adapters.etcd.rewrite import Compacted, facts_of, rewrite
 from etcdmesos.backups.changes import Users
+from etcdmesos.backups.restored import UNKNOWN_TTL
 from tests.adapters.etcd.recorded_etcd import ALL_KEYS, Etcd, Record, recorded, running
 from tests.adapters.etcd.test_rewrite import put
 from tests.real_etcd import VERSIONS, enable_users, etcdctl

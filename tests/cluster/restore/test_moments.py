@@ -15,8 +15,10 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.settings import RestoreSettings
 from etcdmesos.cluster.status import v1
+from etcdmesos.cluster.status.change_log import log_news
 from etcdmesos.cluster.status.dry_runs import dry_run_of_restore
 from etcdmesos.cluster.status.recovery import of_a_restore
+from etcdmesos.etcd.users import Users
 from etcdmesos.units import iso
 from tests.cluster import backed_up
 from tests.cluster.stage import Stage
@@ -131,3 +133,43 @@ def test_an_unclear_time_restores_no_new_cluster() -> None:
     assert (told["restore"]["stage"], told["restore"]["failure"]) == ("failed", "it occurs twice")
     assert not told["members"]
     assert not any(isinstance(one, c.CheckBackup) for one in stage.asked)
+
+
+LOCKED_OUT = "if root's password has changed since then, the scheduler is locked out"
+
+
+@pytest.mark.parametrize(
+    ("former", "warning"),
+    [
+        (Users(4, True), LOCKED_OUT),
+        (Users(0, True), LOCKED_OUT),
+        (None, LOCKED_OUT),
+        (Users(5, False), "anyone can read and write"),
+    ],
+)
+def test_the_dry_run_warns_of_former_users(former: Users | None, warning: str) -> None:
+    """Root's password was changed at revision 100."""
+    stage = lost()
+    old = evolve(backed_up.manifest(backed_up.name_at(60), 60), revision=50, users=former)
+    new = evolve(backed_up.manifest(backed_up.name_at(30), 30), revision=100, users=Users(5, True))
+    stage.feed(e.CatalogueRead(catalogue=evolve(backed_up.catalogue(), backups=(new, old))))
+
+    def printed(**request: Any) -> str:
+        assert stage.model is not None
+        found = dry_run_of_restore(stage.model, now=stage.now, **request)
+        assert not found["refused"]
+        return " ".join(found["lines"])
+
+    assert warning in printed(text=old.name)
+    for at in (Moment(revision=100), Moment(time=TAKEN + 1)):
+        assert warning in printed(at=at)
+    for at in (END, Moment(revision=101), Moment(time=UNTIL - 1)):
+        assert "warning" not in printed(at=at)
+
+
+def test_a_clock_step_is_reported() -> None:
+    stage = logged()
+    before = stage.model
+    stage.feed(e.ChangesRead(cluster_id="c1", tail=evolve(before.follower.tail, clock_step=-30.0)))
+    [(text, _)] = log_news(before, stage.model)
+    assert "clock has jumped by -30 s" in text

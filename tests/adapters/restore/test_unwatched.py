@@ -1,0 +1,65 @@
+"""Alarms and guessed TTLs in the snapshot that a member gets, also from the next scheduler."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.adapters.backups.target import DirectoryTarget
+from etcdmesos.adapters.etcd.stored_alarms import noticing_alarms
+from etcdmesos.backups.changes import Extent, Segment
+from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.source import Source
+from tests.adapters.backups.places import CLUSTER
+from tests.adapters.etcd.recorded_etcd import running
+from tests.adapters.etcd.test_rewrite import put
+from tests.adapters.restore.lending import Backups, fetch_of, fetched, scheduler
+from tests.adapters.restore.test_saved import tools_of
+from tests.real_etcd import VERSIONS
+
+pytestmark = pytest.mark.real
+
+ACTIVATE, NOSPACE, CORRUPT = 1, 1, 2
+
+
+def noticed(content: bytes) -> bool:
+    notices: list[bool] = []
+    blocks = (content[at : at + 7] for at in range(0, len(content), 7))
+    assert b"".join(noticing_alarms(blocks, lambda: notices.append(True))) == content
+    return bool(notices)
+
+
+@pytest.mark.parametrize(("version", "alarm"), [(VERSIONS[0], NOSPACE), (VERSIONS[-1], CORRUPT)])
+def test_a_restored_cluster_has_no_alarm(version: str, alarm: int, tmp_path: Path) -> None:
+    with running(version, tmp_path / "source") as etcd:
+        etcd.call("KV/Put", {1: b"order", 2: b"paid"})
+        assert not noticed(etcd.save(tmp_path / "sound.db").read_bytes())
+        etcd.call("Maintenance/Alarm", {1: ACTIVATE, 3: alarm})
+        file = etcd.save(tmp_path / "alarm.db")
+    assert noticed(file.read_bytes())
+    backups = Backups(DirectoryTarget(tmp_path / CLUSTER))
+    backup = backups.add(file.read_bytes(), revision=2)
+    extent = Extent(after=2, last=3, since=backup.taken_at, until=backup.taken_at + 1)
+    segment = Segment(cluster_id="", extent=extent, revisions=[put(3, lease=255)])
+    backups.library.log.write(backup.name, segment)
+    sources = [
+        Source(),
+        Source(at=Moment(revision=2)),
+        Source(name=backup.name),
+        Source(name=backup.name, without_leased=True),
+        Source(path=str(file)),
+    ]
+    for number, source in enumerate(sources):
+        with scheduler(lambda: backups.target, tools_of(version)) as first:
+            point = first.sound(source)
+        assert ("CORRUPT alarm" in point.caveat) == (alarm == CORRUPT)
+        assert ("guessed: 00000000000000ff (60 s)" in point.caveat) == (source == Source())
+        sandbox = tmp_path / str(number)
+        with scheduler(lambda: backups.target, tools_of(version)) as second:
+            published = second.lends(point)
+            assert (published.point.sha256, published.point.caveat) == (point.sha256, point.caveat)
+            snapshot = sandbox / fetched(fetch_of(published), sandbox).path
+        with running(version, sandbox / "etcd", snapshot) as etcd:
+            etcd.call("KV/Put", {1: b"order", 2: b"sent"})
+            assert etcd.revision() == point.revision + 1
