@@ -59,6 +59,8 @@ class LogWatch:
         self._late: set[str] = set()
         self._delivered: dict[str, float] = {}
         """By key, when a watch last handed it to a scheduler."""
+        self._only_in_memory: dict[str, int] = {}
+        """The delivered keys that no segment has yet, each with that scheduler's process."""
         self._disturbed_at = 0.0
         self._faults = 0
 
@@ -98,7 +100,14 @@ class LogWatch:
 
     def delivered(self, keys: Iterable[str]) -> None:
         """A watch hands these writes to a scheduler."""
-        self._delivered.update(dict.fromkeys(keys, self._world.clock.now))
+        for key in keys:
+            self._delivered[key] = self._world.clock.now
+            self._only_in_memory[key] = self._world.scheduler.process
+
+    def _still_known(self) -> dict[str, float]:
+        """When writes were delivered, unless only an earlier scheduler's memory had that."""
+        acting, unstored = self._world.scheduler.process, self._only_in_memory
+        return {k: at for k, at in self._delivered.items() if unstored.get(k, acting) == acting}
 
     def disturbed(self) -> None:
         """The follower has a reason to store a segment early, or to request a backup."""
@@ -119,6 +128,8 @@ class LogWatch:
         backup, segment = filed.folder.removesuffix(LOG), filed.segment
         manifest = next((one for one in self._storage.manifests() if one.name == backup), None)
         history, written = self._history[segment.cluster_id], keys_in(segment.revisions)
+        for key in written.values():
+            self._only_in_memory.pop(key, None)
         self._world.say("backups", f"{filed.folder}/{filed.file} is stored")
         self._world.see(
             f.SegmentArrived(
@@ -197,7 +208,7 @@ class LogWatch:
                 asked_time=_virtual(source.at.time) if source.at is not None else None,
                 stated_time=_virtual(point.taken_at) if point.moment is not None else None,
                 begun_at={key: sent_at[key] for key in snapshot.state.keys if key in sent_at},
-                delivered_at=dict(self._delivered),
+                delivered_at=self._still_known(),
                 closed=point.closed,
                 late=frozenset(self._late),
                 logged=continued(taken.revision, self._readable(), base.cluster_id)

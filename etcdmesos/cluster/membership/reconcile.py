@@ -171,7 +171,8 @@ def _shortened(model: Model, state: Assessment, now: float) -> bool:
 def _let_go(
     context: Context, change: Change | None, listing: MemberList, state: Assessment
 ) -> Context:
-    """Take members off the record that are not on the list; nothing is requested."""
+    """Take members off the record that are not on the list.  Nothing is requested, except to
+    complete a promotion that would block that."""
     if change is not None and change.kind is ChangeKind.ADD:
         newcomer = context.model.record.member(change.member)
         if newcomer is None or listing.at(newcomer.peer_url) is not None:
@@ -179,7 +180,8 @@ def _let_go(
         return forget(context.update(places={}), newcomer)
     if change is not None:
         off = change.kind is ChangeKind.REMOVE and listing.entry(change.id) is None
-        return finish(context, change, listing, state) if off else context
+        blocks = change.kind is ChangeKind.PROMOTE and vanished(context.model.record, listing)
+        return finish(context, change, listing, state) if off or blocks else context
     repair = vanished(context.model.record, listing)
     return context if repair is None else _start(context, repair)
 
