@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
+from itertools import combinations
 
 from attrs import frozen
 
@@ -24,37 +26,88 @@ class DataHash:
 
 
 @frozen(kw_only=True)
+class Position:
+    """A member's revision and compacted revision at one raft index, the same for all members.
+
+    etcd cannot be asked for those.  But they only grow, so each lies between a reading from before
+    the member applied more than that index, and a reading from after it applied that index.
+    """
+
+    revision: tuple[int, int]
+    compacted: tuple[float, float] = (0, math.inf)
+
+    def contradicts(self, other: Position) -> bool:
+        """Whether the two members cannot have had the same revisions at that index."""
+        pairs = ((self.revision, other.revision), (self.compacted, other.compacted))
+        return any(max(ours) < min(theirs) or max(theirs) < min(ours) for ours, theirs in pairs)
+
+
+@frozen(kw_only=True)
 class Comparison:
-    """What the members' hashes show.  Members are named."""
+    """What the members' hashes and positions show.  Members are named."""
 
     hashes: Mapping[str, DataHash] = {}
     """The hashes that can be compared with each other."""
-    agreed: DataHash | None = None
-    """The hash that a majority of the voters reported; None if there is no such hash."""
+    positions: Mapping[str, Position] = {}
+    conflicts: frozenset[frozenset[str]] = frozenset()
+    """The pairs of members whose data differs."""
+    agreeing: frozenset[str] = frozenset()
+    """A majority of the voters with the same data; empty if there is none."""
+    differing: frozenset[str] = frozenset()
+    """The members that differ from a majority."""
 
     @property
-    def differing(self) -> frozenset[str]:
-        """The members that differ from the majority."""
-        if self.agreed is None:
-            return frozenset()
-        return frozenset(name for name, one in self.hashes.items() if one != self.agreed)
+    def agreed(self) -> DataHash | None:
+        """The majority's hash."""
+        return self.hashes[min(self.agreeing)] if self.agreeing else None
+
+    @property
+    def disputed(self) -> frozenset[str]:
+        """The members that differ from a majority or, if there is none, from any member."""
+        return self.differing or frozenset().union(*self.conflicts) - self.agreeing
 
     @property
     def split(self) -> bool:
         """Whether members differ and no majority agrees."""
-        return self.agreed is None and len(set(self.hashes.values())) > 1
+        return bool(self.conflicts) and not (self.agreeing or self.differing)
 
     @property
     def conclusive(self) -> bool:
         """Whether it shows either an agreeing majority or a difference."""
-        return self.agreed is not None or self.split
+        return bool(self.agreeing or self.conflicts)
 
 
-def compare(hashes: Mapping[str, DataHash], majority: int) -> Comparison:
-    """Compare the largest set of `hashes` with one scope; `majority` of them have to agree."""
-    if not hashes:
-        return Comparison()
-    [(scope, _)] = Counter(sorted(one.scope for one in hashes.values())).most_common(1)
-    comparable = {name: one for name, one in hashes.items() if one.scope == scope}
-    [(common, count)] = Counter(comparable.values()).most_common(1)
-    return Comparison(hashes=comparable, agreed=common if count >= majority else None)
+def compare(
+    hashes: Mapping[str, DataHash], majority: int, positions: Mapping[str, Position] = {}
+) -> Comparison:
+    """Compare the positions, and the largest set of `hashes` with one scope.
+
+    Equal hashes are not enough: a member that has lost its last writes has the right hash at its
+    own revision.
+    """
+    scopes = Counter(sorted(found.scope for found in hashes.values()))
+    scope = max(scopes, key=scopes.__getitem__, default=None)
+    hashes = {name: found for name, found in hashes.items() if found.scope == scope}
+    apart = [
+        (a, b) for a, b in combinations(positions, 2) if positions[a].contradicts(positions[b])
+    ]
+    unequal = [(a, b) for a, b in combinations(hashes, 2) if hashes[a] != hashes[b]]
+    conflicts = frozenset(map(frozenset, (*apart, *unequal)))
+
+    def is_majority(names: Set[str]) -> bool:
+        return len(names) >= majority and not any(pair <= names for pair in conflicts)
+
+    outvoted = {name for name in positions if sum(name in pair for pair in apart) >= majority}
+    alike = ({n for n in hashes if hashes[n] == found} - outvoted for found in hashes.values())
+    agreeing = frozenset(next(filter(is_majority, alike), ()))
+    if agreeing:
+        differing = {name for pair in conflicts if pair & agreeing for name in pair - agreeing}
+    else:
+        differing = outvoted if is_majority({*positions, *hashes} - outvoted) else set()
+    return Comparison(
+        hashes=hashes,
+        positions=positions,
+        conflicts=conflicts,
+        agreeing=agreeing,
+        differing=frozenset(differing),
+    )

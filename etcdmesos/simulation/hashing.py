@@ -1,6 +1,6 @@
 """Asks simulated members for the hashes of their data: the counterpart of `adapters.etcd.hashing`.
 
-The simulated etcd never compacts its keys, so one round is enough.
+A simulated hash does not depend on compactions, so one round is enough.
 """
 
 from __future__ import annotations
@@ -12,7 +12,8 @@ from attrs import define, field
 from etcdmesos.adapters.etcd.gateway import GatewayError
 from etcdmesos.cluster.state.commands import HashData, HashMembers
 from etcdmesos.cluster.state.events import MembersHashed
-from etcdmesos.etcd.hashes import DataHash
+from etcdmesos.etcd.hashes import DataHash, Position
+from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.simulation.etcd import EtcdClient
 from etcdmesos.simulation.etcd.members import FUTURE_REVISION
 from etcdmesos.statemachine.ports import Post
@@ -33,15 +34,40 @@ class Hashing:
     _post: Post[Event]
     _hashes: dict[str, DataHash] = field(factory=dict)
     _failures: dict[str, str] = field(factory=dict)
+    _before: dict[str, MemberHealth] = field(factory=dict)
+    _positions: dict[str, Position] = field(factory=dict)
 
     def go_on(self) -> None:
-        """Ask the next member, or post the result."""
+        """Ask the next member for its hash, or go on with the positions."""
         command, hashes, failures = self._command, self._hashes, self._failures
         if left := command.members[len(hashes) + len(failures) :]:
             self._ask(left[0], TRIES)
         else:
-            cluster_id = command.cluster_id
-            self._post(MembersHashed(cluster_id=cluster_id, hashes=hashes, failures=failures))
+            self._read(2 * [member for member in command.members if member.member in hashes])
+
+    def _read(self, left: list[HashData]) -> None:
+        """Ask each of these for its status, and then post the result."""
+        if left:
+            self._client.status(left[0].client_url, partial(self._take_status, left))
+            return
+        self._post(
+            MembersHashed(
+                cluster_id=self._command.cluster_id,
+                hashes=self._hashes,
+                positions=self._positions,
+                failures=self._failures,
+            )
+        )
+
+    def _take_status(self, left: list[HashData], status: MemberHealth | GatewayError) -> None:
+        member, *left = left
+        if isinstance(status, GatewayError) or status.cluster_id != self._command.cluster_id:
+            left = [other for other in left if other != member]
+        elif (before := self._before.get(member.member)) is None:
+            self._before[member.member] = status
+        elif status.applied_index >= max(first.commit_index for first in self._before.values()):
+            self._positions[member.member] = Position(revision=(before.revision, status.revision))
+        self._read(left)
 
     def _ask(self, member: HashData, tries: int) -> None:
         revision = next((one.revision for one in self._hashes.values()), 0)

@@ -73,6 +73,7 @@ class Workload:
     """A client that writes now and then."""
 
     def __init__(self, world: World, pause: float) -> None:
+        self.paused = False
         self.sent = 0
         self.acknowledged = 0
         self.sent_at: dict[str, float] = {}
@@ -93,7 +94,7 @@ class Workload:
         world.clock.call_after(self._pause * (0.5 + world.random.random()), self._write)
         self._look()
         url = self._address()
-        if not url:
+        if not url or self.paused:
             return
         self.sent += 1
         key = f"key-{self.sent}"

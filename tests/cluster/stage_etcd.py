@@ -8,7 +8,7 @@ from etcdmesos.cluster.health.assessment import has_quorum
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.etcd.hashes import DataHash
+from etcdmesos.etcd.hashes import DataHash, Position
 from etcdmesos.etcd.members import UNKNOWN, Alarm, Fsyncs, ListedMember, MemberList
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import make
@@ -82,7 +82,8 @@ class Etcd:
 
     def _hashes(self, asked: c.HashMembers) -> Event:
         """`differs=etcd-2,etcd-3`: each has data of its own; `compacted=etcd-2`: it has compacted
-        more than the others; `hashes=fail`: none gives its hash."""
+        more than the others; `hashes=fail`: none gives its hash; `lost=etcd-2`: it has a lower
+        revision at the same raft index."""
         names = [one.member for one in asked.members]
         differs, compacted = (self.options.get(x, "").split(",") for x in ("differs", "compacted"))
         hashes = {
@@ -95,7 +96,12 @@ class Etcd:
             if name in self.up and "hashes" not in self.options
         }
         failures = {name: "timed out" for name in names if name not in hashes}
-        return e.MembersHashed(cluster_id=self.cluster, hashes=hashes, failures=failures)
+        lost = self.options.get("lost", "").split(",")
+        last = {name: 9 - int(name.removeprefix("etcd-")) * (name in lost) for name in hashes}
+        positions = {name: Position(revision=(at, at)) for name, at in last.items()}
+        return e.MembersHashed(
+            cluster_id=self.cluster, hashes=hashes, positions=positions, failures=failures
+        )
 
     def list(self) -> MemberList:
         """`users=on`: as it is told to those who are no user; `version=3.5.0`: the cluster's."""

@@ -46,6 +46,15 @@ def a_value_changes(cores: Cores | None = None, **options: Any) -> World:
     return world
 
 
+def an_idle_member_loses_a_write(cores: Cores | None = None) -> World:
+    world = compared(cores)
+    world.workload.paused = True
+    world.run(10.0)
+    etcd_of(world, DAMAGED).lose_last_write()
+    world.run(60.0)
+    return world
+
+
 def the_alarm_names_a_sound_member(cores: Cores | None = None, frozen_for: float = 0.0) -> World:
     """The damaged member may be frozen when the alarm is raised."""
     world = compared(cores)

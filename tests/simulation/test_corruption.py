@@ -53,6 +53,12 @@ def test_the_member_that_the_alarm_names_stays_if_another_is_damaged(frozen_for:
     assert not etcd_of(world, "etcd-2").raft.state.has_alarm(CORRUPT)
 
 
+def test_a_member_that_lost_a_write_is_replaced() -> None:
+    world = moments.an_idle_member_loses_a_write()
+    assert kept(world) == [DAMAGED]
+    settle(world, 300.0)
+
+
 def test_a_backup_is_taken_of_a_sound_member() -> None:
     world = moments.a_value_changes_before_a_backup()
     settle(world, 300.0)

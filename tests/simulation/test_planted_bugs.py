@@ -186,6 +186,7 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "trusts_an_old_record": data_losses.an_old_record_returns,
     "adds_beside_a_disagreement": corruption_moments.a_follower_dies_beside_a_damaged_leader,
     "backs_up_without_comparing": corruption_moments.a_value_changes_before_a_backup,
+    "compares_only_hashes": corruption_moments.an_idle_member_loses_a_write,
     "disarms_at_once": corruption_moments.the_alarm_names_a_sound_member,
     "discards_corrupt_data": corruption_moments.a_value_changes,
     "forgets_the_marks_without_a_quorum": corruption_moments.only_the_corrupt_member_survives,

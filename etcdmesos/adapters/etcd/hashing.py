@@ -1,4 +1,4 @@
-"""Asks members for the hashes of their data.
+"""Asks members for the hashes of their data, and for their revisions at one raft index.
 
 A member applies no writes during HashKV, which takes a hundred times longer if its database is not
 in memory.  So each member first reads its database by the call Hash, which holds up nothing.  Then
@@ -7,17 +7,20 @@ the members are asked one after the other.
 
 from __future__ import annotations
 
+import contextlib
+import math
 import time
+from bisect import bisect_left
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.grpc_call import REFUSED, Message, StreamFailed, encoded, messages
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.etcd.errors import is_compacted
-from etcdmesos.etcd.hashes import DataHash
+from etcdmesos.etcd.hashes import DataHash, Position
 
 ROUNDS = 3
 """A compaction between two answers makes them incomparable; then all members are asked again."""
@@ -29,9 +32,11 @@ _FUTURE = "required revision is a future revision"
 _HEADER, _CLUSTER_ID, _HEADER_REVISION = 1, 1, 3
 _HASHED_REVISION, _HASH, _COMPACT_REVISION = 1, 2, 3
 _KEY, _RANGE_END, _REVISION, _SERIALIZABLE, _COUNT_ONLY, _COUNT = 1, 2, 4, 7, 9, 4
+_COMMIT_INDEX, _APPLIED_INDEX = 5, 7
 _ACTION, _DEACTIVATE, _ALARMS = 1, 2, 2
 _NEVER = 2**64 - 1
 """The compacted revision before the first compaction."""
+_HASH_OF_NOTHING = 1084519789
 
 
 @frozen
@@ -62,11 +67,14 @@ class Hasher:
         """The hash up to `revision`; 0 is the newest one."""
         answer = self._call("Maintenance/HashKV", {_HASHED_REVISION: revision})
         compacted = answer.number(_COMPACT_REVISION)
-        return DataHash(
+        found = DataHash(
             revision=revision or _header(answer).number(_HEADER_REVISION),
             compact_revision=0 if compacted == _NEVER else compacted,
             value=answer.number(_HASH),
         )
+        # After a compaction at revision 0, 3.5 returns that compaction's hash as the newest one.
+        stored = not revision and (compacted, found.value) == (_NEVER, _HASH_OF_NOTHING)
+        return self.hash_at(found.revision) if stored and found.revision > 1 else found
 
     def hash_like(self, other: DataHash) -> DataHash:
         """The hash at the revision of `other`, once this member has that revision."""
@@ -97,6 +105,32 @@ class Hasher:
     def revision(self) -> int:
         """The newest revision of this member."""
         return _header(self._call("Maintenance/Status", {})).number(_HEADER_REVISION)
+
+    def compacted_revision(self) -> int:
+        """The oldest revision that can be read.  Unlike HashKV, this search blocks no writes, and
+        never gets a stored answer."""
+        return bisect_left(range(self.revision()), True, lo=1, key=self._can_read)
+
+    def _can_read(self, revision: int) -> bool:
+        try:
+            self._call("KV/Range", {_KEY: b"\0", _REVISION: revision, _SERIALIZABLE: 1})
+        except GatewayError as error:
+            if is_compacted(str(error)):
+                return False
+            raise
+        return True
+
+    def commit_index(self) -> int:
+        """No earlier answer of this member includes a later raft entry.  That is not true of the
+        applied index, which etcd raises only after it has changed the data."""
+        return self._call("Maintenance/Status", {}).number(_COMMIT_INDEX)
+
+    def wait_until_applied(self, index: int) -> None:
+        until = time.monotonic() + CATCH_UP_SECONDS
+        while self._call("Maintenance/Status", {}).number(_APPLIED_INDEX) < index:
+            if time.monotonic() > until:
+                raise GatewayError(Outcome.REFUSED, f"it has not applied raft index {index}")
+            time.sleep(_LOOK_EVERY)
 
     def disarm_all(self) -> None:
         """Disarm every alarm."""
@@ -134,8 +168,8 @@ def _header(answer: Message) -> Message:
 
 def hash_members(
     members: Mapping[str, Hasher], stall: float
-) -> tuple[dict[str, DataHash], dict[str, str]]:
-    """By name, the members' hashes at the revision of the first one, and why others have none.
+) -> tuple[dict[str, DataHash], dict[str, Position], dict[str, str]]:
+    """By name, the members' hashes at one revision, their positions, and why others have no hash.
     A member is skipped if it would apply no writes for more than `stall` seconds."""
     skipped: dict[str, str] = {}
     for name, member in members.items():
@@ -146,13 +180,43 @@ def hash_members(
     ready = {name: member for name, member in members.items() if name not in skipped}
     for _ in range(ROUNDS):
         hashes, failures = _round(ready)
-        compacted = any(map(is_compacted, failures.values()))
+        compacted = {name: ready[name] for name, why in failures.items() if is_compacted(why)}
         if not compacted and len({one.scope for one in hashes.values()}) <= 1:
             break
+        ready = compacted | ready  # the first member may never reach a revision that these have
     differ = len(set(hashes.values())) > len({one.scope for one in hashes.values()})
     if differ and all(members[name].is_unreliable(one) for name, one in hashes.items()):
-        return {}, dict.fromkeys(members, "a compaction may be in progress")
-    return hashes, {**skipped, **failures}
+        return {}, {}, dict.fromkeys(members, "a compaction may be in progress")
+    comparable = not failures and len({one.scope for one in hashes.values()}) == 1
+    return hashes, positions_of(ready, with_compacted=not comparable), {**skipped, **failures}
+
+
+def positions_of(members: Mapping[str, Hasher], *, with_compacted: bool) -> dict[str, Position]:
+    """The positions at the highest commit index.  Members that fail or lag are left out."""
+    members = {name: evolve(member, seconds=CATCH_UP_SECONDS) for name, member in members.items()}
+
+    def read(member: Hasher) -> tuple[int, int]:
+        compacted = 0
+        if with_compacted:
+            with contextlib.suppress(GatewayError):  # etcd may reject reads under CORRUPT
+                compacted = member.compacted_revision()
+        return member.revision(), compacted
+
+    before, index, positions = {}, 0, {}
+    for name, member in members.items():
+        with contextlib.suppress(GatewayError):
+            reading = read(member)
+            index = max(index, member.commit_index())
+            before[name] = reading
+    for name, (revision, compacted) in before.items():
+        with contextlib.suppress(GatewayError):
+            members[name].wait_until_applied(index)
+            later_revision, later_compacted = read(members[name])
+            positions[name] = Position(
+                revision=(revision, later_revision),
+                compacted=(compacted, later_compacted or math.inf),
+            )
+    return positions
 
 
 def _round(members: Mapping[str, Hasher]) -> tuple[dict[str, DataHash], dict[str, str]]:

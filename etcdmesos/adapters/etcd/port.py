@@ -314,8 +314,10 @@ class EtcdHashing(_ToMembers):
     def _carry_out(self, command: Command) -> Event:
         assert isinstance(command, HashMembers)
         members = {one.member: self._hasher(one, command) for one in command.members}
-        hashes, failures = hash_members(members, command.stall)
-        return MembersHashed(cluster_id=command.cluster_id, hashes=hashes, failures=failures)
+        hashes, positions, failures = hash_members(members, command.stall)
+        return MembersHashed(
+            cluster_id=command.cluster_id, hashes=hashes, positions=positions, failures=failures
+        )
 
     def _hasher(self, member: ToMember, command: HashMembers) -> Hasher:
         login, who = partial(self._with_token, member, command.seconds), self._who_for(member)

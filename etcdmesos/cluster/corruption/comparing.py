@@ -17,8 +17,8 @@ from etcdmesos.cluster.state.commands import Command, HashData, HashMembers
 from etcdmesos.cluster.state.events import MembersHashed
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.views import ComparisonView
-from etcdmesos.etcd.hashes import DataHash, compare
+from etcdmesos.cluster.state.views import ComparisonView, Omission
+from etcdmesos.etcd.hashes import Comparison, DataHash, compare
 from etcdmesos.protocol.orders import COPIED
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
@@ -32,6 +32,9 @@ STALL, HASHED = 5.0, 512 * 1024 * 1024
 """A member may apply no writes for so many seconds, plus one for each so many bytes."""
 REPEATS_REPORTED = 8
 """So many comparisons in a row without a result take about ten minutes."""
+OMISSIONS_REPORTED, OMITTED_SECONDS = 3, 600.0
+"""A voter is reported once it is left out of so many comparisons in a row, if they span so many
+seconds or the regular intervals.  Backups cause several comparisons during one short outage."""
 
 
 def plan_comparison(context: Context) -> Context:
@@ -71,7 +74,11 @@ def take_hashes(context: Context) -> Context:
     if not model.in_charge or event.cluster_id != model.record.cluster_id:
         return _inconclusive(context, "the cluster has changed")
     names = {member.name for member in voters(model.record)}
-    found = compare({n: one for n, one in event.hashes.items() if n in names}, quorum(len(names)))
+    found = compare(
+        {name: value for name, value in event.hashes.items() if name in names},
+        quorum(len(names)),
+        {name: value for name, value in event.positions.items() if name in names},
+    )
     if not found.conclusive:
         failures = "; ".join(f"{name}: {why}" for name, why in event.failures.items())
         return _inconclusive(context, failures or "the history was compacted in the meantime")
@@ -82,10 +89,23 @@ def take_hashes(context: Context) -> Context:
         before,
         last=found,
         last_asked_at=before.asked_at,
+        omitted=_omitted(model, event, found),
         split=found.split and before.last.split,
         failure="",
     )
     return mark_corrupt(_ended(context, view, repeat=undecided), confirmed)
+
+
+def _omitted(model: Model, event: MembersHashed, found: Comparison) -> dict[str, Omission]:
+    view, omitted = model.comparison, {}
+    judged = found.agreeing.union(*found.conflicts)
+    for name in (m.name for m in voters(model.record) if not (m.corrupt or m.name in judged)):
+        reason = event.failures.get(name, "it was not serving")
+        if name in event.hashes:
+            reason = "its hash covers other revisions"
+        before = view.omitted.get(name, Omission(since=view.asked_at))
+        omitted[name] = evolve(before, count=before.count + 1, reason=reason)
+    return omitted
 
 
 def take_comparison_outcome(context: Context, _command: Command) -> Context:
@@ -140,10 +160,9 @@ def wait_for_comparison(context: Context, since: float) -> tuple[Context, bool]:
 
 
 def disagree(model: Model) -> bool:
-    """Whether present members had different hashes in the last comparison.  Then none is added: it
+    """Whether present members had different data in the last comparison.  Then none is added: it
     may get the leader's snapshot with a wrong value, and the two would outvote a sound member."""
-    hashes = model.comparison.last.hashes
-    return len({one for name, one in hashes.items() if model.record.member(name)}) > 1
+    return any(all(map(model.record.member, pair)) for pair in model.comparison.last.conflicts)
 
 
 def compare_before_adding(context: Context) -> tuple[Context, bool]:
@@ -161,10 +180,20 @@ def compare_before_adding(context: Context) -> tuple[Context, bool]:
 def agreed_since(model: Model, member: Member, since: float) -> DataHash | None:
     """The hash that `member` and a majority reported in a comparison that began since then."""
     view = model.comparison
-    agrees = view.last_asked_at >= since and view.last.hashes.get(member.name) == view.last.agreed
+    agrees = view.last_asked_at >= since and member.name in view.last.agreeing
     return view.last.agreed if agrees else None
 
 
 def not_compared(model: Model) -> str:
-    """Why the members have not been compared for a while; "" if they have been."""
-    return model.comparison.failure if model.comparison.repeats >= REPEATS_REPORTED else ""
+    """Why some or all voters have not been compared for a while; "" if all have been."""
+    view = model.comparison
+    if view.failure and view.repeats >= REPEATS_REPORTED:
+        return view.failure
+    seconds = min(OMITTED_SECONDS, (OMISSIONS_REPORTED - 1) * model.settings.compare_interval)
+    return "; ".join(
+        f"{name} is repeatedly left out: {omission.reason}"
+        for name, omission in view.omitted.items()
+        if omission.count >= OMISSIONS_REPORTED
+        and view.last_asked_at >= omission.since + seconds
+        and model.record.member(name)
+    )

@@ -17,7 +17,7 @@ from etcdmesos.backups.source import LATEST, Source
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.views import Continuation, Defragmented
-from etcdmesos.etcd.hashes import DataHash
+from etcdmesos.etcd.hashes import DataHash, Position
 from etcdmesos.etcd.members import FoundCluster, Fsyncs, MemberHealth, MemberList
 from etcdmesos.follower.model import ChangesMissed as ChangesMissed
 from etcdmesos.follower.model import ChangesRead as ChangesRead
@@ -268,6 +268,7 @@ class MembersHashed(Event):
     hashes: Mapping[str, DataHash]
     failures: Mapping[str, str] = {}
     """Why the others have no hash."""
+    positions: Mapping[str, Position] = {}
 
 
 # Certificates

@@ -167,6 +167,15 @@ class LeftoverView:
 
 
 @frozen(kw_only=True)
+class Omission:
+    """A voter has had no verdict in consecutive comparisons."""
+
+    since: float
+    count: int = 0
+    reason: str = ""
+
+
+@frozen(kw_only=True)
 class ComparisonView:
     """What is known about the comparisons of the members' data."""
 
@@ -183,6 +192,8 @@ class ComparisonView:
     """The last result."""
     last_asked_at: float = -math.inf
     """When the comparison with that result began."""
+    omitted: Mapping[str, Omission] = {}
+    """The voters that have no verdict in that result."""
     split: bool = False
     """Twice in a row, members differed and no majority agreed."""
     watched: tuple[tuple[Alarm, ...], tuple[str, ...]] | None = None

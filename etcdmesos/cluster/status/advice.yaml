@@ -147,7 +147,7 @@ findings:
     means: A member's data differs from that of the others, or etcd has raised CORRUPT
     do: If a majority agrees, the scheduler replaces the member and disarms the alarm.  Check that machine's disk and memory.  Otherwise see [corruption](corruption.md#if-no-majority-agrees)
   not_compared:
-    means: The members' data could not be compared for ten minutes
+    means: The members' data could not be compared for ten minutes, or a voter is repeatedly left out
     do: The message includes each member's error; see [comparing the members](corruption.md#comparing-the-members)
   no_access:
     means: etcd refuses this scheduler's requests.  The cluster is serving, but the scheduler cannot repair it

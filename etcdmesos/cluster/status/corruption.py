@@ -8,6 +8,7 @@ from typing import Any
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
+from etcdmesos.etcd.hashes import Comparison
 from etcdmesos.units import iso
 
 
@@ -17,9 +18,21 @@ def corruption(model: Model) -> Iterator[tuple[str, Reason]]:
         if member.corrupt:
             yield member.name, Reason(Code.MEMBER_CORRUPT, member=member.name)
     if model.comparison.split:
-        hashes = sorted(model.comparison.last.hashes.items())
-        shown = tuple(f"{name} has hash {one.value}" for name, one in hashes)
-        yield "", Reason(Code.NO_MAJORITY_AGREES, revision=hashes[0][1].revision, hashes=shown)
+        last = model.comparison.last
+        revision = next((found.revision for found in last.hashes.values()), 0)
+        shown = tuple(_evidence(last, name) for name in sorted({*last.hashes, *last.disputed}))
+        yield "", Reason(Code.NO_MAJORITY_AGREES, revision=revision, hashes=shown)
+
+
+def _evidence(comparison: Comparison, name: str) -> str:
+    """The member's hash, and its revisions if they differ from another member's."""
+    facts = [f"hash {comparison.hashes[name].value}"] if name in comparison.hashes else []
+    position = comparison.positions.get(name)
+    if position and any(map(position.contradicts, comparison.positions.values())):
+        facts.append(f"revision {position.revision[0]}")
+        if position.compacted[0]:
+            facts.append(f"history from revision {position.compacted[0]}")
+    return f"{name} has {' and '.join(facts)}"
 
 
 def comparison_stats(model: Model) -> dict[str, Any] | None:

@@ -194,13 +194,21 @@ class EtcdProcess:
 
     def flip(self, key: str) -> None:
         """The value of `key` changes in the backend's file, which etcd reads without a checksum."""
+        self._suffer(Flip(key, self.cluster_id, self.member_id))
+        self.world.tell(self, f"has a wrong value of {key}")
+
+    def lose_last_write(self) -> None:
+        """The backend lacks it, although its entry counts as applied."""
+        key = next(reversed(self.raft.state.keys))
+        self._suffer(Flip(key, self.cluster_id, self.member_id, lost=True))
+        self.world.tell(self, f"has lost {key}")
+
+    def _suffer(self, flip: Flip) -> None:
         assert self.directory is not None
-        flips = {Flip(key, self.cluster_id, self.member_id)}
-        self.raft.state.flips |= flips
+        self.raft.state.suffer(flip)
         for log in (self.raft.log, self.directory.log):
             log.base = log.base.copy()  # other members may share it
-            log.base.flips |= flips
-        self.world.tell(self, f"has a wrong value of {key}")
+            log.base.suffer(flip)
 
     def _end(self, status: int, reason: str) -> None:
         if not self.running:

@@ -31,6 +31,8 @@ class Flip(NamedTuple):
     cluster_id: int
     member_id: int
     """On whose disk it happened."""
+    lost: bool = False
+    """The whole write is missing, so later writes get lower revisions than on other members."""
 
 
 class State:
@@ -111,6 +113,17 @@ class State:
         moved.revision = revision
         return moved
 
+    def suffer(self, flip: Flip) -> None:
+        """Take in that damage.  Only the last write can be lost."""
+        self.flips |= {flip}
+        if flip.lost and flip.key in self.keys:
+            self.revision = self.keys.pop(flip.key) - 1
+
+    @property
+    def lacks_writes(self) -> bool:
+        """Whether its history is not that of its cluster."""
+        return any(flip.lost for flip in self.flips)
+
     def damage(self, cluster_id: int) -> frozenset[Flip]:
         """The wrong values, except those that all members of the cluster have from its seed."""
         return frozenset(flip for flip in self.flips if flip.cluster_id == cluster_id)
@@ -162,6 +175,8 @@ class State:
                 return refusals.CORRUPT
             if self.has_alarm(NOSPACE):
                 return refusals.NO_SPACE
+        if self.flips and any(flip.lost and flip.key == key for flip in self.flips):
+            return self.revision
         self.revision += 1
         self.keys[key] = self.revision
         self.db_size += _KEY_BYTES + size

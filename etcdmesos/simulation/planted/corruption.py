@@ -26,10 +26,18 @@ def trusts_the_first_hash() -> Cores:
     """The first member's hash counts as the right one, so the majority is replaced when that member
     is the damaged one."""
 
-    def with_the_first(hashes: Mapping[str, DataHash], majority: int) -> Comparison:
-        return evolve(compare(hashes, majority), agreed=next(iter(hashes.values()), None))
+    def with_the_first(hashes: Mapping[str, DataHash], *_: object) -> Comparison:
+        return compare(hashes, majority=1)
 
     return replacing(scheduler_with(), comparing, compare=with_the_first)
+
+
+@planted("damaged_members_leave")
+def compares_only_hashes() -> Cores:
+    """Revisions are not compared, so an idle member that has lost its last write stays."""
+    return replacing(
+        scheduler_with(), comparing, compare=lambda hashes, majority, _: compare(hashes, majority)
+    )
 
 
 @planted(MARKED)

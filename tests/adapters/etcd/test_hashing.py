@@ -2,6 +2,7 @@
 
 import queue
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
@@ -33,9 +34,14 @@ def hashed(cluster, user=None, cluster_id="", **more):
         return events.get(timeout=4 * PATIENCE)
 
 
+def compared(cluster, user=None):
+    event = hashed(cluster, user)
+    return compare(event.hashes, 2, event.positions)
+
+
 def all_compared(cluster, user=None):
     def complete():
-        found = compare(hashed(cluster, user).hashes, 2)
+        found = compared(cluster, user)
         return found if len(found.hashes) == 3 else None
 
     return until(complete, "all three hashes can be compared")
@@ -53,6 +59,45 @@ def test_finds_a_changed_byte_in_an_idle_compacted_cluster_with_users(cluster):
     assert all_compared(cluster, root).differing == {"m1"}
     refused = hashed(cluster)
     assert (refused.hashes, len(refused.failures)) == ({}, 3)
+
+
+def test_finds_a_member_that_lacks_writes_when_idle_compacted_and_busy(cluster):
+    """Its transactions fail while a value is wrong.  With the value repaired, it has the right hash
+    at its own revision."""
+    damaged, url = cluster.members[0], cluster.members[1].client_url
+    database = damaged.folder / "data/member/snap/db"
+    put(url, "account", "balance=1000")
+    overwrite(database, b"balance=1000", b"balance=9000")
+    unchanged = {"key": coded("account"), "target": "VALUE", "value": coded("balance=1000")}
+    order = {"compare": [unchanged], "success": [{"request_put": {"key": coded("order")}}]}
+
+    def lacks_writes():
+        call(url, "/v3/kv/txn", order)
+        answers = [call(m.client_url, "/v3/kv/range", {"key": "AA=="}) for m in cluster.members]
+        return int(answers[0]["header"]["revision"]) + 2 <= int(answers[1]["header"]["revision"])
+
+    until(lacks_writes, "m0 lacks two writes")
+    overwrite(database, b"balance=9000", b"balance=1000")
+    until(lambda: compared(cluster).differing == {"m0"}, "the idle member differs")
+    Gateway(url, PATIENCE).compact(cluster.members[1].status().revision)
+    until(lambda: compared(cluster).differing == {"m0"}, "it differs below the compaction")
+    with ThreadPoolExecutor() as pool:
+
+        def differs_while_busy():
+            comparison = pool.submit(compared, cluster)
+            while not comparison.done():
+                put(url, "later", "yes")
+            return comparison.result().differing == {"m0"}
+
+        until(differs_while_busy, "the busy member differs")
+
+
+def test_a_compaction_at_revision_zero_is_no_difference(cluster):
+    """3.5 stores that compaction's hash, and returns it when asked for the newest revision."""
+    url = cluster.members[0].client_url
+    call(url, "/v3/kv/compaction", {"revision": 0, "physical": True})
+    put(url, "account", "balance=1000")
+    assert not all_compared(cluster).conflicts
 
 
 def test_ignores_another_cluster_and_a_dead_member(cluster):
@@ -87,7 +132,7 @@ def test_members_never_differ_while_a_client_deletes_and_compacts(cluster):
     agreed = 0
     try:
         while client.is_alive() and (agreed < 50 or len(compactions) < 15):
-            found = compare(hashed(cluster).hashes, 2)
+            found = compared(cluster)
             assert not found.differing
             assert not found.split
             agreed += found.agreed is not None

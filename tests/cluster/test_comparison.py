@@ -1,0 +1,24 @@
+"""What hashes and positions prove."""
+
+import pytest
+
+from etcdmesos.etcd.hashes import DataHash, Position, compare
+
+HASH = DataHash(revision=4, compact_revision=0, value=1)
+
+
+@pytest.mark.parametrize(
+    ("revisions", "hashed", "differing", "split"),
+    [
+        pytest.param([(4, 4), (6, 6), (6, 6)], "abc", "a", False, id="behind"),
+        pytest.param([(7, 7), (6, 6), (6, 6)], "abc", "a", False, id="ahead"),
+        pytest.param([(4, 4), (6, 6), (6, 6)], "a", "a", False, id="without hashes"),
+        pytest.param([(4, 6), (6, 6), (6, 9)], "abc", "", False, id="lagging"),
+        pytest.param([(4, 4), (5, 5), (6, 6)], "abc", "", True, id="all differ"),
+        pytest.param([(4, 4), (6, 6)], "abc", "", True, id="one against one"),
+    ],
+)
+def test_only_a_majority_outvotes_a_revision(revisions, hashed, differing, split):
+    positions = {name: Position(revision=at) for name, at in zip("abc", revisions, strict=False)}
+    found = compare(dict.fromkeys(hashed, HASH), 2, positions)
+    assert (found.differing, found.split) == (set(differing), split)
