@@ -61,6 +61,17 @@ class Lease:
 
 
 @frozen
+class Excerpt:
+    """All that one member had, up to revision `last`."""
+
+    member: str
+    compacted: int
+    """Up to this revision it had only the keys that existed then."""
+    last: int
+    changes: Sequence[Change]
+
+
+@frozen
 class History:
     """All that happened in one cluster."""
 
@@ -71,6 +82,8 @@ class History:
     """Up to this revision the log has only the last change of each key."""
     raised: bool = False
     """Whether its own revisions must be above those of all earlier clusters."""
+    excerpts: Sequence[Excerpt] = ()
+    """Read before each compaction by a client, and at the end."""
 
     @property
     def log(self) -> Sequence[Change]:
@@ -89,6 +102,7 @@ def violations(
     for history, log in zip(histories, known, strict=True):
         there = [one for one in answers if one.revision and one.cluster == history.cluster]
         yield from _logs(history)
+        yield from _excerpts(history)
         yield from _reads(history.log, there, present=history is histories[-1])
         for cluster, watch in watches:
             if cluster == history.cluster:
@@ -116,7 +130,9 @@ def successions(histories: Sequence[History], answers: Sequence[Answer]) -> Iter
         ]
         fork = max(map(_revision, inherited), default=0)
         # Compaction leaves no trace of a key whose lease has ended.
-        traceable = [one for one in kept if not (new.compacted and one.key.startswith(LEASED))]
+        traceable = [
+            one for one in kept if one.revision > new.compacted or not one.key.startswith(LEASED)
+        ]
         old_since, new_since = (first_answer(one.cluster, answers) for one in (old, new))
         yield Succession(
             cluster=new.cluster,
@@ -172,6 +188,26 @@ def _logs(history: History) -> Iterator[str]:
     for name, other in others:
         if list(other) != list(log):
             yield f"the logs of {first} and {name} differ: {_difference(log, other)}"
+
+
+def _excerpts(history: History) -> Iterator[str]:
+    """A compaction removes only what was overwritten or deleted."""
+    for excerpt in history.excerpts:
+        alive = (one for one in _state(history.log, excerpt.compacted).values() if one.value)
+        later = (one for one in history.log if excerpt.compacted < one.revision <= excerpt.last)
+        expected = [*sorted(alive, key=_revision), *later]
+        if list(excerpt.changes) != expected:
+            yield f"{excerpt.member} had other changes: {_difference(excerpt.changes, expected)}"
+
+
+def joined(excerpts: Iterable[Excerpt]) -> list[Change]:
+    """The log that consecutive excerpts make up."""
+    log: list[Change] = []
+    last = 0
+    for excerpt in excerpts:
+        log += (change for change in excerpt.changes if change.revision > last)
+        last = max(last, excerpt.last)
+    return log
 
 
 def _difference(one: Sequence[Change], other: Sequence[Change]) -> str:

@@ -15,7 +15,7 @@ from attrs import evolve, frozen
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.client import NoAddress, client_of, etcd3, grpc
 from tests.chaos import copies
-from tests.chaos.checker import LEASED, Answer, Change, Lease
+from tests.chaos.checker import LEASED, Answer, Change, Excerpt, Lease
 from tests.chaos.corruption import FLIPPED
 
 rpc = etcd3.etcdrpc
@@ -24,6 +24,7 @@ PATIENCE = 5.0
 WATCH = 12.0
 """Seconds after which a watch is begun anew, wherever it had come to."""
 TTL = 5
+COMPACT_EVERY = 3.0
 ALL = {"key": b"\0", "range_end": b"\0"}
 
 
@@ -149,7 +150,7 @@ class Watching(Client):
         self.compacted: dict[int, int] = {}
         """The revision up to which each cluster is compacted."""
         self._cluster = 0
-        self._seen: dict[int, int] = {}
+        self.seen: dict[int, int] = {}
         """Up to which revision, by cluster."""
         super().__init__(name, access, seed, pause)
 
@@ -158,7 +159,7 @@ class Watching(Client):
         self._stopped.set()
 
     def use(self, etcd: Any) -> None:
-        begin = self._seen.get(self._cluster, 0) + 1
+        begin = self.seen.get(self._cluster, 0) + 1
         for batch in follow(etcd, begin):
             if batch.cluster != self._cluster:
                 # Another history, which is to be seen from its beginning.
@@ -167,7 +168,35 @@ class Watching(Client):
             if batch.compacted:
                 self.compacted[batch.cluster] = batch.revision
             self.histories.setdefault(batch.cluster, []).extend(batch.changes)
-            self._seen[batch.cluster] = batch.revision
+            self.seen[batch.cluster] = batch.revision
+
+
+class Compacting(Client):
+    """Compacts what every watch has seen, after reading it from each member that answers.  So the
+    checker still has the whole history, and a watch has no excuse for a gap."""
+
+    def __init__(self, access: Access, seed: str, watching: list[Watching]) -> None:
+        self.excerpts: dict[int, list[Excerpt]] = {}
+        """By cluster."""
+        self.compactions = 0
+        self._watching = watching
+        super().__init__("compactor", access, seed, COMPACT_EVERY)
+
+    def use(self, etcd: Any) -> None:
+        cluster = newest(etcd).cluster_id
+        last = min(watch.seen.get(cluster, 0) for watch in self._watching)
+        if last < 2:
+            return
+        read = []
+        for url in self._access.urls():
+            with suppress(grpc.RpcError, NoAddress), self._access.at(url) as member:
+                read.append(excerpt_of(member, url, cluster, last))
+        complete = [excerpt for excerpt in read if excerpt.last == last]
+        self.excerpts.setdefault(cluster, []).extend(complete)
+        if complete and newest(etcd).cluster_id == cluster:
+            # One less, as etcd gives no hash at the compacted revision.
+            etcd.kvstub.Compact(rpc.CompactionRequest(revision=last - 1), timeout=PATIENCE)
+            self.compactions += 1
 
 
 @frozen
@@ -218,17 +247,20 @@ def _revision(change: Change) -> int:
     return change.revision
 
 
-def log_of(etcd: Any, last: int) -> tuple[list[Change], int]:
-    """All changes that a member has up to revision `last`, and up to where they are compacted."""
+def excerpt_of(etcd: Any, member: str, cluster: int, last: int) -> Excerpt:
+    """What a member has of that cluster up to revision `last`, or as far as it answers."""
     found: list[Change] = []
-    compacted = 0
+    compacted = reached = 0
     with suppress(grpc.RpcError):
         for batch in follow(etcd, 1):
-            found += batch.changes
-            compacted = batch.revision if batch.compacted else compacted
-            if batch.revision >= last:
+            if batch.cluster != cluster:
                 break
-    return found, compacted
+            if batch.compacted:
+                found, compacted = [], batch.revision
+            found += (change for change in batch.changes if change.revision <= last)
+            if (reached := min(batch.revision, last)) == last:
+                break
+    return Excerpt(member, compacted, reached, found)
 
 
 def voters_of(etcd: Any) -> dict[str, str]:

@@ -129,6 +129,7 @@ class Run:
 
     def _judge(self, made: Cluster, those: Clients) -> object:
         """By all that is returned."""
+        print(f"compactions: {those.compacting.compactions}")
         those.leases_end()
         hashes = those.hashes()
         if len(set(hashes.values())) > 1:

@@ -9,8 +9,17 @@ from contextlib import ExitStack, contextmanager, suppress
 from attrs import define, evolve
 
 from etcdmesos.adapters.etcd.client import grpc
-from tests.chaos.checker import Answer, Change, History, Lease, first_answer
-from tests.chaos.clients import Asking, Leasing, Watching, hash_of, leased, log_of, newest
+from tests.chaos.checker import Answer, Change, History, Lease, first_answer, joined
+from tests.chaos.clients import (
+    Asking,
+    Compacting,
+    Leasing,
+    Watching,
+    excerpt_of,
+    hash_of,
+    leased,
+    newest,
+)
 from tests.chaos.cluster import Cluster
 from tests.end_to_end.proxies import proxy
 
@@ -22,9 +31,10 @@ class Clients:
     cluster: Cluster
     asking: list[Asking]
     watching: list[Watching]
+    compacting: Compacting
 
     def stop(self) -> None:
-        for one in self.asking:
+        for one in (self.compacting, *self.asking):
             one.stop()
 
     def answers(self) -> list[Answer]:
@@ -46,11 +56,13 @@ class Clients:
         past = {one.cluster for one in answers if one.revision} - {present.cluster_id}
         since = {one: first_answer(one, answers) for one in (*past, present.cluster_id)}
         found = [self._followed(one) for one in sorted(past, key=since.__getitem__)]
-        logs, compacted = {}, 0
+        earlier, final = self.compacting.excerpts.get(present.cluster_id, []), []
         for member in cluster.members:
             with cluster.access.at(member["clientURL"]) as etcd:
-                logs[member["name"]], compacted = log_of(etcd, present.revision)
-        found.append(History(present.cluster_id, logs, compacted))
+                final.append(excerpt_of(etcd, member["name"], present.cluster_id, present.revision))
+        logs = {excerpt.member: joined([*earlier, excerpt]) for excerpt in final}
+        excerpts = [*earlier, *final]
+        found.append(History(present.cluster_id, logs, excerpts[0].compacted, excerpts=excerpts))
         return [evolve(one, raised=since[one.cluster] > cluster.newest_since) for one in found]
 
     def _followed(self, cluster: int) -> History:
@@ -58,7 +70,8 @@ class Clients:
         logs = [log for one, log in self.watches() if one == cluster]
         longest = max(logs, key=lambda log: log[-1].revision if log else 0, default=[])
         compacted = max(one.compacted.get(cluster, 0) for one in self.watching)
-        return History(cluster, {"a watch": longest}, compacted)
+        excerpts = self.compacting.excerpts.get(cluster, [])
+        return History(cluster, {"a watch": longest}, compacted, excerpts=excerpts)
 
     def hashes(self) -> dict[str, int]:
         """Of all that each member has."""
@@ -98,6 +111,7 @@ def clients(cluster: Cluster, seed: str, pause: float) -> Iterator[Clients]:
         asking = [Asking(f"c{n}", route, seed, pause) for n, route in enumerate(routes)]
         asking += [Leasing(f"l{n}", route, seed, pause) for n, route in enumerate(routes)]
         watching = [Watching(f"w{n}", route, seed, pause) for n, route in enumerate(routes)]
-        for one in (*asking, *watching):
+        compacting = Compacting(cluster.access, seed, watching)
+        for one in (*asking, *watching, compacting):
             closing.callback(one.stop)
-        yield Clients(cluster, asking, watching)
+        yield Clients(cluster, asking, watching, compacting)

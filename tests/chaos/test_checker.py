@@ -5,7 +5,16 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
-from tests.chaos.checker import Answer, Change, History, Lease, early_ends, violations
+from tests.chaos.checker import (
+    Answer,
+    Change,
+    Excerpt,
+    History,
+    Lease,
+    early_ends,
+    joined,
+    violations,
+)
 from tests.chaos.losses import Copy, Outage, Rollback, Survey, Truth
 
 LOG = [Change(revision, f"k{revision % 2}", str(revision)) for revision in range(2, 8)]
@@ -63,6 +72,17 @@ def test_an_honest_etcd_passes():
 )
 def test_a_broken_promise_is_found(broken, said):
     assert said in found(**broken)
+
+
+@pytest.mark.parametrize(
+    ("left", "sound"),
+    [(LOG[2:], True), (LOG[3:], False), ([LOG[0], *LOG[3:]], False)],
+    ids=["honest", "lost key", "older value"],
+)
+def test_a_compaction_hides_no_lost_write(left, sound):
+    excerpts = [Excerpt("etcd-1", 0, 6, LOG[:5]), Excerpt("etcd-2", 5, 7, left)]
+    history = History(1, {"etcd-2": joined(excerpts)}, excerpts=excerpts)
+    assert any(violations([history], WRITES, [(1, LOG)], Truth(100))) is not sound
 
 
 # A lease of 5 s: its key is written at revision 8 and deleted at 9, of which READ_LATER tells.

@@ -30,6 +30,7 @@ def test_a_minute_of_faults_breaks_no_promise():
     assert told, last
     requests, unanswered = (int(number.replace(",", "")) for number in told.groups())
     assert requests - unanswered > 300
+    assert re.search("compactions: [1-9]", done.stdout)
 
 
 @real_mesos.needed
