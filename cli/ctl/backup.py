@@ -179,6 +179,8 @@ def _verify(client: AdminClient, values: Values, output: Output) -> None:
     if values["restore"]:
         with _tools(manifest, values) as tools:
             found = rehearse(library, manifest, tools, threading.Event(), values["seconds"])
+        if found.log_matches is False:
+            raise NoBackup(f"{manifest.name} restores, but {found.log_failure}: take a new backup")
         told, said = asdict(found), _good(found)
     else:
         told, said = _read_back(folder, manifest, values)
@@ -215,8 +217,9 @@ def _verify_moment(folder: Folder, route: Route, values: Values, output: Output)
     with target.scratch_file(values) as path:
         made = target.write(folder, route, path, values, output)
         if values["restore"]:
+            agreed = folder.library.log.newest_hash(route.base.name, made.revision)
             with _tools(route.base, values) as tools, path.open("rb") as content:
-                try_snapshot(content, made.size, tools, threading.Event())
+                try_snapshot(content, made.size, tools, threading.Event(), agreed)
     how = "etcd serves it" if values["restore"] else "its snapshot and change log are undamaged"
     output.show(_told(route, made), [Line(f"revision {made.revision} can be restored: {how}")])
 
@@ -260,7 +263,8 @@ def _tools(manifest: Manifest, values: Values) -> Iterator[Tools]:
 
 
 def _good(found: Rehearsal) -> str:
-    hashed = "matches the members' hash" if found.hash_compared else "was not compared"
+    compared = found.hash_compared or found.log_matches
+    hashed = "matches the members' hash" if compared else "was not compared"
     return (
         f"is good: {found.keys} keys at revision {found.revision}; fetched in "
         f"{found.fetch_seconds:.1f} s, restored in {found.restore_seconds:.1f} s, served after "

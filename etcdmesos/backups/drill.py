@@ -39,7 +39,9 @@ class Drill:
     log_revision: int = 0
     """The revision that the change log extended the backup to; 0 if it added none."""
     log_failure: str = ""
-    """Which segment of the change log is damaged or missing.  The snapshot may still be sound."""
+    """What is wrong with the change log.  The snapshot may still be sound."""
+    log_matches: bool | None = None
+    """Whether the snapshot with its log had a majority's later hash; None if not compared."""
 
     @property
     def passed(self) -> bool:
@@ -56,6 +58,7 @@ class Drill:
         if not self.passed:
             return f"failed its restore drill because it {self.failure}"
         hashed = "has the members' hash" if self.hash_compared else "its hash was not compared"
+        hashed = "has the members' hash after the backup" if self.log_matches else hashed
         logged = f" with its change log up to revision {self.log_revision}"
         said = f"passed its restore drill{logged if self.log_revision else ''}"
         but = f"; but {self.log_failure}" if self.log_failure else ""

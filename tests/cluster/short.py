@@ -197,6 +197,7 @@ _WORDS: dict[type[Command], Callable[[Any], str]] = {
     c.PrepareUpload: lambda a: f"open a backup of {a.size} bytes",
     c.VerifyBackup: lambda a: f"count the backup of {a.manifest.member} at {a.manifest.revision}",
     c.DrillBackup: lambda a: f"drill {a.manifest.name}",
+    c.SaveHash: lambda a: f"store the hash of revision {a.agreed.revision}",
     c.SaveDrill: lambda a: f"store the result of {a.drill.backup}",
     c.AbandonBackup: lambda _: "abandon the backup",
     c.DeleteBackup: lambda a: f"delete backup {a.name}",

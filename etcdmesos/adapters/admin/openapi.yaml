@@ -810,7 +810,8 @@ components:
             hash_compared: {type: boolean, description: It has the hash that a majority of the members reported}
             failure: {type: string}
             log_revision: {type: integer, description: The revision that the change log extended it to; 0 if it added none}
-            log_failure: {type: string, description: Which segment of the change log is damaged or missing}
+            log_failure: {type: string, description: What is wrong with the change log}
+            log_matches: {type: [boolean, "null"], description: With its log it has a later hash of the majority; null if not compared}
           required: [backup, at, passed, seconds, hash_compared, failure]
     ChangeLog:
       description: null when there is no change log

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Sequence
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed
 from etcdmesos.backups.changes import LARGEST_BYTES, BadSegment, Extent, Segment, decode, encode
 from etcdmesos.backups.manifest import LOG, Manifest
+from etcdmesos.etcd.hashes import DataHash
 
 READ_SECONDS = 10 * SHORT.total
+_HASH = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,10})\.hash")
 
 
 def path_of(backup: str, extent: Extent) -> str:
@@ -53,6 +56,22 @@ class ChangeLog:
         except age.NotDecrypted as error:
             raise BadSegment(str(error)) from None
         return decode(content, backup.cluster_id, extent)
+
+    def write_hash(self, backup: str, agreed: DataHash) -> None:
+        """Store a hash that a majority reported after that backup.  The file's name says it all."""
+        file = f"{agreed.revision}-{agreed.compact_revision}-{agreed.value}.hash"
+        self._target.below(backup + LOG).write(file, b"\n")
+
+    def newest_hash(self, backup: str, revision: int) -> DataHash | None:
+        """The newest stored hash that a snapshot of `revision` can be compared with.  etcd hashes
+        its compacted revision only while that is also its newest."""
+        names = filter(None, map(_HASH.fullmatch, self._target.below(backup + LOG).files()))
+        usable = (
+            DataHash(revision=hashed, compact_revision=compacted, value=value)
+            for hashed, compacted, value in (map(int, name.groups()) for name in names)
+            if hashed == revision or compacted < hashed < revision
+        )
+        return max(usable, default=None)
 
     def delete(self, backup: str) -> None:
         """Remove all segments of that backup."""

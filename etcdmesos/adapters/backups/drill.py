@@ -47,6 +47,7 @@ class Rehearsal:
     """Whether it has the hash that a majority of the members reported."""
     log_revision: int = 0
     log_failure: str = ""
+    log_matches: bool | None = None
     """As in Drill."""
 
     @property
@@ -82,7 +83,7 @@ def rehearse(
     with_log: bool = True,
 ) -> Rehearsal:
     """Fetch the backup within `seconds`, extend it with its change log, restore it, and compare its
-    hash.
+    hashes at the backup's revision and late in the log.
 
     Raises NotRestorable if the backup is at fault, and other EtcdMesosErrors if it is not.
     """
@@ -106,8 +107,14 @@ def rehearse(
     with _restored(fetch, manifest.size, tools, cancelled) as (scratch, fetch_seconds):
         if scratch.revision < (expected := max(manifest.revision, logged)):
             raise NotRestorable(f"has revision {scratch.revision} instead of {expected}")
+        hash_compared = _has_hash(scratch.hasher, manifest.data_hash)
+        later = library.log.newest_hash(manifest.name, logged) if logged else None
+        try:
+            log_matches: bool | None = _has_hash(scratch.hasher, later) or None
+        except NotRestorable as error:
+            log_matches, broken = False, f"its change log {error}"
         return Rehearsal(
-            hash_compared=_has_hash(scratch.hasher, manifest.data_hash),
+            hash_compared=hash_compared,
             keys=scratch.hasher.count_keys(),
             revision=scratch.revision,
             fetch_seconds=fetch_seconds,
@@ -115,6 +122,7 @@ def rehearse(
             start_seconds=scratch.start_seconds,
             log_revision=logged,
             log_failure=broken,
+            log_matches=log_matches,
         )
 
 
@@ -174,6 +182,8 @@ def _has_hash(hasher: Hasher, expected: DataHash | None) -> bool:
     if expected is None:
         return False
     try:
+        if expected.compact_revision:  # the change log has no compactions
+            hasher.compact(expected.compact_revision)
         found = hasher.hash_like(expected)
     except GatewayError as error:
         if is_compacted(str(error)):
@@ -232,5 +242,6 @@ class DrillPort(Port):
                 hash_compared=found.hash_compared,
                 log_revision=found.log_revision,
                 log_failure=found.log_failure,
+                log_matches=found.log_matches,
             )
         return BackupDrilled(drill=drill)

@@ -37,6 +37,7 @@ from etcdmesos.cluster.state.commands import (
     PrepareUpload,
     ReadCatalogue,
     SaveDrill,
+    SaveHash,
     VerifyBackup,
 )
 from etcdmesos.cluster.state.events import BackupVerified, CatalogueRead, UploadPrepared
@@ -291,6 +292,7 @@ class BackupPort(Port):
         AbandonBackup,
         DeleteBackup,
         SaveDrill,
+        SaveHash,
     )
     harmless = (ReadCatalogue,)
     expected = (TargetFailed,)
@@ -336,6 +338,9 @@ def carry_out(command: Command, target: Target, library: Library) -> Event:
             return BackupVerified(manifest=manifest)
         case SaveDrill(drill=drill):
             library.save_drill(drill)
+            return CommandDone(command=command)
+        case SaveHash():
+            library.log.write_hash(command.backup, command.agreed)
             return CommandDone(command=command)
         case AbandonBackup(name=name):
             # Its being counted may have been given up by then, and done all the same.

@@ -33,6 +33,7 @@ _HEADER, _CLUSTER_ID, _HEADER_REVISION = 1, 1, 3
 _HASHED_REVISION, _HASH, _COMPACT_REVISION = 1, 2, 3
 _KEY, _RANGE_END, _REVISION, _SERIALIZABLE, _COUNT_ONLY, _COUNT = 1, 2, 4, 7, 9, 4
 _COMMIT_INDEX, _APPLIED_INDEX = 5, 7
+_COMPACT_AT, _PHYSICAL = 1, 2
 _ACTION, _DEACTIVATE, _ALARMS = 1, 2, 2
 _NEVER = 2**64 - 1
 """The compacted revision before the first compaction."""
@@ -131,6 +132,14 @@ class Hasher:
             if time.monotonic() > until:
                 raise GatewayError(Outcome.REFUSED, f"it has not applied raft index {index}")
             time.sleep(_LOOK_EVERY)
+
+    def compact(self, revision: int) -> None:
+        """Delete the history before `revision`, unless it is gone already."""
+        try:
+            self._call("KV/Compact", {_COMPACT_AT: revision, _PHYSICAL: 1})
+        except GatewayError as error:
+            if not is_compacted(str(error)):
+                raise
 
     def disarm_all(self) -> None:
         """Disarm every alarm."""

@@ -12,6 +12,7 @@ from etcdmesos.cluster.corruption.comparing import suspected
 from etcdmesos.cluster.cutover import revision_of
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.safety.copies import backups
+from etcdmesos.cluster.state.commands import SaveHash
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.follower.controller import controller
@@ -28,12 +29,33 @@ def plan_change_log(context: Context) -> Context:
         return context
     if model.phase == "recovering" and model.record.served:
         context = plan_look(context)
+    context = _plan_hash(context)
     situation, wake_at = _situation(model, context.now), model.follower_wakes_at
     if situation != model.follower.situation:
         context = context.update(follower=changed(model.follower, {"situation": situation}))
     elif wake_at is None or context.now < wake_at:
         return context if wake_at is None else context.wake_by(wake_at)
     return _step(context, TimerFired())
+
+
+def _plan_hash(context: Context) -> Context:
+    """Store the majority's last hash.  That of a single member is no evidence against the log."""
+    model, view, base = context.model, context.model.comparison, context.model.follower.base
+    agreed = view.last.agreed if len(view.last.agreeing) > 1 else None
+    if base is None or agreed is None or agreed == view.stored or not model.in_charge:
+        return context
+    newer = base.cluster_id == view.cluster_id and agreed.revision > base.revision
+    if not newer or model.follower.store_failure or model.under_way(SaveHash):
+        return context
+    return context.ask(SaveHash(backup=base.name, agreed=agreed))
+
+
+def take_hash_outcome(context: Context, command: Command) -> Context:
+    """Note that a hash is stored."""
+    assert isinstance(command, SaveHash)
+    if not isinstance(context.event, CommandDone):
+        return context
+    return context.update(comparison=evolve(context.model.comparison, stored=command.agreed))
 
 
 def tell_follower(context: Context, _command: Command | None = None) -> Context:

@@ -83,11 +83,14 @@ def take_hashes(context: Context) -> Context:
         failures = "; ".join(f"{name}: {why}" for name, why in event.failures.items())
         return _inconclusive(context, failures or "the history was compacted in the meantime")
     before = model.comparison
+    if before.cluster_id != event.cluster_id:
+        before = evolve(before, last=Comparison())
     confirmed = found.differing & before.last.differing
     undecided = found.split or bool(found.differing - confirmed)
     view = evolve(
         before,
         last=found,
+        cluster_id=event.cluster_id,
         last_asked_at=before.asked_at,
         omitted=_omitted(model, event, found),
         split=found.split and before.last.split,

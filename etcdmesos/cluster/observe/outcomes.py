@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from attrs import evolve
 
-from etcdmesos.cluster.backups.change_log import tell_follower
+from etcdmesos.cluster.backups.change_log import take_hash_outcome, tell_follower
 from etcdmesos.cluster.backups.drills import take_drill_outcome
 from etcdmesos.cluster.backups.observe import take_backup_outcome
 from etcdmesos.cluster.closing.stages import take_alarm_outcome
@@ -304,6 +304,7 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
     **dict.fromkeys((ReadChanges, OpenLog, StoreSegment), tell_follower),
     c.DrillBackup: take_drill_outcome,
     c.SaveDrill: take_drill_outcome,
+    c.SaveHash: take_hash_outcome,
     c.CheckBackup: restore_settled,
     c.PublishSnapshot: restore_settled,
     c.FindStoredChanges: take_search_failure,

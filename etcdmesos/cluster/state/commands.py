@@ -17,6 +17,7 @@ from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.source import Source
 from etcdmesos.certificates.contents import Contents
 from etcdmesos.cluster.restore.record import Point
+from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import Task, TaskStatus
@@ -400,6 +401,14 @@ class SaveDrill(Command):
     """Store the result of a drill beside its backup."""
 
     drill: Drill
+
+
+@frozen(kw_only=True)
+class SaveHash(Command):
+    """Store a majority's hash in that backup's change log, for drills."""
+
+    backup: str
+    agreed: DataHash
 
 
 # Restoring

@@ -192,6 +192,10 @@ class ComparisonView:
     """The last result."""
     last_asked_at: float = -math.inf
     """When the comparison with that result began."""
+    cluster_id: str = ""
+    """The cluster of that result."""
+    stored: DataHash | None = None
+    """The majority's hash that was last stored in the change log."""
     omitted: Mapping[str, Omission] = {}
     """The voters that have no verdict in that result."""
     split: bool = False

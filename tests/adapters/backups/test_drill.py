@@ -128,6 +128,22 @@ def test_restores_the_change_log_too_and_names_a_bad_segment(source):
     assert not list((source.folder / "backups").iterdir())
 
 
+@pytest.mark.parametrize("kept", [0, 1], ids=["all compacted", "partly compacted"])
+def test_compares_the_change_log_with_a_later_hash(source, kept):
+    manifest, _ = _log(source, "a", "b", "balance=0400")
+    for revision in (manifest.revision + 1, manifest.revision + 3 - kept):
+        Gateway(source.url, PATIENCE).compact(revision)
+    source.library().log.write_hash(NAME, hashed(source.cluster).hashes["m0"])
+    drill = source.drill(manifest)
+    assert (drill.flawless, drill.hash_compared, drill.log_matches) == (True, True, True)
+    next(source.folder.rglob("*.hash")).unlink()
+    overwrite(source.database, b"balance=0400", b"balance=0900")
+    source.library().log.write_hash(NAME, hashed(source.cluster).hashes["m0"])
+    drill = source.drill(manifest)
+    assert (drill.passed, drill.log_matches) == (True, False)
+    assert "its change log differs from the members' data" in drill.result
+
+
 def test_fails_for_a_changed_value(source):
     overwrite(source.database, b"balance=1000", b"balance=9000")
     assert "differs from the members' data" in source.drill(source.backup()).failure
