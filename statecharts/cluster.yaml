@@ -65,6 +65,7 @@ events:
   backup_verified: An uploaded backup passed verification.
   backup_drilled: A test restore of a backup into a temporary etcd has succeeded or failed.
   changes_read: The change log's watch is running.
+  changes_discarded: The change log's revisions in memory were dropped as suspect.
   changes_missed: The watched member has already compacted the next revision.
   reading_failed: The watch has stopped, or the watched member is not responding.
   log_opened: A backup's folder is ready for change log segments.
@@ -122,7 +123,7 @@ transitions:
   - {trigger: upload_prepared, source: '*', before: take_upload_target, why: an executor can now start the upload}
   - {trigger: backup_verified, source: '*', before: take_verified, why: old backups may be deleted now}
   - {trigger: backup_drilled, source: '*', before: take_drill, why: the result is stored next to the backup}
-  - {trigger: [changes_read, changes_missed, reading_failed, log_opened, segment_stored], source: '*', before: tell_follower, why: the follower chart handles this event}
+  - {trigger: [changes_read, changes_missed, changes_discarded, reading_failed, log_opened, segment_stored], source: '*', before: tell_follower, why: the follower chart handles this event}
   - {trigger: backup_checked, source: '*', before: take_checked, why: this backup will be restored}
   - {trigger: backup_damaged, source: '*', before: take_damaged, why: an older backup may be restored instead}
   - {trigger: snapshot_published, source: '*', before: take_published, why: the scheduler can now send the backup's URL to the executor}

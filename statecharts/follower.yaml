@@ -14,6 +14,7 @@ states:
   opening: Changes are buffered in memory until a backup exists and its folder is ready.
   following: Changes are read and stored.  All of them can be restored from the newest backup and its log.
   interrupted: Changes are read and stored, but the log needs a new backup.
+  discarding: The changes in memory may be from a corrupt member, and are being dropped.
   finishing: A reseed or restore has replaced the cluster.  The old cluster's remaining changes are being stored.
 
 events:
@@ -22,6 +23,8 @@ events:
   reading_failed: The watch has stopped, or the member is not responding.
   read_changes_failed: The request to read changes from the member failed.
   read_changes_unknown: The outcome of the request to read changes is unknown.
+  changes_discarded: The watch has stopped, and no changes are left in memory.
+  discard_changes_failed: The request to drop the changes failed.
   log_opened: A backup's folder is ready for segments.
   open_log_failed: The backup target failed to list the log or to store a copy.
   open_log_unknown: The outcome of the request to open the log is unknown.
@@ -34,6 +37,8 @@ transitions:
   - {trigger: changes_read, source: '*', before: take_tail, why: a segment may be due}
   - {trigger: changes_missed, source: '*', before: take_miss, why: the watch starts again at the newest revision}
   - {trigger: [reading_failed, read_changes_failed, read_changes_unknown], source: '*', before: take_read_failure, why: buffered changes are stored immediately}
+  - {trigger: changes_discarded, source: '*', before: take_discarded, why: a reseed can no longer use them}
+  - {trigger: discard_changes_failed, source: '*', why: the request is retried}
   - {trigger: log_opened, source: '*', before: take_folder, why: new segments belong to this backup}
   - {trigger: segment_stored, source: '*', before: take_segment, why: the segment's revisions can now be restored}
   - {trigger: [open_log_failed, open_log_unknown, store_segment_failed, store_segment_unknown], source: '*', before: take_store_failure, why: the request is retried}
@@ -41,6 +46,8 @@ transitions:
 automatic:
   - {source: waiting, dest: opening, conditions: cluster_known, before: begin, why: a log belongs to one cluster}
   - {source: [opening, following, interrupted], dest: finishing, conditions: other_cluster, why: revisions jump at a reseed or restore}
+  - {source: [opening, following, interrupted], dest: discarding, conditions: suspect, why: a corrupt member may have another history}
+  - {source: discarding, dest: waiting, conditions: emptied, why: the changes are read again from an intact member}
   - {source: finishing, dest: waiting, conditions: finished, why: nothing more can be stored}
   - {source: [following, interrupted], dest: opening, conditions: newer_backup, why: segments are deleted together with their backup}
   - {source: opening, dest: following, conditions: opened, why: segments can be stored}
@@ -51,4 +58,5 @@ reconcile:
   - {source: opening, actions: [read_changes, open_log], why: no change may be missed while a backup is in progress}
   - {source: following, actions: [read_changes, store_segment], why: every write is stored within the configured interval}
   - {source: interrupted, actions: [read_changes, store_segment, request_backup], why: the log continues from the next backup}
+  - {source: discarding, actions: discard_changes, why: suspect changes are neither stored nor restored}
   - {source: finishing, actions: store_segment, why: the old cluster can be restored to its last write}

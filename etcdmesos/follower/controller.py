@@ -10,6 +10,7 @@ from etcdmesos.follower.model import (
     SEGMENT_BYTES,
     ChangesMissed,
     ChangesRead,
+    DiscardChanges,
     Follower,
     FollowerEvent,
     LogOpened,
@@ -47,6 +48,8 @@ def why_backup(follower: Follower, *, closing: bool = False) -> str:
     tail = follower.tail
     if tail is None or follower.base is None:
         return ""
+    if follower.needs_new_base:
+        return "a part of it is suspect"
     if tail.stored > follower.end:
         return f"the revisions after {follower.end} could not be stored"
     saved, users = follower.base_users, tail.users
@@ -108,6 +111,16 @@ def finished(context: Context) -> bool:
     return not model.under_way(StoreSegment) and (hopeless or not _unstored(model))
 
 
+def suspect(context: Context) -> bool:
+    """The revisions in memory may be from a corrupt member."""
+    return not set(context.model.situation.suspect) <= set(context.model.discarded)
+
+
+def emptied(context: Context) -> bool:
+    """The revisions in memory are gone, and none is on its way to the target."""
+    return context.model.emptied and not context.model.under_way(OpenLog, StoreSegment)
+
+
 def newer_backup(context: Context) -> bool:
     """There is another backup than the one whose folder is open."""
     model = context.model
@@ -120,8 +133,8 @@ def opened(context: Context) -> bool:
 
 
 def needs_backup(context: Context) -> bool:
-    """The log has a gap, the users have changed, or the log is long.  False while a store is in
-    progress: a read may report that segment first, which would look like a gap."""
+    """The log has a gap or a suspect part, the users have changed, or the log is long.  False while
+    a store is in progress: a read may report that segment first, which looks like a gap."""
     return bool(why_backup(context.model)) and not context.model.under_way(StoreSegment)
 
 
@@ -146,12 +159,16 @@ def _unstored(model: Follower) -> bool:
 def begin(context: Context) -> Context:
     """Follow the scheduler's cluster, with nothing but the old logs from the one before."""
     old = context.model
+    clusters = {part.cluster_id for part in old.situation.suspect}
+    outdated = {backup.name for backup in old.situation.backups if backup.cluster_id in clusters}
     fresh = Follower(
         phase=old.phase,
         commands_asked=old.commands_asked,
         situation=old.situation,
         cluster_id=old.situation.cluster_id,
-        logs=old.logs,
+        logs={name: runs for name, runs in old.logs.items() if name not in outdated},
+        discarded=old.situation.suspect,
+        needs_new_base=bool(old.situation.suspect),
         complete_at=context.now,
     )
     return context.update(**vars(fresh))
@@ -164,6 +181,11 @@ def take_tail(context: Context) -> Context:
     return context.update(
         read_at=context.now, missed=False, read_failure="", read_closed_at=closed_at
     )
+
+
+def take_discarded(context: Context) -> Context:
+    """Note that nothing is in memory."""
+    return context.update(emptied=True, tail=None)
 
 
 def take_miss(context: Context) -> Context:
@@ -204,6 +226,7 @@ def take_folder(context: Context) -> Context:
         segments=event.segments,
         base_users=base.users or (model.tail.users if model.tail is not None else None),
         refilled=False,
+        needs_new_base=model.needs_new_base and model.base is None,
         store_failure="",
     )
 
@@ -252,7 +275,14 @@ def read_changes(context: Context) -> Context:
         outside=member.outside,
         restart_at=model.end if refill else restart_at,
     )
-    context = context.update(reading_closed_at=model.situation.closed_at)
+    context = context.update(
+        reading_closed_at=model.situation.closed_at,
+        began_at=member.revision if model.tail is None else model.began_at,
+        sources={
+            **model.sources,
+            member.name: max(member.revision, model.tail.last if model.tail else 0),
+        },
+    )
     return context.update(refilled=model.refilled or refill).ask(reading)
 
 
@@ -282,6 +312,14 @@ def _restarting(model: Follower) -> bool:
     return begun or (member is not None and _refill(model, member.revision))
 
 
+def discard_changes(context: Context) -> Context:
+    """Drop the revisions in memory, without waiting for the target."""
+    model = context.model
+    if model.emptied or model.under_way(ReadChanges):
+        return context
+    return context.ask(DiscardChanges(cluster_id=model.cluster_id))
+
+
 def open_log(context: Context) -> Context:
     """Open the folder of the newest backup."""
     model, situation = context.model, context.model.situation
@@ -290,7 +328,12 @@ def open_log(context: Context) -> Context:
     due_at = model.store_asked_at + STORE_AGAIN
     if model.store_failure and context.now < due_at:
         return context.wake_by(due_at)
-    opening = OpenLog(cluster_id=model.cluster_id, base=situation.base, backups=situation.backups)
+    opening = OpenLog(
+        cluster_id=model.cluster_id,
+        base=situation.base,
+        backups=situation.backups,
+        relist=model.needs_new_base and model.base is None,
+    )
     return context.update(store_asked_at=context.now).ask(opening)
 
 

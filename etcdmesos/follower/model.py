@@ -10,6 +10,7 @@ from attrs import frozen
 from etcdmesos.backups.changes import Extent, Users
 from etcdmesos.backups.history import run_from
 from etcdmesos.backups.manifest import Manifest
+from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.statemachine.context import Stateful
 from etcdmesos.statemachine.step import Command, Event, Paced
 
@@ -41,7 +42,9 @@ class Situation:
     backups: tuple[Manifest, ...] = ()
     """All of this framework, newest first."""
     base: Manifest | None = None
-    """The newest backup of this cluster; new segments follow it."""
+    """The newest backup of this cluster; new segments follow it.  None while any is suspect."""
+    suspect: tuple[SuspectLog, ...] = ()
+    """Parts of this cluster's log that have yet to be marked at the target."""
     backing_up: bool = False
     closed_at: int = 0
     """The cluster's last revision, if it was stopped for good; else 0."""
@@ -96,12 +99,19 @@ class ReadChanges(FollowerCommand, Paced):
 
 
 @frozen(kw_only=True)
+class DiscardChanges(FollowerCommand):
+    """Stop the watch, and drop what is in memory.  Ends in ChangesDiscarded."""
+
+
+@frozen(kw_only=True)
 class OpenLog(FollowerCommand, Paced):
     """List the log, and copy into the folder of `base` the segments that were stored while it was
     taken.  Ends in LogOpened or a failure."""
 
     base: Manifest
     backups: tuple[Manifest, ...]
+    relist: bool = False
+    """Whether segments of older backups were marked since their folders were listed."""
 
 
 @frozen(kw_only=True)
@@ -153,6 +163,13 @@ class ReadingFailed(FollowerEvent):
 
 
 @frozen(kw_only=True)
+class ChangesDiscarded(FollowerEvent):
+    """No revision is left in memory."""
+
+    ends = DiscardChanges
+
+
+@frozen(kw_only=True)
 class LogOpened(FollowerEvent):
     """The folder of `backup` takes segments."""
 
@@ -189,6 +206,17 @@ class Follower(Stateful):
     """The watch cannot go on from the tail's last revision."""
     read_failure: str = ""
 
+    began_at: float = math.inf
+    """Up to this revision, the stored log may have been read from any member."""
+    sources: Mapping[str, int] = {}
+    """By member, the revision at which it was last watched."""
+    discarded: tuple[SuspectLog, ...] = ()
+    """The suspect parts of which nothing is in memory or on its way to the target."""
+    emptied: bool = False
+    """Whether DiscardChanges has ended."""
+    needs_new_base: bool = False
+    """Whether no backup was taken since a part of the log became suspect."""
+
     base: Manifest | None = None
     """The backup whose folder is open."""
     logs: Mapping[str, tuple[Extent, ...]] = {}
@@ -218,6 +246,10 @@ class Follower(Stateful):
     requests: int = 0
     """How many backups it has requested in quick succession."""
     requested_at: float = -math.inf
+
+    def may_have_read(self, member: str, after: int) -> bool:
+        """Whether any of the log that follows revision `after` may be from that member."""
+        return self.began_at > after or self.sources.get(member, -1) >= after
 
     @property
     def run(self) -> Extent | None:

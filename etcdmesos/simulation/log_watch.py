@@ -14,6 +14,7 @@ from etcdmesos.backups.changes import Segment
 from etcdmesos.backups.manifest import LOG, Manifest, origin_in, origin_of
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import Source
+from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.simulation import facts as f
@@ -51,6 +52,9 @@ class LogWatch:
         self._world = world
         self.random = world.apart("change log")
         self.watches: list[Watch] = []
+        self.misread: set[tuple[int, str]] = set()
+        """Revisions and keys from a member with another history.  No scheduler can know that when
+        it stores them, but they must not be restored once the member is found."""
         self._history: defaultdict[str, dict[int, str]] = defaultdict(dict)
         """By cluster and revision, the key that was written."""
         self._began_at: dict[str, int] = {}
@@ -61,6 +65,7 @@ class LogWatch:
         """By key, when a watch last handed it to a scheduler."""
         self._disturbed_at = 0.0
         self._faults = 0
+        self._suspect: list[SuspectLog] = []
 
     @property
     def _storage(self) -> Storage:
@@ -77,7 +82,11 @@ class LogWatch:
         if hexadecimal(process.cluster_id) not in self._began_at:
             self._began_at[hexadecimal(process.cluster_id)] = state.revision
             history.update(state.written_after(0))
-        if entry.kind is Kind.PUT and (key := entry.data[0]) in state.keys:
+        if (
+            entry.kind is Kind.PUT
+            and (key := entry.data[0]) in state.keys
+            and not state.lacks_writes
+        ):
             history[state.keys[key]] = key
             self._committed_at.setdefault(key, self._world.clock.now)
         elif entry.kind in (Kind.USERS, Kind.PASSWORD):
@@ -99,6 +108,21 @@ class LogWatch:
     def delivered(self, keys: Iterable[str]) -> None:
         """A watch hands these writes to a scheduler."""
         self._delivered.update(dict.fromkeys(keys, self._world.clock.now))
+
+    def suspected(self, parts: Iterable[SuspectLog]) -> None:
+        """A scheduler is taking these parts out of use.  That excuses their writes only in a
+        cluster where a member has really been damaged."""
+        damaged = self._world.books.damage.present
+        self._suspect = [part for part in parts if part.cluster_id in damaged]
+        for part in self._suspect:
+            stored = (one.segment for one in self._storage.segments.stored())
+            after = min([part.after, *(one.extent.after for one in stored if self._skipped(one))])
+            for revision, key in self._history[part.cluster_id].items():
+                if revision > after:
+                    self._delivered.pop(key, None)
+
+    def _skipped(self, segment: Segment) -> bool:
+        return any(part.covers(segment.cluster_id, segment.extent) for part in self._suspect)
 
     def disturbed(self) -> None:
         """The follower has a reason to store a segment early, or to request a backup."""
@@ -126,7 +150,8 @@ class LogWatch:
                 backup_cluster=manifest.cluster_id if manifest is not None else "",
                 cluster=segment.cluster_id,
                 written=written,
-                committed={number: history[number] for number in written if number in history},
+                committed={number: history[number] for number in written if number in history}
+                | dict(self.misread & written.items()),
                 now=self._world.clock.now,
                 calm_since=self.calm_since(),
             )
@@ -157,7 +182,8 @@ class LogWatch:
     def _readable(self) -> list[Segment]:
         """The undamaged segments beside backups that count and are whole."""
         folders = {one.name + LOG for one in self._storage.sound_ones()}
-        return [one.segment for one in self._storage.segments.sound() if one.folder in folders]
+        sound = (one.segment for one in self._storage.segments.sound() if one.folder in folders)
+        return [segment for segment in sound if not self._skipped(segment)]
 
     def extended(
         self, keys: frozenset[str], cluster: str, *, stored: bool, in_memory: bool = True

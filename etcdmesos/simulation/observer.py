@@ -106,7 +106,9 @@ class Observer:
         if data is None:
             self._world.see(f.Erased(process=process))
         else:
-            self._world.see(f.Stored(process=process, record=decode(data)))
+            record = decode(data)
+            self._world.see(f.Stored(process=process, record=record))
+            self.log.suspected(record.suspect_logs)
 
     def record_replaced(self, data: bytes | None, saved_at: float) -> None:
         """A fault has put back the record of that time, or left none."""

@@ -73,7 +73,8 @@ class Workload:
     """A client that writes now and then."""
 
     def __init__(self, world: World, pause: float) -> None:
-        self.paused = False
+        self.avoided: set[str] = set()
+        """Client URLs to which no write is sent."""
         self.sent = 0
         self.acknowledged = 0
         self.sent_at: dict[str, float] = {}
@@ -94,7 +95,7 @@ class Workload:
         world.clock.call_after(self._pause * (0.5 + world.random.random()), self._write)
         self._look()
         url = self._address()
-        if not url or self.paused:
+        if not url or url in self.avoided:
             return
         self.sent += 1
         key = f"key-{self.sent}"

@@ -10,7 +10,7 @@ from etcdmesos.cluster.reseed.record import Reseed
 from etcdmesos.cluster.restore.record import Restore
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.record import Change, Leftover, Member, Origin, Record
-from etcdmesos.follower.model import StoreSegment
+from etcdmesos.follower.model import DiscardChanges, StoreSegment
 from etcdmesos.protocol.orders import (
     Backup,
     CancelBackup,
@@ -198,6 +198,8 @@ _WORDS: dict[type[Command], Callable[[Any], str]] = {
     c.VerifyBackup: lambda a: f"count the backup of {a.manifest.member} at {a.manifest.revision}",
     c.DrillBackup: lambda a: f"drill {a.manifest.name}",
     c.SaveHash: lambda a: f"store the hash of revision {a.agreed.revision}",
+    c.MarkSuspectLog: lambda a: f"mark the log after {a.suspect.after} as suspect",
+    DiscardChanges: lambda _: "discard the changes in memory",
     c.SaveDrill: lambda a: f"store the result of {a.drill.backup}",
     c.AbandonBackup: lambda _: "abandon the backup",
     c.DeleteBackup: lambda a: f"delete backup {a.name}",

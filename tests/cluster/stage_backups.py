@@ -37,6 +37,8 @@ def backup_settings(options: dict[str, str]) -> BackupSettings | None:
 
 def _drill(backup: str, result: str, at: float) -> Drill:
     failure = "does not restore" if result == "failed" else ""
+    if result == "log-differs":
+        return Drill(backup=backup, at=at, seconds=2.0, log_failure=result, log_matches=False)
     return Drill(backup=backup, at=at, seconds=2.0, failure=failure)
 
 

@@ -135,10 +135,10 @@ class ClosingDirectives:
         self.feed(e.BackupVerified(manifest=manifest))
         self.do_listed()
 
-    def do_given_logged(self) -> None:
+    def do_given_logged(self, setting: str = "") -> None:
         """Shortcut, unseen: a healthy cluster at revision 9 with a backup and its log."""
         lines, self.logged = self.lines, True
-        self.play("given healthy backups=yes change_log=10 wall_clock=1795000000.0")
+        self.play(f"given healthy backups=yes change_log=10 wall_clock=1795000000.0 {setting}")
         self.lines = lines
         self._unseen("etcd etcd-1 etcd-2 etcd-3 revision=9\ntick 3\nlisted\nbacked-up\ntick 2")
 

@@ -363,6 +363,7 @@ def events_of(model: Model) -> Iterator[Event]:
     yield e.CatalogueRead(catalogue=backed_up.catalogue())
     tail = TailState(after=1, last=9, stored=1, unstored_bytes=9, until=1.0, users=None)
     yield e.ChangesRead(cluster_id="former", tail=tail)
+    yield e.ChangesDiscarded(cluster_id="former")
     yield e.ChangesMissed(cluster_id="former", tail=tail)
     yield e.ReadingFailed(cluster_id="former", tail=tail, reason="no answer")
     for stored in (False, True):

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from etcdmesos.backups.moment import Moment
 from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.etcd.state import CORRUPT
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
+from tests.simulation.log_moments import followed
 from tests.simulation.worst_moments import by_name, durable, healthy, reach
 
 DAMAGED = "etcd-1"
@@ -48,7 +50,7 @@ def a_value_changes(cores: Cores | None = None, **options: Any) -> World:
 
 def an_idle_member_loses_a_write(cores: Cores | None = None) -> World:
     world = compared(cores)
-    world.workload.paused = True
+    world.workload.avoided = {one.options.client_url for one in world.etcd.processes}
     world.run(10.0)
     etcd_of(world, DAMAGED).lose_last_write()
     world.run(60.0)
@@ -98,4 +100,33 @@ def a_follower_dies_beside_a_damaged_leader(cores: Cores | None = None, **option
     damage(leader)
     next(one for one in by_name(world).values() if one.etcd is not leader).kill()
     world.run(100.0)
+    return world
+
+
+def the_leader_loses_a_write(world: World) -> None:
+    """The client uses the other members, as the leader would answer with wrong revisions."""
+    leader = next(one for one in world.etcd.processes if one.raft.leadership is not None)
+    world.workload.avoided.add(leader.options.client_url)
+    world.run(1.0)
+    leader.lose_last_write()
+
+
+def a_wrong_history_is_stored(cores: Cores | None = None) -> World:
+    """The leader has lost a write, so the change log lacks the next one.  It is not found yet."""
+    world = followed(cores, compare_interval=60.0)
+    world.run(40.0)
+    the_leader_loses_a_write(world)
+    world.run(20.0)
+    return world
+
+
+def fetch_every_revision(world: World) -> None:
+    for revision in range(2, world.workload.acknowledged):
+        world.operator.fetch(Moment(revision=revision))
+
+
+def a_corrupt_leader_is_followed(cores: Cores | None = None) -> World:
+    world = a_wrong_history_is_stored(cores)
+    world.run(90.0)
+    fetch_every_revision(world)
     return world

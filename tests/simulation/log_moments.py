@@ -22,7 +22,7 @@ def followed(cores: Cores | None = None, **options: Any) -> World:
     """A cluster that has a backup, and some segments after it."""
     logged = {"backup_interval": 1800.0, "change_log_interval": INTERVAL, "write_pause": 1.0}
     logged |= {"restore_automatic": True, "reseed_timeout": 40.0, "ping_timeout": 5.0}
-    world = healthy(cores, agents=4, cluster_size=3, **logged | options)
+    world = healthy(cores, **{"agents": 4, "cluster_size": 3} | logged | options)
     world.run(30.0)
     return world
 

@@ -192,6 +192,7 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "forgets_the_marks_without_a_quorum": corruption_moments.only_the_corrupt_member_survives,
     "never_confirms_a_difference": corruption_moments.a_value_changes,
     "trusts_the_first_hash": corruption_moments.a_value_changes,
+    "trusts_the_log_of_a_corrupt_leader": corruption_moments.a_corrupt_leader_is_followed,
     "trusts_the_name_in_the_alarm": corruption_moments.the_alarm_names_a_sound_member,
     "deletes_the_log_with_a_newer_backup": log_moments.backups_follow_each_other,
     "every_log_is_too_long": log_moments.nothing_goes_wrong,

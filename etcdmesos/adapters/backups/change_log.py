@@ -10,9 +10,12 @@ from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed
 from etcdmesos.backups.changes import LARGEST_BYTES, BadSegment, Extent, Segment, decode, encode
 from etcdmesos.backups.manifest import LOG, Manifest
+from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.etcd.hashes import DataHash
 
 READ_SECONDS = 10 * SHORT.total
+SUSPECT = ".suspect"
+"""A file with a segment's name and this suffix takes that segment out of use."""
 _HASH = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,10})\.hash")
 
 
@@ -30,9 +33,17 @@ class ChangeLog:
         self._keys = keys
 
     def extents(self, backup: str) -> tuple[Extent, ...]:
-        """The segments in that backup's folder, oldest first."""
-        files = self._target.below(backup + LOG).files()
-        return tuple(sorted(filter(None, map(Extent.of_file, files))))
+        """The segments in that backup's folder, oldest first, except those marked as suspect."""
+        files = set(self._target.below(backup + LOG).files())
+        trusted = (file for file in files if file + SUSPECT not in files)
+        return tuple(sorted(filter(None, map(Extent.of_file, trusted))))
+
+    def mark(self, backup: str, suspect: SuspectLog) -> None:
+        """Mark the oldest segment first, so that no restore gets past it."""
+        folder = self._target.below(backup + LOG)
+        for extent in self.extents(backup):
+            if suspect.covers(suspect.cluster_id, extent):
+                folder.write(extent.file + SUSPECT, b"\n")
 
     def write(self, backup: str, segment: Segment, recipients: Sequence[str] = ()) -> None:
         """Store `segment`, encrypted for `recipients` if there are any, and verify it."""

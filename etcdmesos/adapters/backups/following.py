@@ -18,8 +18,10 @@ from etcdmesos.backups.history import merged, reach, same_cluster
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.follower.model import (
+    ChangesDiscarded,
     ChangesMissed,
     ChangesRead,
+    DiscardChanges,
     LogOpened,
     OpenLog,
     ReadChanges,
@@ -48,7 +50,7 @@ for the TTLs in the queue."""
 
 
 class Following:
-    """One thread may carry out ReadChanges, and another one the other commands."""
+    """One thread may carry out ReadChanges and DiscardChanges, and another one the rest."""
 
     def __init__(
         self,
@@ -84,6 +86,10 @@ class Following:
         """Raises EtcdMesosError."""
         if isinstance(command, ReadChanges):
             return self._read(command)
+        if isinstance(command, DiscardChanges):
+            self.stop_watch()
+            self._tail = None
+            return ChangesDiscarded(cluster_id=command.cluster_id)
         self._log = self._log or ChangeLog(self._opener())
         if isinstance(command, OpenLog):
             return self._open(command, self._log)
@@ -137,7 +143,8 @@ class Following:
         own = list(log.extents(base.name))
         others = [one for one in command.backups if one != base and not one.leftover]
         before = next((one for one in others if same_cluster(one, base) and not one.survivor), None)
-        runs = {one.name: self._runs[one.name] for one in others if one.name in self._runs}
+        listed = {} if command.relist else self._runs
+        runs = {one.name: listed[one.name] for one in others if one.name in listed}
         if before is not None:
             theirs = log.extents(before.name)
             runs[before.name] = merged(theirs)

@@ -11,6 +11,7 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch import Watch
 from etcdmesos.backups.changes import Revision
 from etcdmesos.follower.model import (
+    DiscardChanges,
     OpenLog,
     ReadChanges,
     StoreSegment,
@@ -37,12 +38,15 @@ def watcher(*, user: EtcdUser | None, who: Who | None, who_outside: Who | None) 
 class ChangeLogPort(Port):
     """A CommandPort for the follower's commands."""
 
-    carries_out = (ReadChanges, OpenLog, StoreSegment)
+    carries_out = (ReadChanges, DiscardChanges, OpenLog, StoreSegment)
     harmless = carries_out
     knows_secrets = True
 
     def __init__(self, post: Post[Event], following: Following) -> None:
-        super().__init__(post, OrderedWorker("change-log"), {ReadChanges: OrderedWorker("watch")})
+        watch = OrderedWorker("watch")
+        super().__init__(
+            post, OrderedWorker("change-log"), {ReadChanges: watch, DiscardChanges: watch}
+        )
         self._following = following
 
     def _carry_out(self, command: Command) -> Event:

@@ -35,6 +35,7 @@ from etcdmesos.backups.manifest import (
 from etcdmesos.cluster.state.commands import (
     AbandonBackup,
     DeleteBackup,
+    MarkSuspectLog,
     PrepareUpload,
     ReadCatalogue,
     SaveDrill,
@@ -296,6 +297,7 @@ class BackupPort(Port):
         DeleteBackup,
         SaveDrill,
         SaveHash,
+        MarkSuspectLog,
     )
     harmless = (ReadCatalogue,)
     expected = (TargetFailed,)
@@ -344,6 +346,10 @@ def carry_out(command: Command, target: Target, library: Library) -> Event:
             return CommandDone(command=command)
         case SaveHash():
             library.log.write_hash(command.backup, command.agreed)
+            return CommandDone(command=command)
+        case MarkSuspectLog():
+            for backup in command.backups:
+                library.log.mark(backup, command.suspect)
             return CommandDone(command=command)
         case AbandonBackup(name=name):
             # Its being counted may have been given up by then, and done all the same.

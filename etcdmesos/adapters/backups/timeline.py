@@ -23,6 +23,7 @@ from etcdmesos.backups.history import Window, same_cluster
 from etcdmesos.backups.manifest import LOG, Catalogue, Manifest, is_blank, origin_in
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, choose
+from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.units import iso_ms
 
 
@@ -70,8 +71,16 @@ class Timeline:
     """For one thread and one task: it lists each folder once.  Every call may raise TargetFailed,
     and those that read segments NoKey."""
 
-    def __init__(self, log: ChangeLog, catalogue: Catalogue, recent: Segment | None = None) -> None:
-        """`recent` is what the scheduler has in memory."""
+    def __init__(
+        self,
+        log: ChangeLog,
+        catalogue: Catalogue,
+        recent: Segment | None = None,
+        suspect: tuple[SuspectLog, ...] = (),
+    ) -> None:
+        """`recent` is what the scheduler has in memory.  Stored segments in `suspect` are
+        skipped, like those that are marked already."""
+        self._suspect = suspect
         self._log = log
         self.catalogue = catalogue
         self._recent = recent
@@ -129,7 +138,11 @@ class Timeline:
         if backup.survivor or backup.leftover:
             return ()
         if backup.name not in self._listed:
-            self._listed[backup.name] = self._log.extents(backup.name)
+            self._listed[backup.name] = tuple(
+                extent
+                for extent in self._log.extents(backup.name)
+                if not any(part.covers(backup.cluster_id, extent) for part in self._suspect)
+            )
         return self._listed[backup.name]
 
     def _in_memory(self, backup: Manifest) -> list[Extent]:

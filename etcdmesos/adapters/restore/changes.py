@@ -40,7 +40,7 @@ def found_at_target(
 ) -> ChangesFound:
     """Reads every segment that is needed.  Raises TargetFailed and NoKey."""
     cluster_id, after = command.cluster_id, command.after
-    timeline = Timeline(library.log, library.catalogue(), recent)
+    timeline = Timeline(library.log, library.catalogue(), recent, command.suspect_logs)
     backup = _backup_of(timeline, cluster_id)
     if backup is None:
         found = _in_memory(cluster_id, after, recent)
@@ -67,7 +67,7 @@ def published_revisions(
     if len(remembered) >= last - after:
         return remembered[: last - after]
     opened = library()
-    timeline = Timeline(opened.log, opened.catalogue(), recent)
+    timeline = Timeline(opened.log, opened.catalogue(), recent, command.suspect_logs)
     backup = _backup_of(timeline, cluster_id)
     if backup is None:
         raise NoSuchBackup("the backups with the change log of this cluster are gone")

@@ -68,7 +68,7 @@ def _sound(
 ) -> Point:
     """Raises Unsound, NoSuchBackup and TargetFailed."""
     source, refused = command.source.there, last_parts(command.refused)
-    timeline = Timeline(library.log, library.catalogue(), recent)
+    timeline = Timeline(library.log, library.catalogue(), recent, command.suspect_logs)
     if built is None or not command.with_log:
         route = timeline.snapshot(source, command.origin, refused, living=command.living)
     else:

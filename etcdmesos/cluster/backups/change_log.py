@@ -9,6 +9,7 @@ from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
 from etcdmesos.backups.purpose import FOR_CHANGE_LOG
 from etcdmesos.cluster.backups.schedule import ask_for_backup, plan_look
 from etcdmesos.cluster.corruption.comparing import suspected
+from etcdmesos.cluster.corruption.suspect_log import plan_marks
 from etcdmesos.cluster.cutover import revision_of
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.safety.copies import backups
@@ -29,7 +30,11 @@ def plan_change_log(context: Context) -> Context:
         return context
     if model.phase == "recovering" and model.record.served:
         context = plan_look(context)
-    context = _plan_hash(context)
+    return plan_marks(_plan_hash(_plan_follower(context)))
+
+
+def _plan_follower(context: Context) -> Context:
+    model = context.model
     situation, wake_at = _situation(model, context.now), model.follower_wakes_at
     if situation != model.follower.situation:
         context = context.update(follower=changed(model.follower, {"situation": situation}))
@@ -81,6 +86,8 @@ def _step(context: Context, event: Event) -> Context:
     step = controller().step(context.model.follower, event, context.now)
     context = context.update(follower=step.model, follower_wakes_at=step.wake_at)
     context = context.emit(*(one for one in step.commands if not isinstance(one, RequestBackup)))
+    if step.model.phase == "discarding":
+        context = context.update(followed=None)
     if RequestBackup() in step.commands:
         return _step(ask_for_backup(context, FOR_CHANGE_LOG), CommandDone(command=RequestBackup()))
     return context if step.wake_at is None else context.wake_by(step.wake_at)
@@ -89,13 +96,15 @@ def _step(context: Context, event: Event) -> Context:
 def _situation(model: Model, now: float) -> Situation:
     ours, state, view = _ours(model), assess(model, now), model.backups
     present = (one for one in ours if one.cluster_id == model.record.cluster_id)
+    suspect = tuple(s for s in model.record.suspect_logs if s.cluster_id == model.record.cluster_id)
     return Situation(
         interval=model.settings.change_log,
         cluster_id=model.record.cluster_id,
         member=_watched(model, state.leader),
         serving=state.serving,
         backups=ours,
-        base=next((one for one in present if not one.survivor), None),
+        suspect=suspect,
+        base=None if suspect else next((one for one in present if not one.survivor), None),
         backing_up=view.asked or view.run is not None or view.failures > 0,
         closed_at=0 if model.record.closure is None else model.record.closure.closed_at,
     )
@@ -120,7 +129,8 @@ def _watched(model: Model, leader: str) -> Watched | None:
     def merits(member: Member) -> tuple[bool, bool, int]:
         return not suspected(model, member), member.id == leader, revision_of(model, member)
 
-    best = max(filter(answers, model.record.members), key=merits, default=None)
+    intact = (member for member in model.record.members if not member.corrupt)
+    best = max(filter(answers, intact), key=merits, default=None)
     if best is None:
         return None
     return Watched(name=best.name, revision=revision_of(model, best), **best.reached)

@@ -12,6 +12,7 @@ from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Manifest, generation_in, origin_in, origin_of
 from etcdmesos.backups.purpose import AFTER_FAILED_DRILL
 from etcdmesos.cluster.backups.schedule import AVOIDED, ask_for_backup
+from etcdmesos.cluster.corruption.suspect_log import suspect_log_after
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.copies import backups, drills
 from etcdmesos.cluster.state.commands import Command, DrillBackup, SaveDrill
@@ -33,7 +34,7 @@ def plan_drills(context: Context) -> Context:
     if view.last is not None and not view.saved:
         return context.ask(SaveDrill(drill=view.last))
     backup = _untried(model)
-    if backup is None or model.under_way(DrillBackup):
+    if backup is None or model.under_way(DrillBackup) or model.record.suspect_logs:
         return context
     due_at = max(view.again_at, _due_at(model, settings.drill_interval, context.now))
     if context.now < due_at:
@@ -73,6 +74,8 @@ def take_drill(context: Context) -> Context:
     drill, model = event_of(context, BackupDrilled).drill, context.model
     before = last_drill(model)
     context = context.update(drills=DrillView(last=drill))
+    if drill.log_matches is False and model.in_charge:
+        context = suspect_log_after(context, drill.backup)
     if drill.passed:
         first = drill.log_failure and (before is None or before.flawless)
         return ask_for_backup(context, AFTER_FAILED_DRILL) if first else context

@@ -15,7 +15,14 @@ from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
 from etcdmesos.cluster.backups.undo import earlier_restore
 from etcdmesos.cluster.corruption.comparing import agreed_since, suspected, wait_for_comparison
 from etcdmesos.cluster.cutover import published, revision_of
-from etcdmesos.cluster.health.assessment import CORRUPT, Assessment, assess, defragmenting, loading
+from etcdmesos.cluster.health.assessment import (
+    CORRUPT,
+    Assessment,
+    assess,
+    defragmenting,
+    loading,
+    voters,
+)
 from etcdmesos.cluster.leftovers.upload import note_failed_upload
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.copies import backups
@@ -64,7 +71,7 @@ def chosen(model: Model, state: Assessment, now: float) -> Member | None:
         and not suspected(model, member)
         and not defragmenting(model, member)
         and not loading(model, member)  # its executor has yet to see it serve
-        and revision_of(model, member) >= published(model)
+        and revision_of(model, member) >= _floor(model, state)
     ]
 
     def merits(member: Member) -> tuple[float, bool, int]:
@@ -72,6 +79,16 @@ def chosen(model: Model, state: Assessment, now: float) -> Member | None:
         return -avoided_until, member.id != state.leader, revision_of(model, member)
 
     return max(fresh, key=merits, default=None)
+
+
+def _floor(model: Model, state: Assessment) -> int:
+    """The revision that a backup must have.  A corrupt member may have reported one that the
+    cluster never had; that shows when all other voters serve and are below it."""
+    floor = published(model)
+    intact = [member for member in voters(model.record) if not member.corrupt]
+    if all(member.name in state.agreeing for member in intact):
+        return min(floor, max((revision_of(model, member) for member in intact), default=floor))
+    return floor
 
 
 def size_of(model: Model, member: Member) -> int:
@@ -160,7 +177,7 @@ def _plan_beginning(context: Context, settings: BackupSettings) -> Context:
     run = BackupRun(
         member=member.name,
         task_id=member.tasks[-1].id,
-        floor=published(model),
+        floor=_floor(model, assess(model, context.now)),
         ends_at=context.now + settings.limit_of(size),
         second=view.refused_at is not None,
         data_hash=agreed_since(model, member, since),

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 
 from attrs import evolve
 
+from etcdmesos.cluster.corruption.suspect_log import suspect_log_from
 from etcdmesos.cluster.cutover import revision_of
 from etcdmesos.cluster.health.assessment import assess, copying, defragmenting, quorum, voters
 from etcdmesos.cluster.state.commands import Command, HashData, HashMembers
@@ -84,7 +85,11 @@ def take_hashes(context: Context) -> Context:
         return _inconclusive(context, failures or "the history was compacted in the meantime")
     before = model.comparison
     if before.cluster_id != event.cluster_id:
-        before = evolve(before, last=Comparison())
+        before = evolve(before, last=Comparison(), verified={})
+    for name in sorted(before.last.disputed - before.confirmed - names):
+        context = suspect_log_from(context, name)  # it has left before it got a verdict
+    verified = {name: at for name, at in before.verified.items() if name in names}
+    verified |= {name: (found.hashes[name].revision, before.asked_at) for name in found.agreeing}
     confirmed = found.differing & before.last.differing
     undecided = found.split or bool(found.differing - confirmed)
     view = evolve(
@@ -92,6 +97,8 @@ def take_hashes(context: Context) -> Context:
         last=found,
         cluster_id=event.cluster_id,
         last_asked_at=before.asked_at,
+        verified=verified,
+        confirmed=confirmed,
         omitted=_omitted(model, event, found),
         split=found.split and before.last.split,
         failure="",
@@ -131,10 +138,10 @@ def _ended(context: Context, view: ComparisonView, *, repeat: bool) -> Context:
 
 
 def mark_corrupt(context: Context, names: Iterable[str]) -> Context:
-    """Save that these members are corrupt."""
+    """Save that these members are corrupt, and that the change log from them is suspect."""
     for name in sorted(names):
         if (member := context.model.record.member(name)) is not None:
-            context = context.update_member(evolve(member, corrupt=True))
+            context = suspect_log_from(context.update_member(evolve(member, corrupt=True)), name)
     return context
 
 

@@ -11,6 +11,7 @@ from etcdmesos.cluster.backups.drills import take_drill_outcome
 from etcdmesos.cluster.backups.observe import take_backup_outcome
 from etcdmesos.cluster.closing.stages import take_alarm_outcome
 from etcdmesos.cluster.corruption.comparing import take_comparison_outcome
+from etcdmesos.cluster.corruption.suspect_log import take_marks_outcome
 from etcdmesos.cluster.defrag.running import take_defrag_outcome as defrag_settled
 from etcdmesos.cluster.health.assessment import NOSPACE, next_probe_at
 from etcdmesos.cluster.membership.departure import take_handover_outcome as handover_settled
@@ -25,7 +26,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, MemberView, StoreLink
 from etcdmesos.etcd.errors import refuses
-from etcdmesos.follower.model import OpenLog, ReadChanges, StoreSegment
+from etcdmesos.follower.model import DiscardChanges, OpenLog, ReadChanges, StoreSegment
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.statemachine.asking import doubling
@@ -301,10 +302,11 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
         (c.ReadCatalogue, c.PrepareUpload, c.VerifyBackup, c.AbandonBackup, c.DeleteBackup),
         take_backup_outcome,
     ),
-    **dict.fromkeys((ReadChanges, OpenLog, StoreSegment), tell_follower),
+    **dict.fromkeys((ReadChanges, DiscardChanges, OpenLog, StoreSegment), tell_follower),
     c.DrillBackup: take_drill_outcome,
     c.SaveDrill: take_drill_outcome,
     c.SaveHash: take_hash_outcome,
+    c.MarkSuspectLog: take_marks_outcome,
     c.CheckBackup: restore_settled,
     c.PublishSnapshot: restore_settled,
     c.FindStoredChanges: take_search_failure,

@@ -57,7 +57,13 @@ def search_log(context: Context) -> Context:
         return context.ask(c.FindChanges(cluster_id=cluster_id, after=best.own_revision))
     if change_log.complete(model, search):
         return context
-    return context.ask(c.FindStoredChanges(cluster_id=cluster_id, after=best.own_revision))
+    return context.ask(
+        c.FindStoredChanges(
+            cluster_id=cluster_id,
+            after=best.own_revision,
+            suspect_logs=context.model.record.suspect_logs,
+        )
+    )
 
 
 def retry_failed_search(context: Context) -> Context:
@@ -65,7 +71,13 @@ def retry_failed_search(context: Context) -> Context:
     search, cluster_id = change_log.failed_search(context.model), context.model.record.cluster_id
     if search is None:
         return context
-    return context.ask(c.FindStoredChanges(cluster_id=cluster_id, after=search.found.after))
+    return context.ask(
+        c.FindStoredChanges(
+            cluster_id=cluster_id,
+            after=search.found.after,
+            suspect_logs=context.model.record.suspect_logs,
+        )
+    )
 
 
 def take_changes_found(context: Context) -> Context:
@@ -99,6 +111,7 @@ def publish_changes(context: Context) -> Context:
         cluster_id=model.record.cluster_id,
         after=search.found.after,
         last=search.found.last,
+        suspect_logs=model.record.suspect_logs,
         seconds=copy_limit(model),
     )
     return context.ask(publishing)
@@ -142,6 +155,7 @@ def check_backup(context: Context) -> Context:
     check = c.CheckBackup(
         source=_source(model, backup),
         origin="",
+        suspect_logs=model.record.suspect_logs,
         refused=change_log.damaged_segments(model),
         seconds=settings.check_limit,
         room=room(model),

@@ -134,6 +134,7 @@ def backup_check(model: Model, source: Source, refused: tuple[str, ...] = ()) ->
         source=source,
         origin=origin_wanted(model, source),
         refused=refused,
+        suspect_logs=model.record.suspect_logs,
         seconds=model.settings.restore.check_limit,
         room=room(model),
         trial=Trial.REQUIRED,

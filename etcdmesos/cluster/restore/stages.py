@@ -272,6 +272,7 @@ def _check_backup(context: Context, restore: Restore) -> Context:
             source=restore.source,
             origin=origin_wanted(context.model, restore.source),
             refused=tuple(restore.refused),
+            suspect_logs=context.model.record.suspect_logs,
             seconds=context.model.settings.restore.check_limit,
             room=room(context.model),
             # It doubles the time to recover, so it is done only if there is another choice.

@@ -15,6 +15,7 @@ from attrs import field, frozen
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.source import Source
+from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.certificates.contents import Contents
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.etcd.hashes import DataHash
@@ -411,6 +412,15 @@ class SaveHash(Command):
     agreed: DataHash
 
 
+@frozen(kw_only=True)
+class MarkSuspectLog(Command):
+    """Mark the suspect segments in the folders of these backups.  Nothing is deleted."""
+
+    longest_pause = 10.0
+    suspect: SuspectLog
+    backups: tuple[str, ...]
+
+
 # Restoring
 
 
@@ -444,6 +454,8 @@ class CheckBackup(Paced):
     """False: the newest backup is used as it is, too."""
     living: bool = field(default=False, eq=False, repr=False)
     """Whether it is to replace a cluster that serves; see `backups.source.choose`."""
+    suspect_logs: tuple[SuspectLog, ...] = field(default=(), eq=False, repr=False)
+    """Parts of the stored change log that are skipped, although they have no marks yet."""
 
 
 @frozen(kw_only=True)
@@ -474,6 +486,7 @@ class FindStoredChanges(Command):
     longest_pause = 10.0
     cluster_id: str
     after: int
+    suspect_logs: tuple[SuspectLog, ...] = field(default=(), eq=False, repr=False)
 
 
 @frozen(kw_only=True)
@@ -485,6 +498,7 @@ class PublishChanges(Command):
     after: int
     last: int
     seconds: float
+    suspect_logs: tuple[SuspectLog, ...] = field(default=(), eq=False, repr=False)
 
 
 @frozen(kw_only=True)

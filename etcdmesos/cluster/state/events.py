@@ -19,6 +19,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.views import Continuation, Defragmented
 from etcdmesos.etcd.hashes import DataHash, Position
 from etcdmesos.etcd.members import FoundCluster, Fsyncs, MemberHealth, MemberList
+from etcdmesos.follower.model import ChangesDiscarded as ChangesDiscarded
 from etcdmesos.follower.model import ChangesMissed as ChangesMissed
 from etcdmesos.follower.model import ChangesRead as ChangesRead
 from etcdmesos.follower.model import LogOpened as LogOpened

@@ -17,6 +17,7 @@ from attrs import evolve, frozen
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
 from etcdmesos.backups.source import Source
+from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.cluster.closing.record import Closure
 from etcdmesos.cluster.moving.record import LeftOutside, Move, MoveStage, Outside
 from etcdmesos.cluster.reseed.record import Reseed, Reseeded
@@ -433,6 +434,8 @@ class Record:
     """Oldest first."""
     corrupt_removed: str = ""
     """The corrupt member that was removed last, until the cluster is healthy and without alarm."""
+    suspect_logs: tuple[SuspectLog, ...] = ()
+    """Parts of the change log that have yet to be marked at the backup target."""
     pause: Pause | None = None
     closure: Closure | None = None
     """Earlier schedulers refuse a record that has one; they would take its alarm for corruption."""
@@ -695,6 +698,7 @@ _converter.register_unstructure_hook(
         starts_from=_later,
         leftovers=_later,
         corrupt_removed=_later,
+        suspect_logs=_later,
         closure=_later,
     ),
 )

@@ -194,6 +194,10 @@ class ComparisonView:
     """When the comparison with that result began."""
     cluster_id: str = ""
     """The cluster of that result."""
+    confirmed: frozenset[str] = frozenset()
+    """The members that differed in that result for the second time."""
+    verified: Mapping[str, tuple[int, float]] = {}
+    """By member of that cluster, at which revision and when it last agreed with a majority."""
     stored: DataHash | None = None
     """The majority's hash that was last stored in the change log."""
     omitted: Mapping[str, Omission] = {}

@@ -36,6 +36,8 @@ def log_trouble(model: Model, now: float) -> Reason | None:
     if seconds <= PATIENCE * interval:
         return None
     why = follower.store_failure or follower.read_failure
+    if model.record.suspect_logs:
+        why = "waiting to mark suspect segments at the backup target"
     if not why and (follower.base is None or why_backup(follower)):
         why = "waiting for a new backup"
     return Reason(Code.LOG_BEHIND, since=iso(model.unix_time(follower.complete_at)), said=why)

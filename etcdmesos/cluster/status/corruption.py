@@ -56,6 +56,11 @@ def corruption_news(before: Model, after: Model) -> Iterator[HistoryEntry]:
     for name, reason in corruption(after):
         if (name, reason.code) not in known:
             yield _entry(str(reason), str(reason.code), warning=True)
+    for suspect in after.record.suspect_logs:
+        if suspect not in before.record.suspect_logs:
+            source = f"may come from {suspect.member}" if suspect.member else "failed its drill"
+            text = f"the change log after revision {suspect.after} is suspect, because it {source}"
+            yield _entry(text, warning=True)
     if (removed := before.record.corrupt_removed) and not after.record.corrupt_removed:
         yield _entry(f"{removed} was replaced, and all members have the same data")
 

@@ -38,7 +38,7 @@ from etcdmesos.cluster.state.events import (
     SnapshotPublished,
 )
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.follower.model import OpenLog, ReadChanges, StoreSegment
+from etcdmesos.follower.model import DiscardChanges, OpenLog, ReadChanges, StoreSegment
 from etcdmesos.simulation.backups.rebuild import find_moment
 from etcdmesos.simulation.backups.storage import CLUSTER, Loan, TargetFrom
 from etcdmesos.simulation.backups.watch import Watch, is_silent
@@ -167,7 +167,7 @@ class BackupPort(_TargetPort):
 class ChangeLogPort(_TargetPort):
     """For the follower's commands.  Its watch does not wait for the target."""
 
-    carries_out: tuple[type, ...] = (ReadChanges, OpenLog, StoreSegment)
+    carries_out: tuple[type, ...] = (ReadChanges, DiscardChanges, OpenLog, StoreSegment)
 
     def __init__(self, process: Process) -> None:
         super().__init__(process)
@@ -182,6 +182,9 @@ class ChangeLogPort(_TargetPort):
     def submit(self, command: Command, /) -> None:
         """Begin it.  A look at a member takes up to a probe interval, which keeps long worlds
         cheap."""
+        if isinstance(command, DiscardChanges):
+            self._clock.call_after(0.0, self._process.post, self.following.carry_out(command))
+            return
         if not isinstance(command, ReadChanges):
             super().submit(command)
             return

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from attrs import define, field, frozen
 
+from etcdmesos.adapters.backups.change_log import SUSPECT
 from etcdmesos.backups.changes import BadSegment, Change, Extent, Revision, Segment, decode
 
 __all__ = ["Filed", "Segments", "keys_in", "revision_of"]
@@ -38,13 +39,14 @@ class Segments:
     files: dict[str, dict[str, bytes]] = field(factory=dict)
     """By folder and name."""
     _filed: dict[tuple[str, str], Filed] = field(factory=dict)
-    """Those that the product has stored and not deleted."""
+    """Those that the product has stored and neither deleted nor marked as suspect."""
     _spoiled: set[tuple[str, str]] = field(factory=set)
 
     def put(self, folder: str, file: str, content: bytes) -> Filed | None:
         """Store a file; None unless it is a complete segment."""
         self.remove(folder, file)
         self.files.setdefault(folder, {})[file] = content
+        self._filed.pop((folder, file.removesuffix(SUSPECT)), None)
         segment = _decoded(file, content)
         if segment is None:
             return None

@@ -129,5 +129,7 @@ class Watch:
             return
         written = state.written_after(self._sent)
         self._sent = max(self._sent, state.revision)
+        if state.lacks_writes:
+            self._world.observer.log.misread.update(written.items())
         self._world.observer.log.delivered(written.values())
         self._take([revision_of(number, key) for number, key in written.items()])

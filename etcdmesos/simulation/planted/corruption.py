@@ -80,6 +80,12 @@ def never_confirms_a_difference() -> Cores:
     return replacing(scheduler_with(), comparing, mark_corrupt=lambda context, _: context)
 
 
+@planted("moments_are_exact")
+def trusts_the_log_of_a_corrupt_leader() -> Cores:
+    """The leader is replaced, but the history that was read from it stays in the change log."""
+    return replacing(scheduler_with(), comparing, suspect_log_from=lambda context, _: context)
+
+
 @planted("damage_is_not_backed_up")
 def backs_up_without_comparing() -> Cores:
     """A backup does not wait for a comparison, so it includes any damage since the last one."""

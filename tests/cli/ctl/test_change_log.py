@@ -186,6 +186,14 @@ def test_verify_reads_the_log_of_its_backup(run, stored, first):
     assert ".log/5-8-" in refusal(run, "backup", "verify", "-at=7")
 
 
+def test_verify_compares_the_log_with_the_hash_of_the_majority(run, stored):
+    for log in stored.folder.glob("*.log"):
+        (log / "11-0-1234.hash").touch()
+    verify = ("backup", "verify", "-restore", f"-etcd-bin={binary(logged.VERSION)}")
+    assert "a majority reported 1234" in refusal(run, *verify)
+    assert "a majority reported 1234" in refusal(run, *verify, "-at=end")
+
+
 def test_list_shows_the_windows(run, stored, capsys):
     stored.segments(5, 8)[0].unlink()
     windows = json.loads(run("backup", "list", "-o=json"))["windows"]

@@ -1,0 +1,86 @@
+"""What was read from a corrupt leader is never restored.  The oracles check each snapshot."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.backups.purpose import FOR_CHANGE_LOG
+from etcdmesos.cluster.backups.change_log import restorable
+from etcdmesos.simulation.schedule import settle
+from tests.simulation import corruption_moments as moments
+from tests.simulation.log_moments import followed
+from tests.simulation.worst_moments import by_name, durable, phase, reach
+
+
+def has_marks(world):
+    folders = world.storage.segments.files.values()
+    return any(file.endswith(".suspect") for files in folders for file in files)
+
+
+def test_the_log_is_read_again_and_a_backup_is_taken():
+    world = moments.a_corrupt_leader_is_followed()
+    assert has_marks(world)
+    assert world.storage.sound_ones()[-1].reason == FOR_CHANGE_LOG
+    assert len(restorable(world.scheduler.model)) == 1
+    settle(world, 300.0)
+
+
+def test_a_corrupt_member_that_was_not_watched_leaves_the_log_alone():
+    world = followed(compare_interval=20.0)
+    moments.damage(next(one for one in world.etcd.processes if one.raft.leadership is None))
+    moments.until_marked(world)
+    settle(world, 300.0)
+    assert not has_marks(world)
+
+
+@pytest.mark.parametrize("found", [False, True], ids=["before the verdict", "before the marks"])
+def test_the_next_scheduler_marks_the_log(found):
+    world = moments.a_wrong_history_is_stored()
+    if found:
+        moments.until_marked(world)
+    assert not has_marks(world)
+    world.scheduler.kill()
+    world.run(120.0)
+    assert has_marks(world)
+    moments.fetch_every_revision(world)
+    settle(world, 300.0)
+
+
+def test_the_log_is_marked_if_the_leader_dies_after_one_difference():
+    world = moments.a_wrong_history_is_stored()
+    reach(world, lambda: world.scheduler.model.comparison.last.differing)
+    [leader] = world.scheduler.model.comparison.last.differing
+    by_name(world)[leader].kill()
+    world.run(120.0)
+    assert has_marks(world)
+    moments.fetch_every_revision(world)
+
+
+def recovered_keys(world):
+    reach(world, lambda: durable(world).generation > 1 and phase(world) == "healthy")
+    return world.observer.damage.voters()[0].raft.state.keys
+
+
+@pytest.mark.parametrize("full", [False, True], ids=["marked", "the target takes no marks"])
+@pytest.mark.parametrize("survivors", [0, 1], ids=["restore", "reseed"])
+def test_a_recovery_skips_the_suspect_log(survivors, full):
+    """The survivor is older than the damage, so only the log could extend it."""
+    world = followed(compare_interval=60.0, cluster_size=5, agents=6, ping_timeout=600.0)
+    world.run(40.0)
+    lagging, *others = sorted(by_name(world).values(), key=lambda e: bool(e.etcd.raft.leadership))
+    for other in others:
+        world.network.cut(lagging.container.host.name, other.container.host.name)
+    world.operator.pause(300)
+    moments.the_leader_loses_a_write(world)
+    moments.until_marked(world)
+    world.storage.full = full
+    reach(world, lambda: has_marks(world) or (full and world.scheduler.model.follower.discarded))
+    history = dict(others[0].etcd.raft.state.keys)
+    for executor in (lagging, *others)[survivors:]:
+        executor.container.host.disk.delete(executor.etcd.options.data_directory)
+        executor.kill()
+    world.network.heal_all()
+    world.operator.resume()
+    assert all(history.get(key, at) == at for key, at in recovered_keys(world).items())
+    settle(world, 300.0)
+    assert has_marks(world)
