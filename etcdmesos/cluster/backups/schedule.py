@@ -86,7 +86,8 @@ def _floor(model: Model, state: Assessment) -> int:
     cluster never had; that shows when all other voters serve and are below it."""
     floor = published(model)
     intact = [member for member in voters(model.record) if not member.corrupt]
-    if all(member.name in state.agreeing for member in intact):
+    compared = model.comparison.cluster_id == model.record.cluster_id
+    if compared and all(member.name in state.agreeing for member in intact):
         return min(floor, max((revision_of(model, member) for member in intact), default=floor))
     return floor
 
