@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Sequence
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed
 from etcdmesos.backups.changes import LARGEST_BYTES, BadSegment, Extent, Segment, decode, encode
 from etcdmesos.backups.manifest import LOG, Manifest
+from etcdmesos.backups.suspect import SuspectLog
+from etcdmesos.etcd.hashes import DataHash
 
 READ_SECONDS = 10 * SHORT.total
+SUSPECT = ".suspect"
+"""A file with a segment's name and this suffix takes that segment out of use."""
+_HASH = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,10})\.hash")
 
 
 def path_of(backup: str, extent: Extent) -> str:
@@ -27,9 +33,17 @@ class ChangeLog:
         self._keys = keys
 
     def extents(self, backup: str) -> tuple[Extent, ...]:
-        """The segments in that backup's folder, oldest first."""
-        files = self._target.below(backup + LOG).files()
-        return tuple(sorted(filter(None, map(Extent.of_file, files))))
+        """The segments in that backup's folder, oldest first, except those marked as suspect."""
+        files = set(self._target.below(backup + LOG).files())
+        trusted = (file for file in files if file + SUSPECT not in files)
+        return tuple(sorted(filter(None, map(Extent.of_file, trusted))))
+
+    def mark(self, backup: str, suspect: SuspectLog) -> None:
+        """Mark the oldest segment first, so that no restore gets past it."""
+        folder = self._target.below(backup + LOG)
+        for extent in self.extents(backup):
+            if suspect.covers(suspect.cluster_id, extent):
+                folder.write(extent.file + SUSPECT, b"\n")
 
     def write(self, backup: str, segment: Segment, recipients: Sequence[str] = ()) -> None:
         """Store `segment`, encrypted for `recipients` if there are any, and verify it."""
@@ -53,6 +67,22 @@ class ChangeLog:
         except age.NotDecrypted as error:
             raise BadSegment(str(error)) from None
         return decode(content, backup.cluster_id, extent)
+
+    def write_hash(self, backup: str, agreed: DataHash) -> None:
+        """Store a hash that a majority reported after that backup.  The file's name says it all."""
+        file = f"{agreed.revision}-{agreed.compact_revision}-{agreed.value}.hash"
+        self._target.below(backup + LOG).write(file, b"\n")
+
+    def newest_hash(self, backup: str, revision: int) -> DataHash | None:
+        """The newest stored hash that a snapshot of `revision` can be compared with.  etcd hashes
+        its compacted revision only while that is also its newest."""
+        names = filter(None, map(_HASH.fullmatch, self._target.below(backup + LOG).files()))
+        usable = (
+            DataHash(revision=hashed, compact_revision=compacted, value=value)
+            for hashed, compacted, value in (map(int, name.groups()) for name in names)
+            if hashed == revision or compacted < hashed < revision
+        )
+        return max(usable, default=None)
 
     def delete(self, backup: str) -> None:
         """Remove all segments of that backup."""

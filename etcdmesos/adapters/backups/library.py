@@ -35,9 +35,11 @@ from etcdmesos.backups.manifest import (
 from etcdmesos.cluster.state.commands import (
     AbandonBackup,
     DeleteBackup,
+    MarkSuspectLog,
     PrepareUpload,
     ReadCatalogue,
     SaveDrill,
+    SaveHash,
     VerifyBackup,
 )
 from etcdmesos.cluster.state.events import BackupVerified, CatalogueRead, UploadPrepared
@@ -294,6 +296,8 @@ class BackupPort(Port):
         AbandonBackup,
         DeleteBackup,
         SaveDrill,
+        SaveHash,
+        MarkSuspectLog,
     )
     harmless = (ReadCatalogue,)
     expected = (TargetFailed,)
@@ -339,6 +343,13 @@ def carry_out(command: Command, target: Target, library: Library) -> Event:
             return BackupVerified(manifest=manifest)
         case SaveDrill(drill=drill):
             library.save_drill(drill)
+            return CommandDone(command=command)
+        case SaveHash():
+            library.log.write_hash(command.backup, command.agreed)
+            return CommandDone(command=command)
+        case MarkSuspectLog():
+            for backup in command.backups:
+                library.log.mark(backup, command.suspect)
             return CommandDone(command=command)
         case AbandonBackup(name=name):
             # Its being counted may have been given up by then, and done all the same.

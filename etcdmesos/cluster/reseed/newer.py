@@ -56,10 +56,7 @@ def retry_failed_reads(context: Context) -> Context:
     model, search = context.model, change_log.failed_search(context.model)
     if model.unread_backup is not None:
         context = _check(context, model.unread_backup.source)
-    if search is None:
-        return context
-    cluster_id = model.record.cluster_id
-    return context.ask(c.FindStoredChanges(cluster_id=cluster_id, after=search.found.after))
+    return context if search is None else _search_target(context, search.found.after)
 
 
 # The change log
@@ -76,7 +73,14 @@ def search_log(context: Context) -> Context:
         return context.ask(c.FindChanges(cluster_id=cluster_id, after=best.own_revision))
     if change_log.complete(model, search):
         return context
-    return context.ask(c.FindStoredChanges(cluster_id=cluster_id, after=best.own_revision))
+    return _search_target(context, best.own_revision)
+
+
+def _search_target(context: Context, after: int) -> Context:
+    cluster_id, suspect = context.model.record.cluster_id, context.model.record.suspect_logs
+    return context.ask(
+        c.FindStoredChanges(cluster_id=cluster_id, after=after, suspect_logs=suspect)
+    )
 
 
 def take_changes_found(context: Context) -> Context:
@@ -111,6 +115,7 @@ def publish_changes(context: Context) -> Context:
         cluster_id=model.record.cluster_id,
         after=search.found.after,
         last=search.found.last,
+        suspect_logs=model.record.suspect_logs,
         seconds=copy_limit(model),
     )
     return context.ask(publishing)
@@ -158,6 +163,7 @@ def _check(context: Context, source: Source) -> Context:
     check = c.CheckBackup(
         source=source,
         origin="",
+        suspect_logs=model.record.suspect_logs,
         refused=change_log.damaged_segments(model),
         seconds=settings.check_limit,
         room=room(model),

@@ -87,7 +87,8 @@ def _other_users(model: Model, backup: Manifest, revision: int) -> bool:
     but each one leads to a backup."""
     ours = (one for one in copies.backups(model) if one.cluster_id == backup.cluster_id)
     before = next((one for one in ours if one.revision < revision and not one.survivor), None)
-    return before is None or before.users != backup.users
+    unknown = backup.users is not None and not backup.users.known
+    return unknown or before is None or before.users != backup.users
 
 
 def damaged_segments(model: Model) -> tuple[str, ...]:

@@ -17,8 +17,9 @@ from etcdmesos.backups.source import LATEST, Source
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.views import Continuation, Defragmented
-from etcdmesos.etcd.hashes import DataHash
+from etcdmesos.etcd.hashes import DataHash, Position
 from etcdmesos.etcd.members import FoundCluster, Fsyncs, MemberHealth, MemberList
+from etcdmesos.follower.model import ChangesDiscarded as ChangesDiscarded
 from etcdmesos.follower.model import ChangesMissed as ChangesMissed
 from etcdmesos.follower.model import ChangesRead as ChangesRead
 from etcdmesos.follower.model import LogOpened as LogOpened
@@ -268,6 +269,7 @@ class MembersHashed(Event):
     hashes: Mapping[str, DataHash]
     failures: Mapping[str, str] = {}
     """Why the others have no hash."""
+    positions: Mapping[str, Position] = {}
 
 
 # Certificates

@@ -26,10 +26,18 @@ def trusts_the_first_hash() -> Cores:
     """The first member's hash counts as the right one, so the majority is replaced when that member
     is the damaged one."""
 
-    def with_the_first(hashes: Mapping[str, DataHash], majority: int) -> Comparison:
-        return evolve(compare(hashes, majority), agreed=next(iter(hashes.values()), None))
+    def with_the_first(hashes: Mapping[str, DataHash], *_: object) -> Comparison:
+        return compare(hashes, majority=1)
 
     return replacing(scheduler_with(), comparing, compare=with_the_first)
+
+
+@planted("damaged_members_leave")
+def compares_only_hashes() -> Cores:
+    """Revisions are not compared, so an idle member that has lost its last write stays."""
+    return replacing(
+        scheduler_with(), comparing, compare=lambda hashes, majority, _: compare(hashes, majority)
+    )
 
 
 @planted(MARKED)
@@ -70,6 +78,12 @@ def adds_beside_a_disagreement() -> Cores:
 def never_confirms_a_difference() -> Cores:
     """A difference is checked again and again, and no member is ever marked."""
     return replacing(scheduler_with(), comparing, mark_corrupt=lambda context, _: context)
+
+
+@planted("moments_are_exact")
+def trusts_the_log_of_a_corrupt_leader() -> Cores:
+    """The leader is replaced, but the history that was read from it stays in the change log."""
+    return replacing(scheduler_with(), comparing, suspect_log_from=lambda context, _: context)
 
 
 @planted("damage_is_not_backed_up")
