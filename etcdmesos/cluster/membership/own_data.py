@@ -160,7 +160,8 @@ def to_restart(model: Model, now: float) -> tuple[Member, ...]:
     """
     if (seed := seed_of(model.record)) is not None:
         watched = model.phase in ("reseeding", "restoring")
-        return (seed,) if watched and has_data(model, seed) and to_go_on(model, seed) else ()
+        left = has_data(model, seed) or _replaced(model, seed, now)
+        return (seed,) if watched and left and to_go_on(model, seed) else ()
     if not _may_restart(model, now):
         return ()
     missing = quorum_missing(model, now)

@@ -77,6 +77,9 @@ def take_task_update(context: Context) -> Context:
         lost_at = {member.name: context.now, **context.model.lost_at}
         known_members = {n: at for n, at in lost_at.items() if context.model.record.member(n)}
         context = _look_at_once(context.update(lost_at=known_members), member)
+    elif status.dead and context.model.record.reseed and (before is None or before.out_of_reach):
+        # Its agent is back to report that, so the member may be restarted on its data.
+        context = context.update(lost_at={**context.model.lost_at, member.name: context.now})
     loaded = before is not None and may_load_data(before) and not may_load_data(latest)
     if loaded and not status.out_of_reach:
         context = missed_anew(context, member.name)  # how long it read its data says nothing
