@@ -211,6 +211,8 @@ def plan_rebuild(context: Context) -> Context:
         mesos=mesos,
         leadership=evolve(context.model.leadership, epoch=record.epoch),
         store=StoreLink(loaded=True),
+        # The outdated record may have counted on a backup of an earlier cluster.
+        backups=evolve(context.model.backups, due_at=context.now),
         attempt_since=context.now,
     ).wake_by(context.now + SOON)
 

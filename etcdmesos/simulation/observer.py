@@ -29,7 +29,7 @@ from etcdmesos.simulation.damage_watch import DamageWatch
 from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.etcd.data_directory import DataDirectory, Snapshot
 from etcdmesos.simulation.etcd.log import Entry, Kind
-from etcdmesos.simulation.etcd.members import hexadecimal
+from etcdmesos.simulation.etcd.members import cluster_id, hexadecimal, initial_members
 from etcdmesos.simulation.executor_host import find_data
 from etcdmesos.simulation.hosts import Host
 from etcdmesos.simulation.invariants import Invariant, Violation
@@ -93,6 +93,8 @@ class Observer:
         """The highest generation of which an etcd was started."""
         self._generations: dict[str, int] = {}
         """By token."""
+        self._seed_tokens: dict[int, str] = {}
+        """By cluster.  A seed that is restarted on its data has the old token in its options."""
         self._entries: dict[str, f.WriteAcknowledged] = {}
         """By key, which cluster has committed its write, and where in the log."""
         world.etcd.on_applied = self._applied
@@ -294,7 +296,7 @@ class Observer:
         record = self._world.books.durable
         if record is not None and self._outside(process):
             return record.token_of(max(record.generation, 1))
-        return process.options.token
+        return self._seed_tokens.get(process.cluster_id, process.options.token)
 
     def acknowledged(self, key: str, revision: int) -> None:
         """etcd has told a client that its write is done."""
@@ -315,6 +317,8 @@ class Observer:
 
     def restored(self, path: str, command: RestoreSeed, snapshot: Snapshot) -> None:
         """An executor restored a snapshot."""
+        members = initial_members(f"{command.name}={command.peer_url}", command.token)
+        self._seed_tokens[cluster_id(members)] = command.token
         self.copies.restored(command.token, snapshot)
         self._world.see(
             f.DataRestored(
@@ -494,7 +498,7 @@ def _keys_in_log(process: EtcdProcess) -> frozenset[str]:
 
 
 def _can_be_forced(data: DataDirectory) -> bool:
-    """Whether a new cluster can be made of it; of a learner's none can."""
+    """Whether a new cluster must be made of it.  A learner's may have nothing."""
     return not data.empty and not data.damaged and data.member_id in data.state().voters
 
 

@@ -35,6 +35,14 @@ def test_a_rolled_back_restore_launches_nothing_beside_the_restored_cluster() ->
     assert sweep.run(sweep.parse("restore/17/RecordRolledBack/short")).violation == ""
 
 
+def test_an_empty_learner_does_not_replace_a_restored_cluster() -> None:
+    assert sweep.run(sweep.parse("restore/19/DiskLost/short")).violation == ""
+
+
+def test_a_reseeded_cluster_is_backed_up_after_its_record_is_rebuilt() -> None:
+    assert sweep.run(sweep.parse("reseed-with-log/11/RecordRolledBack/short")).violation == ""
+
+
 def test_a_case_injects_its_fault() -> None:
     outcome = sweep.run(sweep.parse("replace/3/MasterAway/short"))
     assert outcome.faults == {"MasterAway": 1}

@@ -170,6 +170,10 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
     search = change_log.search_for(model, act.member)
     if search is not None and search.found.last > act.snapshot.committed:
         yield search.found.last, _THE_LOG
+    for origin in model.record.recoveries:
+        # A new member has nothing until the leader has sent it the data.
+        if origin.generation == model.record.generation and origin.revision > act.snapshot.revision:
+            yield origin.revision, "the snapshot that this cluster started from"
 
 
 def _ahead(model: Model, act: ChooseSeed) -> Iterator[Candidate]:
