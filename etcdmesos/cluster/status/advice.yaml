@@ -40,12 +40,15 @@ reasons:
     choose another member with `etcd-mesos-ctl reseed -member`
   log_not_read: >-
     [The change log](reseeding.md#what-the-change-log-recovers) may have writes that no survivor has.  Repair the backup
-    target, or give the scheduler the private key.  `etcd-mesos-ctl reseed` continues without the stored log
+    target, or give the scheduler the private key.  `etcd-mesos-ctl reseed` continues without a log that only may be newer
+  newer_copy_unreadable: >-
+    The cluster stays down rather than lose those writes.  Repair the backup target, or give the scheduler the private key.
+    To accept the loss, run the command in the message
   seed_has_writes, seed_may_have_writes: >-
     The scheduler cannot verify the new cluster.  Repair the network or the agent.  During a reseed, `etcd-mesos-ctl
     reseed` discards the seed member and its writes, and tries the next member
   data_takes_room: >-
-    Add an agent, or wait until the data is deleted.  If you do not need [the writes that it may
+    Add an agent, or wait until the time in the message.  If you do not need [the writes that it may
     contain](reseeding.md#when-old-data-blocks-a-new-member), run `etcd-mesos-ctl release` with the names in the
     message
   waiting_for_offers, too_few_offers, waiting_for_room: >-
@@ -199,7 +202,7 @@ findings:
   lost_writes:
     means: A former member has returned with writes that were lost in a reseed or restore
     do: >-
-      [List the writes and recover the ones you need](reseeding.md#recover-lost-writes) within a day
+      [List the writes and recover the ones you need](reseeding.md#recover-lost-writes), then `release` the member
   memory:
     means: >-
       An agent killed a member for exceeding its memory limit, and the scheduler restarted it with more than
