@@ -42,7 +42,8 @@ def _closed(status: Status) -> bool:
             "the cluster was not closed: it was reopened, or etcd did not let the scheduler's user "
             "raise an alarm; etcd-mesos-ctl events -type=closure shows which"
         )
-    return closure["stage"] == "closed" and not closure["failure"]
+    checking = closure.get("checking_users")  # older schedulers do not report it
+    return closure["stage"] == "closed" and not (closure["failure"] or checking)
 
 
 def reopen(client: AdminClient, values: Values, output: Output) -> None:

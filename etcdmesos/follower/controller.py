@@ -23,7 +23,7 @@ from etcdmesos.follower.model import (
     TailState,
 )
 from etcdmesos.statemachine.asking import doubling
-from etcdmesos.statemachine.context import StepContext, event_of
+from etcdmesos.statemachine.context import StepContext, changed, event_of
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.definition import read
 
@@ -70,6 +70,11 @@ def marked(follower: Follower, revision: int) -> bool:
         return False
     stored = follower.marked is True and run.closed and run.last == revision
     return stored and follower.read_closed_at == revision and _closes(follower, tail)
+
+
+def expire_reads(follower: Follower) -> Follower:
+    """Only a read that begins from now on shows the closed cluster's users."""
+    return changed(follower, {"reading_closed_at": 0, "read_closed_at": 0})
 
 
 def unmarked(follower: Follower) -> bool:

@@ -392,6 +392,7 @@ components:
             - type: object
               properties:
                 stage: {enum: [stopping, storing, closed, unmarking, resuming]}
+                checking_users: {type: boolean, description: "True while the users of a closed cluster are read again, after a repeated `close` or a failover"}
                 began: {$ref: "#/components/schemas/Moment"}
                 revision: {type: [integer, "null"], description: "The last one, once writes have stopped"}
                 failure: {type: string, description: Why this stage is failing; the scheduler retries it}

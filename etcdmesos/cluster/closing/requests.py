@@ -19,7 +19,7 @@ from etcdmesos.cluster.safety.acts import BeginClosing
 from etcdmesos.cluster.safety.operations import closed
 from etcdmesos.cluster.state.events import CloseAsked, ReopenAsked
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.follower.controller import why_backup
+from etcdmesos.follower.controller import expire_reads, why_backup
 from etcdmesos.statemachine.context import event_of
 
 NO_LOG = "there is no change log: set -backup-url, and a -change-log-interval above 0"
@@ -36,11 +36,12 @@ that alarm replaces the closing one and allows deletes again."""
 
 
 def take_close(context: Context) -> Context:
-    """Save that the cluster is to be closed."""
+    """Save that the cluster is to be closed.  If it is already, its users may just have changed."""
     if objection := not_now(context) or objection_to_closing(context.model, context.now):
         return refused(context, objection)
     said = "stopping all writes, then storing the rest of the change log and marking it as closed"
     said = "; ".join([said, *_warnings(context.model)])
+    context = context.update(follower=expire_reads(context.model.follower))
     return accepted(decide(CLOSURE, context, CloseOrdered()), said)
 
 

@@ -10,7 +10,7 @@ from etcdmesos.cluster.closing import decisions as d
 from etcdmesos.cluster.closing.alarm import closing_alarm, is_closing
 from etcdmesos.cluster.closing.record import Closure, ClosureStage
 from etcdmesos.cluster.decisions import decide
-from etcdmesos.cluster.health.assessment import CORRUPT, assess
+from etcdmesos.cluster.health.assessment import CORRUPT, assess, undecided
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.commands import AllowWrites, Command, StopWrites
 from etcdmesos.cluster.state.events import CommandDone, CommandFailed, WritesStopped
@@ -100,6 +100,17 @@ def in_doubt(model: Model, now: float) -> bool:
         one.revision > closure.revision or all(alarm.kind != CORRUPT for alarm in one.alarms)
         for one in _answers(model, now)
     )
+
+
+def checking_users(model: Model, now: float) -> bool:
+    """Whether the users of a closed cluster have yet to be read after a repeated `close` or a
+    failover.  If they cannot be read, the mark stands."""
+    closure, follower = model.record.closure, model.follower
+    if closure is None or closure.stage is not ClosureStage.CLOSED or not model.settings.change_log:
+        return False
+    if follower.read_closed_at == closure.revision or follower.read_failure or follower.missed:
+        return False
+    return follower.situation.member is not None or undecided(model, assess(model, now), now)
 
 
 def _own(model: Model) -> Alarm:

@@ -8,7 +8,7 @@ from typing import Any
 from etcdmesos.cluster.closing.alarm import is_closing
 from etcdmesos.cluster.closing.record import ClosureStage
 from etcdmesos.cluster.closing.requests import NO_LOG, TWO_CLUSTERS
-from etcdmesos.cluster.closing.stages import in_doubt
+from etcdmesos.cluster.closing.stages import checking_users, in_doubt
 from etcdmesos.cluster.health.assessment import assess, undecided
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
@@ -71,6 +71,7 @@ def closure_stats(model: Model, now: float) -> dict[str, Any] | None:
         "stage": closure.stage.value,
         "began": iso(closure.began),
         "revision": closure.revision or None,
+        "checking_users": checking_users(model, now),
         "failure": _failure(model, now),
         "text": str(of_the_closure(model, now)),
     }

@@ -12,6 +12,7 @@ from attrs import fields, frozen
 
 from etcdmesos.backups.source import shown
 from etcdmesos.cluster.closing.record import ClosureStage
+from etcdmesos.cluster.closing.stages import checking_users
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.rollout.running import UNDONE, outdated
 from etcdmesos.cluster.safety.operations import Operation, in_progress
@@ -220,11 +221,11 @@ def _restored(order: Order, _before: Model, after: Model, now: float) -> End | N
     return f"it was abandoned: {given_up.failure}" if given_up else "it was abandoned", True
 
 
-def _closed(_order: Order, _before: Model, after: Model, _now: float) -> End | None:
+def _closed(_order: Order, _before: Model, after: Model, now: float) -> End | None:
     closure = after.record.closure
     if closure is None or closure.reopening:
         return f"it was abandoned: {after.closing.refusal or 'the cluster was reopened'}", True
-    done = closure.stage is ClosureStage.CLOSED
+    done = closure.stage is ClosureStage.CLOSED and not checking_users(after, now)
     return (f"closed at revision {closure.revision}", False) if done else None
 
 

@@ -1,0 +1,37 @@
+"""A repeated `close` returns only when the target has the users from before the command."""
+
+import pytest
+
+from etcdmesos.cli.ctl.closing import _closed
+from etcdmesos.cluster.status.closing import closure_stats
+from tests.cluster.stage import Stage
+
+USERS = "etcd etcd-1 etcd-2 etcd-3 revision=9 auth-revision="
+
+
+def target_after_close(stage: Stage) -> str:
+    """What the other site finds at the moment when the command returns."""
+    assert "answer accepted" in stage.play("close")
+    for _ in range(100):
+        assert stage.model is not None
+        if _closed({"closure": closure_stats(stage.model, stage.now)}):
+            return stage.play("other-site")
+        stage.play("backed-up" if stage.model.backups.run else "tick 0.25")
+    pytest.fail("close did not return")
+
+
+@pytest.mark.parametrize(
+    ("before", "users"),
+    [
+        pytest.param("tick 1", 1, id="no change"),
+        pytest.param(f"{USERS}2", 2, id="a change that was not read yet"),
+        pytest.param(f"{USERS}2\ntick 2\n{USERS}3", 3, id="a second change during the backup"),
+        pytest.param(f"failover\n{USERS}2", 2, id="a change after a failover"),
+        pytest.param("etcd", 1, id="no member answers"),
+    ],
+)
+def test_close_waits_for_the_present_users(before: str, users: int) -> None:
+    stage = Stage()
+    stage.play("given-logged\nclose\nstopped\ntick 3")
+    stage.play(before)
+    assert f"the target has revision 9, users {users}, closed" in target_after_close(stage)
