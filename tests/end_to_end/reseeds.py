@@ -72,11 +72,14 @@ def stopped(*pids: int) -> Iterator[None]:
 class Gate:
     """Before the etcd of one member: whatever starts it waits until it is let through."""
 
-    def __init__(self, sandbox: Path) -> None:
+    def __init__(self, sandbox: Path, *, copies: bool = True) -> None:
+        """Without `copies`, an etcd that runs on a copy of the data does not wait."""
         self._ticket = sandbox / "ticket"
         (sandbox / "etcd").rename(sandbox / "etcd-itself")
+        bypass = 'case "$*" in *--force-new-cluster*) exec ./etcd-itself "$@" ;; esac'
         script = (
-            "#!/bin/sh\nuntil mv ticket used 2>/dev/null; do sleep 0.05; done\n"
+            f"#!/bin/sh\n{'' if copies else bypass}\n"
+            "until mv ticket used 2>/dev/null; do sleep 0.05; done\n"
             'exec ./etcd-itself "$@"\n'
         )
         (sandbox / "etcd").write_text(script)

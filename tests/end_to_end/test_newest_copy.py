@@ -44,7 +44,7 @@ def test_a_seed_that_took_writes_is_restarted_on_them(tmp_path: Path) -> None:
     """Clients write to it at its old address while the scheduler is frozen.  Then its task ends."""
     with cluster(tmp_path, QUICK_RESEED) as here:
         sandbox = here.sandbox("etcd-3")
-        gate = Gate(sandbox)
+        gate = Gate(sandbox, copies=False)
         here.destroy("etcd-1", "etcd-2")
         until(lambda: list(sandbox.glob("aside/etcd-3-*")), "the seed is being restored", 0.02)
         with stopped(here.scheduler.daemon.process.pid):
