@@ -120,6 +120,20 @@ class Encryption:
 
 
 @frozen(kw_only=True)
+class Branch:
+    """The reseed or restore that a timeline began with."""
+
+    backup: str = ""
+    """The name of the backup that was restored; "" for a member's data or another file."""
+    revision: int = 0
+    """The last revision that was taken over; 0 if that is not known."""
+    first_revision: int = 0
+    """The new cluster's revision before its first write; 0 if that is not known."""
+    at: float
+    """Unix time."""
+
+
+@frozen(kw_only=True)
 class Manifest:
     """One verified backup."""
 
@@ -127,6 +141,8 @@ class Manifest:
     name: str
     cluster: str
     """The cluster's name."""
+    framework: str = ""
+    """The name of the framework that owns it; "" in manifests of earlier versions."""
     cluster_id: str
     generation: int
     member: str
@@ -159,6 +175,8 @@ class Manifest:
     the three fields above gives the reason."""
     restored_from: str = ""
     """The backup of another framework that the cluster was once made from; "" for none."""
+    branch: Branch | None = None
+    """None after a bootstrap, and in manifests of earlier versions."""
     unchanged_from: int = 0
     """If nothing was written since a reseed: the former cluster's revision that this has.  Else
     0."""
@@ -207,6 +225,8 @@ class Catalogue:
     """Names of manifests that cannot be understood, or that have no snapshot."""
     drills: Mapping[str, Drill] = {}
     """By backup: the result of its restore drill, if it has had one."""
+    uninstalled: frozenset[str] = frozenset()
+    """The origins of the frameworks that an operator has removed or given up."""
     read_at: float
     """Unix time, by the clock that stamped the names."""
 
