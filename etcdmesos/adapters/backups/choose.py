@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, cast
@@ -144,15 +145,17 @@ class _Reopened:
     def __init__(self, access: Access, cluster: str) -> None:
         self._access, self._cluster = _present(access), cluster
         self._target = _opened(self._access, cluster)
+        self._lock = threading.Lock()
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.present(), name)
 
     def present(self) -> Target:
-        access = _present(self._access)
-        if access != self._access:
-            self._access, self._target = access, _opened(access, self._cluster)
-        return self._target
+        with self._lock:
+            access = _present(self._access)
+            if access != self._access:
+                self._access, self._target = access, _opened(access, self._cluster)
+            return self._target
 
     def below(self, folder: str) -> Target:
         return cast(Target, _ReopenedBelow(self, folder))

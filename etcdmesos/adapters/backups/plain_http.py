@@ -6,7 +6,8 @@ would be lost to us.
 
 A subfolder is a prefix of file names, `FOLDER.FILE`, so the server needs to create no folders.  It
 has its own index, `FOLDER.index.json`.  When two schedulers update that at once, one of them may
-drop the other's newest names.  So each adds the names that it wrote recently again.
+drop the other's newest names.  So each adds the names that it wrote recently again.  The subfolders
+themselves are listed in `folders.index.json`.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import json
+import threading
 from collections import deque
 from collections.abc import Iterator, Mapping
 from urllib.parse import quote
@@ -36,6 +38,9 @@ INDEX = "index.json"
 COPY = "index.json.copy"
 _GONE = (200, 202, 204, 404, 410)
 _REMEMBERED = 256
+_FOLDERS = "folders"
+_FOLDERS_LOCK = threading.Lock()
+"""After a backup, one thread creates a subfolder while another deletes the oldest."""
 
 
 class HttpTarget:
@@ -49,6 +54,7 @@ class HttpTarget:
         self._upload_headers = _header(upload_authorization)
         self._prefix = ""
         """Of the names in this subfolder."""
+        self._top = self
         self._recent = deque[tuple[str, str]](maxlen=_REMEMBERED)
         """Prefix and name of the files last written to subfolders.  Shared with subfolders."""
 
@@ -89,6 +95,9 @@ class HttpTarget:
             raise TargetFailed(f"reading its index: {self._prefix}{INDEX} cannot be parsed")
         return ()
 
+    def folders(self) -> tuple[str, ...]:
+        return self.below(_FOLDERS).files()
+
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
         with answered(
@@ -125,6 +134,13 @@ class HttpTarget:
         below._forget(*below._written())
         for index in (COPY, INDEX):
             below._remove(index)
+        self._list_folder(folder, exists=False)
+
+    def _list_folder(self, folder: str, *, exists: bool) -> None:
+        with _FOLDERS_LOCK:
+            names = set(self.folders())
+            if (folder in names) != exists:
+                self.below(_FOLDERS)._write_index(tuple(names ^ {folder}))
 
     def _written(self) -> set[str]:
         return {file for prefix, file in tuple(self._recent) if prefix == self._prefix}
@@ -144,6 +160,8 @@ class HttpTarget:
 
     def _index_with(self, file: str) -> None:
         names = set(self.files())
+        if self._prefix and not names:
+            self._top._list_folder(self._prefix.removesuffix("."), exists=True)
         dropped = self._written() - names - {file}
         deleted = {name for name in dropped if not self._exists(name)}
         self._forget(*deleted)

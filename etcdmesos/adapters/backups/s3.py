@@ -202,17 +202,27 @@ class S3Target:
         self.delete(file)
 
     def files(self) -> tuple[str, ...]:
-        self._top._renew_for(0.0)
+        if self is self._top:  # not for each subfolder: finding credentials is slow
+            self._renew_for(0.0)
         return tuple(name for name in self._names() if not name.endswith(_UPLOAD))
 
+    def folders(self) -> tuple[str, ...]:
+        # A store that ignores the delimiter lists the files in them instead.
+        paths = self._listed(f"{self._folder}{_SUBFOLDERS}/", delimiter="/")
+        return tuple(sorted({path.partition("/")[0] for path in paths if "/" in path}))
+
     def _names(self, start: str = "") -> tuple[str, ...]:
+        return tuple(start + rest for rest in self._listed(self._key(start)))
+
+    def _listed(self, prefix: str, **options: str) -> tuple[str, ...]:
+        """What follows `prefix` in all keys and common prefixes that start with it."""
         found: list[str] = []
-        query = {"list-type": "2", "prefix": self._key(start)}
+        query = {"list-type": "2", "prefix": prefix, **options}
         while True:
             answer = self._call("GET", None, "listing the bucket", query)
             page = _parsed(answer, "ListBucketResult")
-            keys = [node.text or "" for node in page.findall("{*}Contents/{*}Key")]
-            found += [key.removeprefix(self._key("")) for key in keys]
+            nodes = page.findall("{*}Contents/{*}Key") + page.findall("{*}CommonPrefixes/{*}Prefix")
+            found += [(node.text or "").removeprefix(prefix) for node in nodes]
             token = page.findtext("{*}NextContinuationToken")
             if not token:
                 return tuple(found)

@@ -58,7 +58,8 @@ class Target(Protocol):
     """Files of one cluster, by name.  Every call is bounded in time and raises TargetFailed.
 
     A snapshot that was not sent to its end may or may not be there; that is why it counts only
-    once its manifest is.  May be used from one thread at a time.
+    once its manifest is.  `files`, `folders`, `read` and `below` may be called from several threads
+    at once, the other methods from one at a time.
     """
 
     def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
@@ -78,6 +79,11 @@ class Target(Protocol):
 
     def files(self) -> tuple[str, ...]:
         """The names of all files, in no order, without subfolders and their files."""
+        ...
+
+    def folders(self) -> tuple[str, ...]:
+        """The names of the subfolders, in no order.  Some may be empty.  Over HTTP, those that
+        earlier versions created are missing."""
         ...
 
     def read(self, file: str, *, seconds: float) -> AbstractContextManager[Iterator[bytes]]:
@@ -318,7 +324,7 @@ class DirectoryTarget:
         self._members_user = members_user
         self._top = folder
         """The cluster's folder, also in a subfolder."""
-        self._listings: dict[Path, Future[tuple[str, ...]]] = {}
+        self._listings: dict[Path, Future[dict[str, bool]]] = {}
         """Those that timed out, by folder.  Shared with subfolders."""
 
     def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
@@ -343,10 +349,20 @@ class DirectoryTarget:
 
     def files(self) -> tuple[str, ...]:
         """Also what an executor has only begun: it may have been killed."""
+        entries = self._entries().items()
+        names = {name for name, is_folder in entries if not (is_folder or is_temporary(name))}
+        begun = {n[1:].removesuffix(".partial") for n in names if n.endswith(".db.partial")}
+        return tuple(sorted(names | begun))
+
+    def folders(self) -> tuple[str, ...]:
+        return tuple(name for name, is_folder in self._entries().items() if is_folder)
+
+    def _entries(self) -> dict[str, bool]:
+        """For each name, whether it is a folder."""
         # The kernel waits for ever for a server (NFS) that is gone, and whoever asks it with it.
         listing = self._listings.pop(self._folder, None)
         if listing is None or listing.done():
-            listing = _on_a_thread(self._names)
+            listing = _on_a_thread(self._scan)
         try:
             return listing.result(LISTING_SECONDS)
         except TimeoutError:
@@ -355,15 +371,12 @@ class DirectoryTarget:
                 f"{self._folder} did not answer within {LISTING_SECONDS:g} s: check its file server"
             ) from None
 
-    def _names(self) -> tuple[str, ...]:
+    def _scan(self) -> dict[str, bool]:
         with _failures():
             try:
-                entries = list(os.scandir(self._folder))
+                return {entry.name: entry.is_dir() for entry in os.scandir(self._folder)}
             except FileNotFoundError:
-                return ()
-            names = {one.name for one in entries if not (one.is_dir() or is_temporary(one.name))}
-        begun = {n[1:].removesuffix(".partial") for n in names if n.endswith(".db.partial")}
-        return tuple(sorted(names | begun))
+                return {}
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:

@@ -80,11 +80,18 @@ class WebHdfsTarget:
         self.delete(file)
 
     def files(self) -> tuple[str, ...]:
+        return tuple(name for name in self._listed(folders=False) if not is_temporary(name))
+
+    def folders(self) -> tuple[str, ...]:
+        return self._listed(folders=True)
+
+    def _listed(self, *, folders: bool) -> tuple[str, ...]:
         what, names = "listing the folder", list[str]()
 
         def take(path: tuple[str | int, ...], piece: Any) -> None:
-            if path[:2] == ("FileStatuses", "FileStatus") and _is_complete_file(piece):
-                names.append(piece["pathSuffix"])
+            is_entry = path[:2] == ("FileStatuses", "FileStatus")
+            if is_entry and (piece.get("type") == "DIRECTORY") == folders:
+                names.append(str(piece["pathSuffix"]))
 
         asked = self._asked("GET", "", what, (200, 404), LISTING, op="LISTSTATUS")
         with asked as answer:
@@ -222,10 +229,6 @@ class WebHdfsTarget:
                 """Until when it is good does not matter."""
         except TargetFailed as error:
             log.info("the delegation token was not renewed", extra={"reason": str(error)})
-
-
-def _is_complete_file(status: Any) -> bool:
-    return not is_temporary(status["pathSuffix"]) and status.get("type") != "DIRECTORY"
 
 
 def _location_in(answer: Response, what: str) -> str:

@@ -330,6 +330,10 @@ class TargetFrom:
         self.storage.reach(self.party)
         return self.storage.names()
 
+    def folders(self) -> tuple[str, ...]:
+        self.storage.reach(self.party)
+        return tuple(self.storage.segments.files)
+
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
         self.storage.reach(self.party)

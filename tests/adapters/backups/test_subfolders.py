@@ -42,7 +42,7 @@ def content(target: Target, file: str) -> bytes:
 def test_a_subfolder_keeps_its_files_apart(place: Access) -> None:
     target = target_of(place)
     log, large = target.below(LOG), bytes(range(256)) * 12_000
-    assert log.files() == ()
+    assert log.files() == target.folders() == ()
     log.write("1.seg", b"old")
     log.write("1.seg", large)
     log.write("2.seg", b"two")
@@ -52,6 +52,7 @@ def test_a_subfolder_keeps_its_files_apart(place: Access) -> None:
 
     reader = target_of(place)
     assert reader.files() == ("a.json",)
+    assert sorted(reader.folders()) == [LOG, OTHER]
     assert reader.below(LOG).files() == ("1.seg",)
     assert content(reader.below(LOG), "1.seg") == large
     assert content(reader.below(OTHER), "1.seg") == b"other"
@@ -73,7 +74,7 @@ def test_deleting_a_subfolder_deletes_nothing_else(place: Access) -> None:
         with pytest.raises(ValueError, match="not the name of a subfolder"):
             target.delete_folder(name)
 
-    assert writer.files() == ()
+    assert (writer.files(), target.folders()) == ((), (OTHER,))
     for file in files:
         with pytest.raises(NotThere):
             content(writer, file)
