@@ -30,9 +30,9 @@ from pathlib import Path
 
 import stand
 
+from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.rebuild import rebuild
-from etcdmesos.adapters.backups.target import DirectoryTarget
 from etcdmesos.adapters.backups.timeline import Timeline
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_call import Message, encoded

@@ -5,6 +5,7 @@ Shared by the scheduler and etcd-mesos-ctl.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 from collections.abc import Mapping, Sequence
@@ -14,7 +15,7 @@ from urllib.parse import unquote, urlsplit
 from attrs import evolve
 
 from etcdmesos.adapters import moments
-from etcdmesos.adapters.backups.choose import Access, TargetUrl
+from etcdmesos.adapters.backups.choose import VIRTUAL, Access, TargetUrl
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source, shown
 from etcdmesos.cluster.state.settings import BackupSettings, RestoreSettings
@@ -31,6 +32,9 @@ LEAST_INTERVAL = 60.0
 """Seconds.  A backup can take a good part of that."""
 CREDENTIALS = "backup-credentials-file"
 RESTORE_CREDENTIALS = "restore-credentials-file"
+S3_SETTINGS = ("s3_endpoint", "s3_region", "s3_addressing")
+"""Each has a flag that starts with -backup, and one that starts with -restore."""
+_ADDRESSING = f.OneOf(("path", VIRTUAL))
 
 
 def _keep(text: str) -> str:
@@ -51,6 +55,18 @@ TARGET_FLAGS = (
            needs="backup-url or -restore-from"),
     f.Flag("backup-s3-endpoint", f.address, "", "S3 server, http(s)://host:port", unset="AWS"),
     f.Flag("backup-s3-region", f.text, "", "S3 region", unset="from the AWS configuration"),
+    f.Flag("backup-s3-addressing", _ADDRESSING, "", "where S3 requests name the bucket: in the "
+           "path, or in the host name (virtual)", unset="path"),
+)  # fmt: skip
+SOURCE_FLAGS = (
+    f.Flag(RESTORE_CREDENTIALS, f.text, "", "file with the credentials for a backup that is given "
+           "by its URL; same format as -backup-credentials-file"),
+    f.Flag("restore-s3-endpoint", f.address, "", "S3 server of a backup that is given by its URL",
+           unset="as for backups"),
+    f.Flag("restore-s3-region", f.text, "", "S3 region of a backup that is given by its URL",
+           unset="as for backups"),
+    f.Flag("restore-s3-addressing", _ADDRESSING, "", "S3 addressing style for a backup that is "
+           "given by its URL", unset="as for backups"),
 )  # fmt: skip
 FLAGS = (
     *TARGET_FLAGS,
@@ -82,8 +98,7 @@ RESTORE_FLAGS = (
            f"{moments.FORMS}",
            needs="restore-from", takes="MOMENT",
            unset="the end of the change log for latest, otherwise the time of the snapshot"),
-    f.Flag(RESTORE_CREDENTIALS, f.text, "", "file with the credentials for -restore-from, if that "
-           "backup is not at -backup-url; same format as -backup-credentials-file"),
+    *SOURCE_FLAGS,
     f.Flag("restore-policy", f.OneOf(("auto", "manual")), "manual", "what to do when all members "
            "are dead: restore the newest backup (auto), or wait for etcd-mesos-ctl restore "
            "(manual)"),
@@ -101,7 +116,7 @@ def access(values: Mapping[str, Any]) -> Access | None:
         url = TargetUrl.parse(text)
     except BadUsage as error:
         raise BadUsage(f"-backup-url: {error}") from None
-    return _access(values, url, CREDENTIALS)
+    return _access(values, url, CREDENTIALS, "backup")
 
 
 def elsewhere(values: Mapping[str, Any], folder: str) -> tuple[Access, str]:
@@ -110,18 +125,36 @@ def elsewhere(values: Mapping[str, Any], folder: str) -> tuple[Access, str]:
     place, _, cluster = folder.rpartition("/")
     url, own = TargetUrl.parse(place), access(values)
     if values["restore_credentials_file"]:
-        return _access(values, url, RESTORE_CREDENTIALS), unquote(cluster)
+        return _access(values, url, RESTORE_CREDENTIALS, "restore"), unquote(cluster)
     if own is None or own.url.same_place(url):
         user = url.user or (own.url.user if own is not None else "")
-        return _access(values, evolve(url, user=user), CREDENTIALS), unquote(cluster)
+        return _access(values, evolve(url, user=user), CREDENTIALS, "restore"), unquote(cluster)
     # Credentials are never sent to another host than theirs.
-    return _access(values, url, ""), unquote(cluster)
+    return _access(values, url, "", "restore"), unquote(cluster)
 
 
-def _access(values: Mapping[str, Any], url: TargetUrl, flag: str) -> Access:
-    """Access to `url` with the credentials in the file given by `flag`, if any.  Raises
-    BadUsage."""
-    _check_endpoint(values["backup_s3_endpoint"])
+def _s3_settings(values: Mapping[str, Any], side: str) -> dict[str, Any]:
+    """The S3 settings of the `side` "backup" or "restore".  Raises BadUsage."""
+    found = {
+        name: values.get(f"{side}_{name}") or values.get(f"backup_{name}", "")
+        for name in S3_SETTINGS
+    }
+    flag = f"-{side if values.get(f'{side}_s3_endpoint') else 'backup'}-s3-endpoint"
+    host = _host_of(found["s3_endpoint"], flag) if found["s3_endpoint"] else ""
+    if found["s3_addressing"] == VIRTUAL and re.fullmatch(r"[\d.]+|.*:.*", host):
+        raise BadUsage(f"{flag} is an IP address: use a host name, or -{side}-s3-addressing=path")
+    return found
+
+
+def _access(values: Mapping[str, Any], url: TargetUrl, flag: str, side: str) -> Access:
+    """Access to `url` with the credentials in the file given by `flag`, if any, and the S3 settings
+    of `side`.  Raises BadUsage."""
+    s3 = _s3_settings(values, side)
+    virtual = url.scheme == "s3" and s3["s3_addressing"] == VIRTUAL
+    if virtual and not re.fullmatch(r"[a-z0-9][a-z0-9.-]*", url.host):
+        raise BadUsage(
+            f"the bucket {url.host} is not a valid host name: set -{side}-s3-addressing=path"
+        )
     path = values[flag.replace("-", "_")] if flag else ""
 
     def secrets() -> tuple[str, ...]:
@@ -134,8 +167,7 @@ def _access(values: Mapping[str, Any], url: TargetUrl, flag: str) -> Access:
             url=url,
             secrets=now,
             members_user=values.get("mesos_user", ""),
-            s3_endpoint=values["backup_s3_endpoint"],
-            s3_region=values["backup_s3_region"],
+            **s3,
             reread=secrets if path else None,
         )
     except BadUsage as error:
@@ -164,8 +196,7 @@ def settings(values: Mapping[str, Any]) -> BackupSettings | None:
     return BackupSettings(
         target=str(found.url),
         tool=f"etcd-mesos {VERSION}",
-        s3_endpoint=values["backup_s3_endpoint"],
-        s3_region=values["backup_s3_region"],
+        **_s3_settings(values, "backup"),
         environment=_proxies(os.environ),
         change_log_interval=values["change_log_interval"],
         drill_interval=values["backup_drill_interval"],
@@ -191,8 +222,12 @@ def restore_settings(values: Mapping[str, Any]) -> RestoreSettings:
     target = str(found.url) if found is not None else ""
     if values["restore_policy"] == "auto" and not target:
         raise BadUsage("-restore-policy=auto needs -backup-url")
+    s3 = _s3_settings(values, "restore")
+    other_s3 = s3["s3_endpoint"] != values["backup_s3_endpoint"]
     try:
-        source = Source.parse(text, target, values["cluster_name"]) if text else None
+        source = (
+            Source.parse(text, target, values["cluster_name"], other_s3=other_s3) if text else None
+        )
         if source is not None and source.folder:
             elsewhere(values, source.folder)
     except BadUsage as error:
@@ -201,6 +236,7 @@ def restore_settings(values: Mapping[str, Any]) -> RestoreSettings:
         source=source,
         automatic=values["restore_policy"] == "auto",
         older=values["restore_older"],
+        **s3,
     )
     return _at_moment(restore, values["restore_at"])
 
@@ -220,7 +256,10 @@ def _at_moment(restore: RestoreSettings, text: str) -> RestoreSettings:
     return evolve(restore, source=evolve(restore.source, at=typed.moment), meaning=typed.meaning)
 
 
-def _check_endpoint(text: str) -> None:
-    parts = urlsplit(text)
-    if text and (parts.scheme not in ("http", "https") or not parts.netloc or "@" in parts.netloc):
-        raise BadUsage("-backup-s3-endpoint: must be http(s)://host:port")
+def _host_of(endpoint: str, flag: str) -> str:
+    """Raises BadUsage."""
+    with contextlib.suppress(ValueError):
+        parts = urlsplit(endpoint)
+        if parts.scheme in ("http", "https") and parts.hostname and "@" not in parts.netloc:
+            return parts.hostname
+    raise BadUsage(f"{flag}: must be http(s)://host:port")

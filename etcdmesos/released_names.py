@@ -17,12 +17,9 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.adapters.admin_posts": "etcdmesos.adapters.admin.posts",
     "etcdmesos.adapters.artifacts": "etcdmesos.adapters.http.artifacts",
     "etcdmesos.adapters.backup_upload": "etcdmesos.adapters.backups.upload",
-    "etcdmesos.adapters.backups.calls": "etcdmesos.adapters.backups.target",
-    "etcdmesos.adapters.backups.directory": "etcdmesos.adapters.backups.target",
     "etcdmesos.adapters.backups.download": "etcdmesos.adapters.restore.port",
     "etcdmesos.adapters.backups.http_put": "etcdmesos.adapters.backups.plain_http",
     "etcdmesos.adapters.backups.port": "etcdmesos.adapters.backups.library",
-    "etcdmesos.adapters.backups.refusals": "etcdmesos.adapters.backups.target",
     "etcdmesos.adapters.backups.rehearsal": "etcdmesos.adapters.backups.drill",
     "etcdmesos.adapters.backups.sending": "etcdmesos.adapters.backups.upload",
     "etcdmesos.adapters.backups.url": "etcdmesos.adapters.backups.choose",
@@ -396,6 +393,9 @@ NAMES: Mapping[str, Mapping[str, str]] = {
     "etcdmesos.adapters.admin": {
         "ID_DIGITS": "etcdmesos.adapters.admin.routes:ID_DIGITS",
         "admin_app": "etcdmesos.adapters.admin.routes:admin_app",
+    },
+    "etcdmesos.adapters.backups.target": {
+        "DirectoryTarget": "etcdmesos.adapters.backups.directory:DirectoryTarget",
     },
     "etcdmesos.adapters.etcd": {"EtcdAdapter": "etcdmesos.adapters.etcd.port:EtcdAdapter"},
     "etcdmesos.adapters.http.client": {

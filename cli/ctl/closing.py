@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections.abc import Callable
 
+from etcdmesos.cli.backup_flags import S3_SETTINGS
 from etcdmesos.cli.logs import complain
 
 from .client import AdminClient, NoAnswer, Refused
@@ -29,10 +31,18 @@ def close(client: AdminClient, values: Values, output: Output) -> None:
     backups, cluster = status["backups"], status["cluster_name"]
     source = f"{backups['target'].rstrip('/')}/{cluster}/latest" if backups else ""
     lines = [Line(closure["text"])]
-    if source:
-        lines.append(Line(f"start the scheduler at the other site with -restore-from={source}"))
+    flags = _restore_flags(client, source) if source else []
+    if flags:
+        lines.append(Line(f"start the scheduler at the other site with {shlex.join(flags)}"))
     told = {"text": closure["text"], "revision": closure["revision"], "restore_from": source}
-    output.show(told, lines)
+    output.show({**told, "restore_flags": flags}, lines)
+
+
+def _restore_flags(client: AdminClient, source: str) -> list[str]:
+    """The flags with which another site finds `source`."""
+    target = client.get("backups") if source.startswith("s3://") else {}
+    given = {"from": source, **{name: target.get(name) for name in S3_SETTINGS}}
+    return [f"-restore-{name.replace('_', '-')}={value}" for name, value in given.items() if value]
 
 
 def _closed(status: Status) -> bool:

@@ -23,7 +23,7 @@ from etcdmesos.backups.keys import MOST_NAMED, Names, Progress, shown
 from etcdmesos.backups.manifest import MANIFEST, is_name
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.source import LATEST, SNAPSHOT_ALONE
-from etcdmesos.cli import encryption_flags
+from etcdmesos.cli import backup_flags, encryption_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import YELLOW
 from etcdmesos.cli.secret_file import read_user
@@ -38,6 +38,7 @@ Values = Mapping[str, Any]
 
 ACCESS_FLAGS = (
     *target.READING_FLAGS,
+    *backup_flags.SOURCE_FLAGS,
     f.Flag("etcd-credentials-file", f.text, "", "file with user:password for etcd authentication"),
     f.Flag("ca-cert-file", f.text, "", "the CA certificate, if the members use TLS"),
     f.Flag("cert-file", f.text, "", "a client certificate, as created by client-cert"),

@@ -18,6 +18,7 @@ from etcdmesos.adapters.etcd.keys import Keys, put_back
 from etcdmesos.backups.keys import Kind, Progress, Wanted, names_of, shown
 from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, is_name
 from etcdmesos.backups.source import LATEST
+from etcdmesos.cli import backup_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import complain
 from etcdmesos.errors import BadUsage
@@ -64,6 +65,9 @@ def restore(client: AdminClient, values: Values, output: Output) -> None:
     for name in ("delete_newer", "overwrite_leased", "skip_leased", "without_backup"):
         if values[name]:
             raise BadUsage(f"-{name.replace('_', '-')} requires -prefix or -key")
+    for flag in backup_flags.SOURCE_FLAGS:
+        if values[flag.name.replace("-", "_")] and not (values["at"] and values["dry_run"]):
+            complain(f"-{flag.name} has no effect without -prefix: set it on the scheduler")
     if values["backup_private_key_file"] and not (values["at"] and values["dry_run"]):
         complain(
             "-backup-private-key-file has no effect without -prefix: the scheduler restores a "

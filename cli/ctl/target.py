@@ -81,10 +81,13 @@ def located(client: AdminClient, values: Values) -> Values:
 
 def elsewhere(client: AdminClient, values: Values, folder: str) -> Values:
     """`values` with the place of the backups in `folder`, the address of any cluster's.  S3 is
-    where the scheduler has it, which finds the same address there."""
+    where the scheduler would look for that address, unless flags say otherwise."""
     target, _, cluster = folder.rpartition("/")
     if target.startswith("s3://"):
-        values = _as_the_scheduler(client.get("backups"), values)
+        values = _as_the_scheduler(client.get("backups"), values, "restore_")
+    for name in (*backup_flags.S3_SETTINGS, "credentials_file"):
+        if given := values.get(f"restore_{name}"):
+            values = {**values, f"backup_{name}": given}
     return {**values, "backup_url": target, "cluster_name": unquote(cluster)}
 
 
@@ -96,9 +99,13 @@ def of_source(client: AdminClient, values: Values, text: str) -> tuple[Values, s
     return elsewhere(client, values, folder), name
 
 
-def _as_the_scheduler(told: Mapping[str, Any], values: Values) -> Values:
-    names = {f"backup_{name}": told.get(name, "") for name in ("s3_endpoint", "s3_region")}
-    return {**values, **{name: values[name] or theirs for name, theirs in names.items()}}
+def _as_the_scheduler(answer: Mapping[str, Any], values: Values, prefix: str = "") -> Values:
+    """`values` with the scheduler's S3 settings as defaults.  Older ones know no `prefix`."""
+    defaults = {
+        f"backup_{name}": answer.get(prefix + name) or answer.get(name, "")
+        for name in backup_flags.S3_SETTINGS
+    }
+    return {**values, **{name: values.get(name) or value for name, value in defaults.items()}}
 
 
 def opened(values: Values) -> Library:

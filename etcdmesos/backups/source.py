@@ -70,13 +70,15 @@ class Source:
         return not (self.name or self.path)
 
     @classmethod
-    def parse(cls, text: str, target: str, cluster: str) -> Source:
+    def parse(cls, text: str, target: str, cluster: str, *, other_s3: bool = False) -> Source:
         """What `latest`, a backup's name, its address or `file:///path` says.
 
-        `target` is where the backups of `cluster` lie, "" when there are none.  Raises BadUsage.
+        `target` is where the backups of `cluster` lie, "" when there are none.  With `other_s3`, an
+        s3:// address is on another server, even if it reads the same.  Raises BadUsage.
         """
         folder, _, last = text.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")
-        ours = _without_user(f"{target}/{cluster}")
+        remote = other_s3 and folder.startswith("s3://")
+        ours = "" if remote else _without_user(f"{target}/{cluster}")
         if is_name(last) and target and _without_user(folder) in ("", ours):
             return cls(name=last)
         if text.startswith(_FILE + "/"):

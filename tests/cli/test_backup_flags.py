@@ -63,6 +63,15 @@ def test_executors_are_told_of_the_proxy_but_of_no_password(
         (["-backup-url=https://a:planted@x"], "-backup-url: contains credentials"),
         (["-backup-url=s3://b", "-backup-credentials-file=/nowhere"], "=/nowhere: No such file"),
         (["-backup-url=s3://b", "-backup-s3-endpoint=minio:9000"], "-backup-s3-endpoint: must be"),
+        (["-backup-url=s3://B_1", "-backup-s3-addressing=virtual"], "not a valid host name"),
+        (
+            [
+                "-backup-url=s3://b",
+                "-backup-s3-endpoint=http://[::1]",
+                "-backup-s3-addressing=virtual",
+            ],
+            "is an IP address",
+        ),
         (["-backup-interval=1"], "-backup-interval must be at least 60"),
         (["-backup-keep=0"], "the newest backup is always kept"),
     ],
@@ -173,3 +182,19 @@ def test_credentials_are_shown_only_to_those_they_are_for(tmp_path: Path) -> Non
     assert secrets("https://h/old/cluster") == ("Bearer own",)
     assert secrets("https://other/etcd/cluster") == ()
     assert secrets("https://other/etcd/cluster", theirs) == ("Bearer theirs",)
+
+
+def test_the_source_of_a_restore_has_its_own_s3_server() -> None:
+    """Even if both sites use the same bucket name and cluster name."""
+    west = ["-master=m:5050", "-cluster-name=prod", "-backup-url=s3://b", "-backup-s3-region=w"]
+    west += ["-backup-s3-endpoint=http://west", f"-restore-from=s3://b/prod/{NAME}"]
+    east = ["-restore-s3-endpoint=http://east", "-restore-s3-region=e"]
+
+    def server(access) -> tuple[str, str, str]:
+        return access.s3_endpoint, access.s3_region, access.s3_addressing
+
+    values = flags.parse([*west, *east, "-restore-s3-addressing=virtual"], {})
+    folder = backup_flags.restore_settings(values).source.folder
+    assert server(backup_flags.elsewhere(values, folder)[0]) == ("http://east", "e", "virtual")
+    by_default = backup_flags.elsewhere(flags.parse(west, {}), folder)[0]
+    assert server(backup_flags.access(values)) == server(by_default) == ("http://west", "w", "")

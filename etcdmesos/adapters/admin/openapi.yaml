@@ -181,6 +181,10 @@ paths:
                   target: {type: [string, "null"], description: null when no backups are taken}
                   s3_endpoint: {type: string, description: Empty for AWS}
                   s3_region: {type: string, description: Empty for the default of the AWS tools}
+                  s3_addressing: {type: string, description: "path or virtual; empty for path"}
+                  restore_s3_endpoint: {type: string, description: For a backup that is given by its URL}
+                  restore_s3_region: {type: string, description: For a backup that is given by its URL}
+                  restore_s3_addressing: {type: string, description: For a backup that is given by its URL}
                   trouble: {type: string, description: Why backups cannot be taken or read}
                   backups: {type: array, items: {$ref: "#/components/schemas/Backup"}}
                 required: [target, trouble, backups]

@@ -10,14 +10,17 @@ from urllib.parse import quote, unquote, urlsplit
 
 from attrs import evolve, field, frozen
 
+from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.plain_http import HttpTarget
 from etcdmesos.adapters.backups.s3 import S3Target, account
-from etcdmesos.adapters.backups.target import DirectoryTarget, Target
+from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.webhdfs import WebHdfsTarget
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import bracketed
 
 SCHEMES = ("s3", "hdfs", "http", "https", "file")
+VIRTUAL = "virtual"
+"""The addressing style that puts an S3 bucket into the host name."""
 NAMENODE_PORT = 9870
 """Of WebHDFS on a NameNode since Hadoop 3; 50070 before."""
 IN_PATHS = "/:@!$&'()*+,;="
@@ -74,7 +77,10 @@ class TargetUrl:
         if "," in parts.hostname:
             raise BadUsage("has several hosts, which only hdfs:// supports")
         if parts.scheme == "s3" and port:
-            raise BadUsage("s3:// takes a bucket name: set the server with -backup-s3-endpoint")
+            raise BadUsage(
+                "s3:// takes a bucket name: set the server with -backup-s3-endpoint or "
+                "-restore-s3-endpoint"
+            )
         name = bracketed(parts.hostname)
         host = f"{name}:{port}" if port else name
         if parts.scheme == "s3":
@@ -112,6 +118,7 @@ class Access:
     """As whom executors write, where that is a folder."""
     s3_endpoint: str = ""
     s3_region: str = ""
+    s3_addressing: str = ""
     reread: Callable[[], tuple[str, ...]] | None = field(default=None, repr=False, eq=False)
     """Gives those lines anew: tokens expire, and keys are changed.  May raise BadUsage."""
 
@@ -185,7 +192,7 @@ def _opened(access: Access, cluster: str) -> Target:
     folder = f"{url.path}/{cluster}"
     if url.scheme == "s3":
         found = account(access.s3_endpoint, access.s3_region, *access.key_and_secret())
-        return S3Target(found, url.host, folder)
+        return S3Target(found, url.host, folder, virtual_host=access.s3_addressing == VIRTUAL)
     if url.scheme == "hdfs":
         token = access.secrets[0] if access.secrets else ""
         return WebHdfsTarget(url.host, folder, user=url.user, delegation=token)

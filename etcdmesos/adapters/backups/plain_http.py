@@ -18,20 +18,27 @@ import json
 import threading
 from collections import deque
 from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager
+from functools import partial
 from urllib.parse import quote
 
+from etcdmesos.adapters.backups.calls import (
+    CONTENT,
+    answered,
+    call,
+    download,
+    retried,
+    writing,
+)
 from etcdmesos.adapters.backups.target import (
     ANY_SIZE,
     SHORT,
     NotThere,
     TargetFailed,
-    answered,
-    call,
     delete_each,
-    reading,
     subfolder,
-    writing,
 )
+from etcdmesos.adapters.http.client import Limits, Response
 from etcdmesos.protocol.orders import Means, UploadTarget
 
 INDEX = "index.json"
@@ -78,15 +85,9 @@ class HttpTarget:
     def files(self) -> tuple[str, ...]:
         damaged = False
         for index in (INDEX, COPY):
-            with answered(
-                "GET",
-                self._url(index),
-                "reading its index",
-                headers=self._headers,
-                welcome=(200, 404),
-            ) as answer:
-                content = answer.body(16 * 1024 * 1024) if answer.status == 200 else None
-            if content is not None:
+            get = partial(call, "GET", self._url(index), "reading its index", headers=self._headers)
+            with contextlib.suppress(NotThere):
+                content = retried(get)
                 with contextlib.suppress(ValueError, KeyError, TypeError):
                     return tuple(str(name) for name in json.loads(content)["files"])
                 damaged = True
@@ -98,16 +99,14 @@ class HttpTarget:
     def folders(self) -> tuple[str, ...]:
         return self.below(_FOLDERS).files()
 
-    @contextlib.contextmanager
-    def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
-        with answered(
-            "GET",
-            self._url(file),
-            f"reading {file}",
-            headers=self._headers,
-            limits=reading(seconds),
-        ) as answer:
-            yield answer.blocks()
+    def read(self, file: str, *, seconds: float) -> AbstractContextManager[Iterator[bytes]]:
+        url, what = self._url(file), f"reading {file}"
+
+        def get(more: Mapping[str, str], limits: Limits) -> AbstractContextManager[Response]:
+            headers = {**self._headers, **more}
+            return answered("GET", url, what, limits, headers=headers, welcome=CONTENT)
+
+        return download(get, what, seconds)
 
     def write(self, file: str, content: bytes) -> None:
         self._put(file, content)
@@ -156,7 +155,8 @@ class HttpTarget:
         return False
 
     def _remove(self, file: str) -> None:
-        call("DELETE", self._url(file), f"deleting {file}", headers=self._headers, welcome=_GONE)
+        url, what = self._url(file), f"deleting {file}"
+        retried(partial(call, "DELETE", url, what, headers=self._headers, welcome=_GONE))
 
     def _index_with(self, file: str) -> None:
         names = set(self.files())
@@ -174,8 +174,9 @@ class HttpTarget:
             self._put(index, content)
 
     def _put(self, file: str, content: bytes) -> None:
-        what, limits = f"writing {file}", writing(len(content))
-        call("PUT", self._url(file), what, headers=self._headers, body=content, limits=limits)
+        url, what = self._url(file), f"writing {file}"
+        put = partial(call, "PUT", url, what, headers=self._headers, body=content)
+        retried(put, writing(len(content)))
 
     def _url(self, file: str) -> str:
         return f"{self._base}/{quote(self._prefix + file)}"

@@ -19,10 +19,13 @@ import base64
 import contextlib
 import copy
 import hashlib
+import logging
 import math
 import os
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from functools import partial
 from typing import Any
 from urllib.parse import parse_qs, quote, urlencode, urlsplit
 from xml.etree import ElementTree
@@ -30,25 +33,35 @@ from xml.sax.saxutils import escape
 
 from attrs import evolve, frozen
 
+from etcdmesos.adapters.backups.calls import (
+    CONTENT,
+    Query,
+    all_pages,
+    answered,
+    call,
+    download,
+    retried,
+    writing,
+)
+from etcdmesos.adapters.backups.refusals import (
+    may_pass,
+    s3_error,
+)
 from etcdmesos.adapters.backups.target import (
     SHORT,
     NotThere,
     TargetBusy,
     TargetFailed,
     Withheld,
-    answered,
-    call,
     delete_each,
-    may_pass,
-    reading,
-    s3_error,
     subfolder,
-    writing,
 )
-from etcdmesos.adapters.http.client import Limits
+from etcdmesos.adapters.http.client import Limits, Response
 from etcdmesos.backups.manifest import origin_in
 from etcdmesos.foreign_text import printable
 from etcdmesos.protocol.orders import Means, UploadTarget
+
+log = logging.getLogger(__name__)
 
 MEBIBYTE = 1024 * 1024
 ROOM = 2
@@ -64,8 +77,6 @@ COMPLETING = Limits(idle=600.0, total=900.0)
 """S3 puts the parts together before it answers, which may take minutes."""
 RENEW_EVERY = 60.0
 """Seconds.  Credentials may be exchanged while a snapshot is on its way, or read back."""
-PAUSES = (0.5, 1.0, 2.0, 4.0)
-"""Seconds before it is asked again after `SlowDown` and the like."""
 
 DOMAINS = {
     "cn-": "amazonaws.com.cn",
@@ -79,6 +90,7 @@ DOMAINS = {
 
 _UPLOAD = ".upload"
 """Ends the name of the object that holds the id of an upload in parts."""
+_LISTING = "listing the bucket"
 _SUBFOLDERS = ".logs"
 _DELETED_AT_ONCE = 1000
 """S3's limit."""
@@ -154,9 +166,14 @@ def _aws_tools() -> Iterator[None]:
 class S3Target:
     """A Target."""
 
-    def __init__(self, account: S3Account, bucket: str, folder: str) -> None:
+    def __init__(
+        self, account: S3Account, bucket: str, folder: str, *, virtual_host: bool = False
+    ) -> None:
+        """With `virtual_host`, the bucket is named in the host name instead of the path."""
         self._account = account
-        self._bucket = bucket
+        self._bucket_url = f"{account.endpoint}/{quote(bucket)}"
+        if virtual_host:
+            self._bucket_url = account.endpoint.replace("://", f"://{bucket}.", 1) + "/"
         self._folder = folder.strip("/")
         self._renew_at = time.monotonic() + RENEW_EVERY
         self._top = self
@@ -164,7 +181,8 @@ class S3Target:
 
     def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         self._top._renew_for(seconds)
-        self._end_left_uploads(file)
+        with _cleaning_up():
+            self._end_left_uploads(file)
         if size <= ONE_PART_BYTES:
             url = self._presigned("PUT", file, {}, seconds)
             return UploadTarget(means=Means.PUT, parts=(url,), part_bytes=SMALLEST_PARTS)
@@ -191,9 +209,9 @@ class S3Target:
         try:
             self._call("POST", file, what, query, body, limits=COMPLETING)
         except TargetFailed:
-            if file not in self._names():  # it may be, if the answer took so long that it was lost
+            if file not in self._names(file):  # only the answer may have been lost
                 raise
-        with contextlib.suppress(TargetFailed):  # the next way in sees to it
+        with _cleaning_up():
             self.delete(file + _UPLOAD)
 
     def abandon(self, file: str, way: UploadTarget) -> None:
@@ -216,32 +234,42 @@ class S3Target:
 
     def _listed(self, prefix: str, **options: str) -> tuple[str, ...]:
         """What follows `prefix` in all keys and common prefixes that start with it."""
-        found: list[str] = []
-        query = {"list-type": "2", "prefix": prefix, **options}
-        while True:
-            answer = self._call("GET", None, "listing the bucket", query)
-            page = _parsed(answer, "ListBucketResult")
-            nodes = page.findall("{*}Contents/{*}Key") + page.findall("{*}CommonPrefixes/{*}Prefix")
-            found += [(node.text or "").removeprefix(prefix) for node in nodes]
-            token = page.findtext("{*}NextContinuationToken")
-            if not token:
-                return tuple(found)
-            query["continuation-token"] = token
+        page = partial(self._page, {"prefix": prefix, **options})
+        return tuple(
+            key.removeprefix(prefix) for key in all_pages(page, {"list-type": "2"}, _LISTING)
+        )
+
+    def _page(self, scope: Query, position: Query) -> tuple[list[str], Query | None]:
+        page = _parsed(self._call("GET", None, _LISTING, {**position, **scope}), "ListBucketResult")
+        nodes = page.findall("{*}Contents/{*}Key") + page.findall("{*}CommonPrefixes/{*}Prefix")
+        keys = [node.text or "" for node in nodes]
+        token = page.findtext("{*}NextContinuationToken")
+        marker = page.findtext("{*}NextMarker")
+        truncated = page.findtext("{*}IsTruncated", "").strip().lower()
+        if truncated == "false" or not (truncated or token or marker):
+            return keys, None
+        if token:
+            return keys, {"list-type": "2", "continuation-token": token}
+        # The store knows only version 1 of ListObjects.
+        return keys, {"marker": marker or max(keys, default="")}
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
         url, what = self._url(file, {}), f"reading {file}"
-        headers = self._signed("GET", url, b"")
+
+        def get(more: Mapping[str, str], limits: Limits) -> AbstractContextManager[Response]:
+            headers = {**self._signed("GET", url, b""), **more}
+            return answered("GET", url, what, limits, headers=headers, welcome=CONTENT)
+
         with contextlib.ExitStack() as stack:
             try:
-                asked = answered("GET", url, what, headers=headers, limits=reading(seconds))
-                answer = stack.enter_context(asked)
+                blocks = stack.enter_context(download(get, what, seconds))
             except Withheld as error:
                 # S3 may answer 403 for a missing key if the user may list only some prefixes.
                 if self._is_missing(file):
                     raise NotThere(f"{what}: there is no such file") from error
                 raise
-            yield answer.blocks()
+            yield blocks
 
     def _is_missing(self, file: str) -> bool:
         with contextlib.suppress(TargetFailed):
@@ -252,7 +280,8 @@ class S3Target:
         self._call("PUT", file, f"writing {file}", {}, content, limits=writing(len(content)))
 
     def delete(self, file: str) -> None:
-        self._call("DELETE", file, f"deleting {file}", {}, welcome=(200, 204, 404))
+        with contextlib.suppress(NotThere):
+            self._call("DELETE", file, f"deleting {file}", {})
 
     def below(self, folder: str) -> S3Target:
         below = copy.copy(self)
@@ -286,21 +315,23 @@ class S3Target:
         upload = _parsed(answer, "InitiateMultipartUploadResult").findtext("{*}UploadId")
         if not upload:
             raise TargetFailed(f"{what}: not a valid S3 response")
-        try:
+        with _cleaning_up():
             self.write(file + _UPLOAD, upload.encode())
-        except TargetFailed:
-            self._abort(file, upload)
-            raise
         return upload
 
     def _abort(self, file: str, upload: str) -> None:
         what = f"aborting the upload of {file}"
-        self._call("DELETE", file, what, {"uploadId": upload}, welcome=(200, 204, 404))
+        with contextlib.suppress(NotThere):
+            self._call("DELETE", file, what, {"uploadId": upload})
         self.delete(file + _UPLOAD)
 
     def _end_left_uploads(self, file: str) -> None:
-        """Those that a scheduler of the same framework has begun, and died."""
-        for name in self._names():
+        """Those that a scheduler of the same framework has begun, and died.
+
+        Newest first, up to the first failure: a bucket that forbids deletes keeps every id, and the
+        older uploads were ended before earlier backups.
+        """
+        for name in sorted(self._names(), reverse=True):
             left = name.removesuffix(_UPLOAD)
             if left != name and origin_in(_stem(left)) == origin_in(_stem(file)):
                 with self.read(name, seconds=SHORT.total) as blocks:
@@ -325,12 +356,12 @@ class S3Target:
         return f"{self._folder}/{file}" if self._folder else file
 
     def _url(self, file: str | None, query: Mapping[str, str]) -> str:
-        """Of a file, or (None) of the bucket; the bucket in the path works everywhere."""
+        """Of a file, or (None) of the bucket."""
         written = urlencode(query, quote_via=quote, safe="")  # a space is %20 in what is signed
-        path = f"/{quote(self._bucket)}"
+        url = self._bucket_url
         if file is not None:
-            path += f"/{quote(self._key(file))}"
-        return self._account.endpoint + path + (f"?{written}" if query else "")
+            url = f"{url.removesuffix('/')}/{quote(self._key(file))}"
+        return url + (f"?{written}" if query else "")
 
     def _call(
         self,
@@ -339,24 +370,21 @@ class S3Target:
         what: str,
         query: Mapping[str, str],
         body: bytes = b"",
-        welcome: tuple[int, ...] = (200, 204),
         limits: Limits = SHORT,
     ) -> bytes:
         url = self._url(file, query)
 
-        def once() -> bytes:
+        def attempt(left: Limits) -> bytes:
             headers = self._signed(method, url, body)
-            answer = call(
-                method, url, what, headers=headers, body=body, welcome=welcome, limits=limits
-            )
-            # To a POST, S3 begins its answer before it knows the outcome.
-            if method == "POST" and (said := s3_error(answer)):
+            answer = call(method, url, what, left, headers=headers, body=body)
+            # S3 may send the status 200 before it knows the outcome.
+            if b"<Error" in answer and (said := s3_error(answer)):
                 raise (TargetBusy if may_pass(200, said) else TargetFailed)(
                     f"{what}: refused ({said})"
                 )
             return answer
 
-        return _patiently(once)
+        return retried(attempt, limits)
 
     def _signed(self, method: str, url: str, body: bytes) -> Mapping[str, str]:
         from botocore.auth import S3SigV4Auth
@@ -405,11 +433,10 @@ def _stem(file: str) -> str:
     return file.rpartition(".")[0]
 
 
-def _patiently(do: Callable[[], bytes]) -> bytes:
-    """What `do` returns, if need be after it was too busy a few times.  Raises TargetFailed."""
-    for pause in PAUSES:
-        try:
-            return do()
-        except TargetBusy:
-            time.sleep(pause)
-    return do()
+@contextlib.contextmanager
+def _cleaning_up() -> Iterator[None]:
+    """For requests that only serve to remove unfinished uploads.  They never fail a backup."""
+    try:
+        yield
+    except TargetFailed as error:
+        log.info("skipped the clean-up of uploads", extra={"reason": str(error)})

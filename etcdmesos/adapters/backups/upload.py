@@ -22,7 +22,7 @@ from typing import IO
 
 from attrs import field, frozen
 
-from etcdmesos.adapters.backups.target import may_pass, said, what_to_set
+from etcdmesos.adapters.backups.refusals import may_pass, said, what_to_set
 from etcdmesos.adapters.certificates.identity import Who
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotFailed

@@ -15,24 +15,35 @@ import copy
 import json
 import logging
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager
+from functools import partial
 from typing import Any
 from urllib.parse import quote, unquote, urlencode
 
+from etcdmesos.adapters.backups.calls import (
+    ANSWER_BYTES,
+    CONTENT,
+    Query,
+    all_pages,
+    answered,
+    call,
+    download,
+    retried,
+    writing,
+)
+from etcdmesos.adapters.backups.refusals import (
+    code_of,
+    webhdfs_error,
+)
 from etcdmesos.adapters.backups.target import (
     ANY_SIZE,
     SHORT,
-    SMALL_BYTES,
+    TargetBusy,
     TargetFailed,
-    answered,
-    call,
-    code_of,
     is_temporary,
-    reading,
     subfolder,
     temporary_name,
-    webhdfs_error,
-    writing,
 )
 from etcdmesos.adapters.http.client import Limits, RequestFailed, Response
 from etcdmesos.mesos.json_text import JsonPieces
@@ -48,8 +59,18 @@ RENEW_EVERY = 3600.0
 """Seconds.  Once renewed, a delegation token is good for a day (Hadoop's default)."""
 
 
-class NotActive(TargetFailed):
+_LISTING = "listing the folder"
+
+Entry = tuple[str, bool]
+"""A name, and whether it is a folder."""
+
+
+class NotActive(TargetBusy):
     """Another NameNode has to be asked."""
+
+
+class NoNameNode(TargetFailed):
+    """None of them can be reached."""
 
 
 class WebHdfsTarget:
@@ -65,12 +86,14 @@ class WebHdfsTarget:
         if not (user or delegation):
             self._who = {}
         self._renew_at = time.monotonic() if delegation else float("inf")
+        self._has_pages = True
+        """Whether the server can list in pages, as Hadoop does since 2.8."""
         self._top = self
         """The cluster's folder, which renews the token and knows the active NameNode for its
         subfolders, too."""
 
     def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
-        location = self._location(file, f"creating {file}")
+        location = retried(partial(self._location, file, f"creating {file}"))
         return UploadTarget(means=Means.PUT, parts=(location,), part_bytes=ANY_SIZE)
 
     def finish(self, file: str, way: UploadTarget, tags: tuple[str, ...]) -> None:
@@ -80,89 +103,107 @@ class WebHdfsTarget:
         self.delete(file)
 
     def files(self) -> tuple[str, ...]:
-        return tuple(name for name in self._listed(folders=False) if not is_temporary(name))
+        entries = self._entries()
+        return tuple(name for name, is_folder in entries if not (is_folder or is_temporary(name)))
 
     def folders(self) -> tuple[str, ...]:
-        return self._listed(folders=True)
+        return tuple(name for name, is_folder in self._entries() if is_folder)
 
-    def _listed(self, *, folders: bool) -> tuple[str, ...]:
-        what, names = "listing the folder", list[str]()
+    def _entries(self) -> tuple[Entry, ...]:
+        if self._top._has_pages:
+            try:
+                return all_pages(self._page, {"op": "LISTSTATUS_BATCH"}, _LISTING)
+            except (TargetBusy, NoNameNode):
+                raise
+            except TargetFailed:
+                pass  # servers and gateways reject an unknown operation in different ways
+        entries = retried(self._whole_list, LISTING)
+        if entries:
+            self._top._has_pages = False
+        return entries
+
+    def _page(self, query: Query) -> tuple[list[Entry], Query | None]:
+        body = retried(partial(self._call, "GET", "", _LISTING, query))
+        with _parsing(_LISTING):
+            page = json.loads(body)["DirectoryListing"]
+            entries = list(map(_entry, page["partialListing"]["FileStatuses"]["FileStatus"]))
+            more = page["remainingEntries"]
+            return entries, {**query, "startAfter": entries[-1][0]} if more else None
+
+    def _whole_list(self, limits: Limits) -> tuple[Entry, ...]:
+        entries, opened = list[Entry](), set[object]()
+        statuses = "FileStatuses", "FileStatus"
 
         def take(path: tuple[str | int, ...], piece: Any) -> None:
-            is_entry = path[:2] == ("FileStatuses", "FileStatus")
-            if is_entry and (piece.get("type") == "DIRECTORY") == folders:
-                names.append(str(piece["pathSuffix"]))
+            if path[:2] == statuses:
+                entries.append(_entry(piece))
 
-        asked = self._asked("GET", "", what, (200, 404), LISTING, op="LISTSTATUS")
-        with asked as answer:
+        with self._asked("GET", "", _LISTING, (200, 404), limits, op="LISTSTATUS") as answer:
             if answer.status == 404:
-                return self._none_if_new(answer, what)
+                return _none_if_new(answer)
             # As it comes: HDFS is used to folders of many thousands.
             pieces = JsonPieces(
-                opened=lambda *_: None, piece=take, depths={"FileStatuses": 3}, depth=1
+                opened=lambda path, _: opened.add(path),
+                piece=take,
+                depths={"FileStatuses": 3},
+                depth=1,
             )
-            try:
+            with _parsing(_LISTING):
                 for block in answer.blocks():
                     pieces.feed(block)
                 pieces.finish()
-            except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
-                raise TargetFailed(f"{what}: not a valid WebHDFS response") from error
-        return tuple(names)
+                if statuses not in opened:
+                    raise KeyError(statuses)
+        return tuple(entries)
 
-    def _none_if_new(self, answer: Response, what: str) -> tuple[str, ...]:
-        """A folder that is not there yet has no files."""
-        said = webhdfs_error(answer.body(SMALL_BYTES))
-        if code_of(said) != "FileNotFoundException":
-            raise TargetFailed(f"{what}: refused with 404 ({said or 'this is not WebHDFS'})")
-        return ()
+    def read(self, file: str, *, seconds: float) -> AbstractContextManager[Iterator[bytes]]:
+        what = f"reading {file}"
 
-    @contextlib.contextmanager
-    def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
-        what, limits = f"reading {file}", reading(seconds)
-        with self._asked("GET", file, what, (200, 307), limits, op="OPEN") as answer:
-            if answer.status == 200:  # HttpFS gives the content itself
-                yield answer.blocks()
-                return
-            location = _location_in(answer, what)
-        with answered("GET", location, what, explain=webhdfs_error, limits=limits) as answer:
-            yield answer.blocks()
+        @contextlib.contextmanager
+        def get(_range: Mapping[str, str], limits: Limits) -> Iterator[Response]:
+            with self._asked("GET", file, what, (200, 307), limits, op="OPEN") as answer:
+                if answer.status == 200:  # HttpFS gives the content itself
+                    yield answer
+                    return
+                location = _location_in(answer, what)
+            with _at_datanode(), answered("GET", location, what, limits, welcome=CONTENT) as answer:
+                yield answer
+
+        return download(get, what, seconds)
 
     def write(self, file: str, content: bytes) -> None:
-        what = f"writing {file}"
+        """All steps are retried together: a rename whose answer was lost cannot be repeated."""
         temporary = temporary_name(file)  # HDFS lists a file from its first byte on
-        location = self._location(temporary, what)
-        try:
-            call(
-                "PUT",
-                location,
-                what,
-                headers={"Content-Type": "application/octet-stream"},
-                body=content,
-                explain=webhdfs_error,
-                limits=writing(len(content)),
-            )
+        what, created = f"writing {file}", False
+
+        def attempt(limits: Limits) -> None:
+            nonlocal created
+            location, created = self._location(temporary, what, SHORT), True
+            headers = {"Content-Type": "application/octet-stream"}
+            with _at_datanode():
+                call("PUT", location, what, limits, headers=headers, body=content)
             if not self._renamed(temporary, file, what):
                 self.delete(file)  # HttpFS does not overwrite
                 if not self._renamed(temporary, file, what):
-                    raise TargetFailed(f"{what}: the NameNode did not rename {temporary}")
+                    raise TargetBusy(f"{what}: the NameNode did not rename {temporary}")
+
+        try:
+            retried(attempt, writing(len(content)))
         except TargetFailed:
-            with contextlib.suppress(TargetFailed):
-                self.delete(temporary)
+            if created:
+                with contextlib.suppress(TargetFailed):
+                    self.delete(temporary)
             raise
 
     def _renamed(self, old: str, new: str, what: str) -> bool:
         destination = f"{unquote(self._folder)}/{new}"
         query = {"op": "RENAME", "destination": destination, "renameoptions": "OVERWRITE"}
-        with self._asked("PUT", old, what, (200,), SHORT, **query) as answer:
-            body = answer.body(SMALL_BYTES)
-        try:
+        body = self._call("PUT", old, what, query, SHORT)
+        with _parsing(what):
             return not body or json.loads(body)["boolean"] is True  # a NameNode sends no body
-        except (ValueError, KeyError, TypeError, RecursionError) as error:
-            raise TargetFailed(f"{what}: not a valid WebHDFS response") from error
 
     def delete(self, file: str) -> None:
-        with self._asked("DELETE", file, f"deleting {file}", (200,), SHORT, op="DELETE"):
-            """Whether it was there does not matter."""
+        retried(partial(self._call, "DELETE", file, f"deleting {file}", {"op": "DELETE"}))
 
     def below(self, folder: str) -> WebHdfsTarget:
         below = copy.copy(self)
@@ -171,13 +212,20 @@ class WebHdfsTarget:
 
     def delete_folder(self, folder: str) -> None:
         query = {"op": "DELETE", "recursive": "true"}
-        with self._asked("DELETE", subfolder(folder), f"deleting {folder}", (200,), SHORT, **query):
-            """Whether it was there does not matter."""
+        retried(partial(self._call, "DELETE", subfolder(folder), f"deleting {folder}", query))
 
-    def _location(self, file: str, what: str) -> str:
+    def _call(self, method: str, file: str, what: str, query: Query, limits: Limits) -> bytes:
+        """One attempt at an operation that has a small response."""
+        with self._asked(method, file, what, (200,), limits, **query) as answer:
+            body = answer.body(ANSWER_BYTES)
+        if b"RemoteException" in body and (reason := _unless_standby(body)):
+            raise TargetFailed(f"{what}: refused ({reason})")
+        return body
+
+    def _location(self, file: str, what: str, limits: Limits) -> str:
         """Where to send a new file."""
         query = {"op": "CREATE", "overwrite": "true"}
-        with self._asked("PUT", file, what, (307,), SHORT, **query) as answer:
+        with self._asked("PUT", file, what, (307,), limits, **query) as answer:
             return _location_in(answer, what)
 
     @contextlib.contextmanager
@@ -193,18 +241,17 @@ class WebHdfsTarget:
         """The answer of the active NameNode, which is asked first the next time."""
         self._top._renew()
         path = f"{self._folder}/{quote(file)}" if file else self._folder
-        failures = list[tuple[str, str]]()
+        failures, busy = list[tuple[str, str]](), False
         for namenode in (namenodes := self._top._namenodes):
             url = f"http://{namenode}/webhdfs/v1{path}?{urlencode({**query, **self._who})}"
-            asked = answered(
-                method, url, what, welcome=welcome, explain=_unless_standby, limits=limits
-            )
+            asked = answered(method, url, what, limits, welcome=welcome, explain=_unless_standby)
             with contextlib.ExitStack() as stack:
                 try:
                     answer = stack.enter_context(asked)
                 except TargetFailed as error:
-                    unreachable = isinstance(error.__cause__, RequestFailed)
-                    if not (unreachable or isinstance(error, NotActive)):
+                    if isinstance(error, TargetBusy):
+                        busy = True
+                    elif not isinstance(error.__cause__, RequestFailed):
                         raise
                     failures.append((namenode, str(error).removeprefix(f"{what}: ")))
                     continue
@@ -213,7 +260,7 @@ class WebHdfsTarget:
                 return
         several = len(failures) > 1
         said = (f"{namenode}: {why}" if several else why for namenode, why in failures)
-        raise TargetFailed(f"{what}: {'; '.join(said)}")
+        raise (TargetBusy if busy else NoNameNode)(f"{what}: {'; '.join(said)}")
 
     def _renew(self) -> None:
         """Have the delegation token be good for another day, where that can be done without
@@ -225,10 +272,40 @@ class WebHdfsTarget:
         if self._user:
             query["user.name"] = self._user  # who may renew it, where names are believed
         try:
-            with self._asked("PUT", "", "renewing the delegation token", (200,), SHORT, **query):
-                """Until when it is good does not matter."""
+            self._call("PUT", "", "renewing the delegation token", query, SHORT)
         except TargetFailed as error:
             log.info("the delegation token was not renewed", extra={"reason": str(error)})
+
+
+@contextlib.contextmanager
+def _parsing(what: str) -> Iterator[None]:
+    try:
+        yield
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
+        raise TargetFailed(f"{what}: not a valid WebHDFS response") from error
+
+
+@contextlib.contextmanager
+def _at_datanode() -> Iterator[None]:
+    """A dead DataNode is worth a retry, because the NameNode may then name another."""
+    try:
+        yield
+    except TargetFailed as error:
+        if isinstance(error.__cause__, RequestFailed):
+            raise TargetBusy(str(error)) from error
+        raise
+
+
+def _entry(status: Any) -> Entry:
+    return str(status["pathSuffix"]), status.get("type") == "DIRECTORY"
+
+
+def _none_if_new(answer: Response) -> tuple[()]:
+    """A folder that is not there yet has no files."""
+    said = webhdfs_error(answer.body(ANSWER_BYTES))
+    if code_of(said) != "FileNotFoundException":
+        raise TargetFailed(f"{_LISTING}: refused with 404 ({said or 'this is not WebHDFS'})")
+    return ()
 
 
 def _location_in(answer: Response, what: str) -> str:

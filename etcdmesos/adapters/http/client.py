@@ -1,4 +1,4 @@
-"""The one HTTP client: a request and its answer, streamed both ways, on a connection of its own.
+"""The one HTTP client: a request and its answer, streamed both ways.
 
 It is the standard library's, with what that lacks: limits for the whole, however slowly bytes come,
 and an end from another thread.  What a status means is the caller's business.  No error in here
@@ -25,6 +25,7 @@ from attrs import field, frozen
 
 from etcdmesos.adapters.certificates.identity import Identity, Who, of_this_machine
 from etcdmesos.adapters.http import host_names
+from etcdmesos.adapters.http.pool import Connection, Pool
 from etcdmesos.errors import EtcdMesosError
 
 BLOCK_BYTES = 256 * 1024
@@ -152,6 +153,7 @@ def request(
     proxied: bool = False,
     cancellation: Cancellation | None = None,
     who: Who | None = None,
+    pool: Pool | None = None,
 ) -> Iterator[Response]:
     """Send a request; inside the `with` the answer can be read.  Redirects are the caller's.
 
@@ -159,6 +161,9 @@ def request(
     is near, and goes there directly.
 
     With `who`, https:// is spoken as that one, and not by the system's certificates.
+
+    With `pool`, connections are reused.  The server may close one at any time, so the caller must
+    be able to retry.  It cannot be combined with `who` or `cancellation`.
 
     A body that is not bytes must give `length` bytes altogether; what it raises goes through, and
     the server sees the connection cut.  Raises RequestFailed, as NotConnected when the request
@@ -171,8 +176,17 @@ def request(
     # No `Connection: close`: servers that refuse a body would cut us off instead of saying why.
     client = _prepared(method, target, {**own, **(headers or {})})
     deadline = _Deadline(limits, cancellation or Cancellation())
-    with _connected(target, deadline, who, proxied=proxied) as connection:
-        client.sock = wire = _Wire(connection, deadline)
+    proxy = _proxy_to(target.netloc) if proxied and target.scheme == "https" else None
+    server = target.scheme, target.netloc, proxy
+    assert pool is None or (who is None and cancellation is None)
+    connection = pool.take(server) if pool else None
+    if connection is None:
+        opened = contextlib.ExitStack()
+        new = opened.enter_context(_connected(target, deadline, who, proxy))
+        connection = Connection(server, new, opened.close)
+    reusable = False
+    try:
+        client.sock = wire = _Wire(connection.socket, deadline)
         with _failures("no answer", deadline):
             client.endheaders()
         cut = _send(client, body, deadline)
@@ -181,12 +195,29 @@ def request(
             if wire.ended:
                 # http.client takes half a head for a whole one, and then finds no body.
                 raise ConnectionResetError
+            if pool:
+                # Some servers send the body only once the head is acknowledged, which Linux delays
+                # by 40 ms on a reused connection.
+                connection.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
         yield Response(
             status=response.status,
             headers={name.lower(): value for name, value in response.getheaders()},
             response=response,
             deadline=deadline,
         )
+        # A server that rejects a request may not have read its body.
+        sent = cut is None and (response.status < 300 or not length)
+        received = response.length == 0 or response.isclosed()
+        reusable = sent and received and not (response.will_close or wire.ended)
+    except RequestFailed:
+        if pool:  # whatever broke this connection has probably broken the idle ones
+            pool.close(lambda idle: idle.server == server)
+        raise
+    finally:
+        if pool and reusable:
+            pool.put(connection)
+        else:
+            connection.close()
 
 
 @contextlib.contextmanager
@@ -195,7 +226,7 @@ def connected(
 ) -> Iterator[socket.socket]:
     """A connection to the server of `url`, for who speaks HTTP by himself.  Raises NotConnected."""
     deadline = _Deadline(limits, cancellation or Cancellation())
-    with _connected(_parsed(url), deadline, who, proxied=False) as connection:
+    with _connected(_parsed(url), deadline, who, proxy=None) as connection:
         yield connection
 
 
@@ -334,11 +365,9 @@ def _send(
 
 @contextlib.contextmanager
 def _connected(
-    target: SplitResult, deadline: _Deadline, who: Who | None, *, proxied: bool
+    target: SplitResult, deadline: _Deadline, who: Who | None, proxy: SplitResult | None
 ) -> Iterator[socket.socket]:
     """A connection to the server, through the proxy if one is between.  Raises NotConnected."""
-    secure = target.scheme == "https"
-    proxy = _proxy_to(target.netloc) if proxied and secure else None
     with contextlib.ExitStack() as opened:
         with _failures("no connection", deadline, NotConnected):
             port = target.port or _PORTS[target.scheme]
@@ -348,7 +377,7 @@ def _connected(
                 near = _socket_to(proxy.hostname, proxy.port or _PROXY_PORT, deadline)
                 connection = opened.enter_context(near)
                 _tunnel(connection, proxy, f"{target.hostname}:{port}", deadline)
-            if secure:
+            if target.scheme == "https":
                 identity = _known(who) if who is not None else None
                 context = identity.context if identity else of_this_machine()
                 name = identity.server_name if identity else ""

@@ -14,11 +14,12 @@ from urllib.parse import unquote
 from attrs import evolve
 
 from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.drill import Tools, rehearse, try_snapshot
 from etcdmesos.adapters.backups.library import Library, named
 from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild, strip
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
-from etcdmesos.adapters.backups.target import DirectoryTarget, Target
+from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.timeline import Route, Timeline
 from etcdmesos.adapters.http.artifacts import Reading
 from etcdmesos.adapters.restore.checking import checked, moved

@@ -74,8 +74,9 @@ def source_of(model: Model, text: str) -> Source:
     """The source that the operator named.  Raises BadUsage."""
     backups = model.settings.backups
     target = backups.target if backups is not None else ""
+    other_s3 = backups is not None and backups.s3_endpoint != model.settings.restore.s3_endpoint
     try:
-        return Source.parse(text, target, model.settings.cluster_name)
+        return Source.parse(text, target, model.settings.cluster_name, other_s3=other_s3)
     except BadUsage as error:
         raise BadUsage(f"{shown(text)} {error}") from None
 

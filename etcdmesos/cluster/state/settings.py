@@ -32,7 +32,8 @@ class BackupSettings:
     """This program and its version, for manifests."""
     s3_endpoint: str = ""
     s3_region: str = ""
-    """For who reads the target himself; "" for the default."""
+    s3_addressing: str = ""
+    """For programs that read the target themselves; "" for the default."""
     environment: tuple[tuple[str, str], ...] = ()
     """Environment variables that executors need to reach the target; everybody can read them."""
     interval: float = 1800.0
@@ -82,6 +83,10 @@ class RestoreSettings:
     """Whether a lost cluster is restored from its newest backup automatically."""
     older: bool = False
     """Whether an older backup is used if the newest is damaged."""
+    s3_endpoint: str = ""
+    s3_region: str = ""
+    s3_addressing: str = ""
+    """For a backup that is given by its address; "" for the default."""
     attempts: int = 8
     """After this many failed attempts the restore is given up."""
     again_first: float = 10.0

@@ -61,6 +61,10 @@ def listed(model: Model) -> dict[str, Any]:
         "target": settings.target if settings else None,
         "s3_endpoint": settings.s3_endpoint if settings else "",
         "s3_region": settings.s3_region if settings else "",
+        "s3_addressing": settings.s3_addressing if settings else "",
+        "restore_s3_endpoint": model.settings.restore.s3_endpoint,
+        "restore_s3_region": model.settings.restore.s3_region,
+        "restore_s3_addressing": model.settings.restore.s3_addressing,
         "backups": [_described(model, manifest) for manifest in backups],
         "trouble": str(trouble(model) or ""),
     }

@@ -224,6 +224,8 @@ class WebHdfsHandler(Handler):
             super().give()
         elif self.query["op"] == ["LISTSTATUS"]:
             self.list()
+        elif self.query["op"] != ["OPEN"]:
+            self.complain(400, "IllegalArgumentException")
         elif self.file().is_file():
             self.redirect()
         else:

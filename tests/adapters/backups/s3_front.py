@@ -50,6 +50,8 @@ class Ways:
     """A missing key is answered with 403."""
     deletes_singly: bool = False
     """There is no request that deletes several objects."""
+    append_only: bool = False
+    """Objects cannot be deleted."""
     asked: list[Asked] = field(factory=list)
 
 
@@ -85,6 +87,8 @@ class Handler(BaseHTTPRequestHandler):
         elif self.command == "PUT" and asked.key.endswith(".db") and ways.busy:
             ways.busy -= 1
             self.refuse(503, "SlowDown", SLOW_DOWN)
+        elif asked.action == "s3:DeleteObject" and ways.append_only:
+            self.refuse(403, "AccessDenied", "Access Denied")
         elif "delete" in query and ways.deletes_singly:
             self.refuse(501, "NotImplemented", "")
         else:

@@ -16,9 +16,10 @@ from attrs import evolve, frozen
 from starlette.applications import Starlette
 
 from etcdmesos.adapters.backups import age, s3, upload
+from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.forwarding import ForwardingBackupPort
 from etcdmesos.adapters.backups.library import Library
-from etcdmesos.adapters.backups.target import DirectoryTarget, Target
+from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.certificates.authority import self_signed
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.client import RequestFailed

@@ -10,7 +10,7 @@ import threading
 
 import pytest
 
-from etcdmesos.adapters.backups import target as targets
+from etcdmesos.adapters.backups import directory
 from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.adapters.backups.upload import UploadFailed, send
@@ -87,13 +87,13 @@ def test_a_folder_whose_server_is_gone_is_told_of(tmp_path, monkeypatch) -> None
         return scan(folder)
 
     monkeypatch.setattr(os, "scandir", as_with_nfs)
-    monkeypatch.setattr(targets, "LISTING_SECONDS", 0.1)
+    monkeypatch.setattr(directory, "LISTING_SECONDS", 0.1)
     shared = target(f"file://{tmp_path}", tmp_path.name, "")
     shared.write("x.json", b"{}")
     for _ in range(3):
         with pytest.raises(TargetFailed, match="check its file server"):
             shared.files()
     assert len(asked) == 1
-    monkeypatch.setattr(targets, "LISTING_SECONDS", 60.0)
+    monkeypatch.setattr(directory, "LISTING_SECONDS", 60.0)
     back.set()
     assert shared.files() == ("x.json",)

@@ -104,6 +104,7 @@ def goes_round(target: Target, file: str) -> None:
     assert target.files() == ()
 
 
+@pytest.mark.usefixtures("quick_retries")
 def test_whichever_namenode_is_active_is_found(namenodes: list[FileServer]) -> None:
     """Also when another one becomes active; when none is, each is told with what it says."""
     first, second = (server.server_address[1] for server in namenodes)

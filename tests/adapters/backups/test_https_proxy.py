@@ -15,10 +15,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from attrs import evolve
 
+from etcdmesos.adapters.backups.calls import CONNECTIONS
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.backups.upload import send
-from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, FileServer, file_server
+from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, FileServer, Handler, file_server
 from tests.adapters.backups.places import LIMITS, access, snapshot_like, target_of
 
 CERTIFICATE = Path(__file__).parent / "localhost.pem"
@@ -76,6 +78,7 @@ def proxy(server: FileServer, monkeypatch: pytest.MonkeyPatch) -> Iterator[Proxy
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HTTPS_PROXY", f"http://me:p%40ss@127.0.0.1:{proxy.server_address[1]}")
     yield proxy
+    CONNECTIONS.close()
     proxy.shutdown()
     thread.join()
     proxy.server_close()
@@ -91,6 +94,23 @@ def test_scheduler_and_executors_go_through_it(proxy: Proxy) -> None:
     assert set(proxy.asked) == {f"{NAME}:443"}
 
 
+def test_virtual_addressing_names_the_bucket_in_the_host(proxy: Proxy, server: FileServer) -> None:
+    class Bucket(Handler):
+        def allowed(self, *tokens: str) -> bool:
+            return True
+
+        def give(self) -> None:
+            server.requests.append(f"GET {self.path}")
+            self.say(200, b"<ListBucketResult/>")
+
+    server.RequestHandlerClass = Bucket
+    place = access("s3://store/etcd", "key:secret", endpoint="https://test")
+    target = target_of(evolve(place, s3_addressing="virtual"))
+    send(iter([b"x"]), 1, target.way_in("x.db", size=1, seconds=60.0), LIMITS)
+    assert set(proxy.asked) == {f"{NAME}:443"}
+    assert [line.partition("?")[0] for line in server.requests] == ["GET /", "PUT /etcd/demo/x.db"]
+
+
 def test_what_is_near_is_reached_directly(
     proxy: Proxy, server: FileServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -104,6 +124,7 @@ def test_what_is_near_is_reached_directly(
     assert proxy.asked == []
 
 
+@pytest.mark.usefixtures("quick_retries")
 def test_a_proxy_that_refuses_is_told_of_without_a_password(
     proxy: Proxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -96,6 +96,23 @@ def test_a_bucket_with_object_lock_takes_everything(
     assert content(backups.target, f"{NAME}.db") == LARGE[:size]
 
 
+@pytest.mark.usefixtures("in_parts")
+def test_a_bucket_that_forbids_deletes_takes_large_backups(front: S3Front, place: Access) -> None:
+    """Unfinished uploads are still aborted, and what cannot be deleted adds no requests."""
+    front.ways.append_only = True
+    target, requests = target_of(place), set()
+    left = target.way_in(f"{NAME}.db", size=len(LARGE), seconds=60.0)
+    files = tuple(f"{NAME}{n}.db" for n in range(3))
+    for file in files:
+        front.ways.asked.clear()
+        way = target.way_in(file, size=len(LARGE), seconds=60.0)
+        target.finish(file, way, sent(way, LARGE[:1000]))
+        requests.add(len(front.ways.asked))
+    assert (target.files(), len(requests)) == (files, 1)
+    with pytest.raises(UploadFailed, match="NoSuchUpload"):
+        sent(left, LARGE)
+
+
 def test_a_refusal_says_what_the_store_says(front: S3Front, place: Access) -> None:
     """To the scheduler, and to an executor: the code, the message, and nothing else."""
     target = target_of(place)

@@ -108,8 +108,12 @@ def test_hdfs_does_not_list_a_file_that_is_being_written(tmp_path: Path) -> None
         listed = target_of(place).below(LOG).files()
         server.faults.heal()
         assert listed == ()
-        assert isinstance(writing.exception(), TargetFailed)
-        assert server.stored() == {}
+        writing.result()
+        assert server.stored() == {"1.seg": len(b"segment")}
+        server.faults.refuse = 507
+        with pytest.raises(TargetFailed, match="507"):
+            target_of(place).below(LOG).write("2.seg", b"segment")
+        assert list(server.stored()) == ["1.seg"]
 
 
 def test_a_subfolder_uses_new_credentials(tmp_path: Path) -> None:

@@ -11,8 +11,9 @@ import pytest
 
 from etcdmesos.adapters.backups import s3
 from etcdmesos.adapters.backups.choose import Access, opener
+from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.library import Library
-from etcdmesos.adapters.backups.target import DirectoryTarget, Target, TargetFailed
+from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.events import BackupDamaged

@@ -13,7 +13,8 @@ from typing import Any
 import pytest
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.backups.target import DirectoryTarget, Target, TargetFailed
+from etcdmesos.adapters.backups.directory import DirectoryTarget
+from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.rewrite import facts_of, rewrite
 from etcdmesos.adapters.http.artifacts import Relay

@@ -46,6 +46,7 @@ def backups_at(server: FileServer) -> Backups:
     return Backups(target_of(access(f"{server.url}/etcd", TOKEN, UPLOAD_TOKEN)))
 
 
+@pytest.mark.usefixtures("quick_retries")
 def test_what_may_pass_is_no_damage(server: FileServer, here: Scheduler) -> None:
     """Cut off while it is read back: it is tried again, and good then."""
     made = backups_at(server).add(CONTENT)
@@ -124,6 +125,7 @@ def test_an_address_is_void_after_its_time_and_when_another_is_given(
         fetched(fetch_of(here.lends(point, seconds=0.0)), tmp_path)
 
 
+@pytest.mark.usefixtures("quick_retries")
 def test_an_address_is_good_for_one_whole_fetch_and_until_the_restore_ends(
     server: FileServer, here: Scheduler, tmp_path: Path
 ) -> None:
@@ -163,6 +165,7 @@ def test_an_executor_keeps_only_what_was_ordered(
     assert list((tmp_path / "reseed" / "2").iterdir()) == []
 
 
+@pytest.mark.usefixtures("quick_retries")
 def test_a_source_that_breaks_off_or_stalls_ends_the_fetching(
     server: FileServer, here: Scheduler, tmp_path: Path
 ) -> None:

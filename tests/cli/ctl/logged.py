@@ -16,8 +16,8 @@ from pathlib import Path
 from attrs import define, field
 
 from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.library import Library
-from etcdmesos.adapters.backups.target import DirectoryTarget
 from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.watch import Watch

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.backups.target import DirectoryTarget
+from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.backups.source import Source
 from etcdmesos.cli import ctl
 from etcdmesos.cluster.state.commands import CheckBackup

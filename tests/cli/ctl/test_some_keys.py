@@ -88,7 +88,20 @@ def test_an_s3_address_means_the_schedulers_servers():
         "cluster_name": "prod",
         "backup_s3_endpoint": "http://store:9000",
         "backup_s3_region": "eu-north-1",
+        "backup_s3_addressing": "",
     }
+
+
+def test_another_sites_address_is_read_at_the_restore_endpoint():
+    backups = {"s3_endpoint": "http://west", "restore_s3_endpoint": "http://east"}
+    with closing(
+        Server({"/stats": {"role": "leader", "why": ""}, "/v1/backups": backups})
+    ) as there:
+        endpoints = [
+            elsewhere(AdminClient(there.address), given, "s3://b/prod")["backup_s3_endpoint"]
+            for given in ({}, {"restore_s3_endpoint": "http://north"})
+        ]
+    assert endpoints == ["http://east", "http://north"]
 
 
 def serves(url, files):

@@ -1,0 +1,63 @@
+"""Idle connections, kept open for the next request to the same server."""
+
+from __future__ import annotations
+
+import select
+import socket
+import threading
+import time
+from collections.abc import Callable, Hashable
+
+from attrs import field, frozen
+
+MOST_IDLE = 32
+LIFETIME = 300.0
+"""Seconds for which a connection is reused.  A new one notices changes in DNS."""
+
+
+@frozen(eq=False)
+class Connection:
+    """An open socket, and how to close it."""
+
+    server: Hashable
+    socket: socket.socket
+    close: Callable[[], None]
+    opened_at: float = field(factory=time.monotonic)
+
+    def is_stale(self) -> bool:
+        """An idle connection becomes readable when the server closes it."""
+        readable = select.poll()
+        readable.register(self.socket, select.POLLIN)
+        return time.monotonic() > self.opened_at + LIFETIME or bool(readable.poll(0))
+
+
+class Pool:
+    """May be used from several threads at once."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._idle: list[Connection] = []
+
+    def take(self, server: Hashable) -> Connection | None:
+        """Remove and return the connection to `server` that was used last, if there is one."""
+        self.close(Connection.is_stale)
+        with self._lock:
+            for connection in reversed(self._idle):
+                if connection.server == server:
+                    self._idle.remove(connection)
+                    return connection
+        return None
+
+    def put(self, connection: Connection) -> None:
+        """Keep a connection whose last response was read completely."""
+        with self._lock:
+            self._idle.append(connection)
+            if len(self._idle) > MOST_IDLE:
+                self._idle.pop(0).close()
+
+    def close(self, which: Callable[[Connection], bool] = lambda _: True) -> None:
+        """Close idle connections, by default all of them."""
+        with self._lock:
+            for connection in tuple(filter(which, self._idle)):
+                self._idle.remove(connection)
+                connection.close()

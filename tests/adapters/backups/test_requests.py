@@ -1,0 +1,215 @@
+"""The request path of S3, HTTP and HDFS: retries, reused connections and complete listings."""
+
+from __future__ import annotations
+
+import io
+import itertools
+import json
+import os
+from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import parse_qsl, urlsplit
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.backups import calls
+from etcdmesos.adapters.backups.target import NotThere, TargetFailed
+from tests.adapters.backups.peers import TOKEN, USER, Handler, WebHdfsHandler, file_server
+from tests.adapters.backups.places import access, s3_place, target_of
+from tests.adapters.backups.s3_front import s3_front
+from tests.free_ports import free_port
+
+pytestmark = [pytest.mark.real, pytest.mark.usefixtures("quick_retries")]
+
+DATA = os.urandom(300_000)
+NAMES = tuple(f"{n}.db" for n in range(7))
+
+
+class Unreliable:
+    """Mixed into a handler.  Each request gets the next of `server.troubles`."""
+
+    def setup(self):
+        super().setup()
+        self.server.clients.append(self.client_address)
+
+    def parse_request(self):
+        parsed = super().parse_request()
+        self.trouble = next(self.server.troubles, "")
+        if self.trouble in ("429", "503"):
+            self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            self.send_error(int(self.trouble))
+            return False
+        return parsed
+
+    def handle_one_request(self):
+        wire, self.wfile, self.trouble = self.wfile, io.BytesIO(), ""
+        super().handle_one_request()
+        response, self.wfile = self.wfile.getvalue(), wire
+        wire.write(response[: {"lost": 0, "cut": len(response) * 3 // 4}.get(self.trouble)])
+        self.close_connection |= bool(self.trouble)
+
+
+def unreliable(server):
+    server.RequestHandlerClass = type("Handler", (Unreliable, server.RequestHandlerClass), {})
+    server.troubles, server.clients = iter(()), []
+    return server
+
+
+def hdfs(server):
+    return access(f"hdfs://{USER}@{server.url.removeprefix('http://')}/etcd")
+
+
+@pytest.fixture(params=["s3", "http", "hdfs"])
+def store(request, tmp_path):
+    if request.param == "s3":
+        with s3_place(tmp_path) as place, s3_front(place.s3_endpoint) as front:
+            yield evolve(place, s3_endpoint=front.endpoint), unreliable(front)
+    elif request.param == "http":
+        with file_server(tmp_path) as server:
+            yield access(server.url, TOKEN), unreliable(server)
+    else:
+        with file_server(tmp_path, WebHdfsHandler) as server:
+            yield hdfs(server), unreliable(server)
+
+
+def content(target, file):
+    with target.read(file, seconds=60.0) as blocks:
+        return b"".join(blocks)
+
+
+@pytest.mark.parametrize("trouble", ["429", "503", "lost", "cut", "closed afterwards"])
+def test_any_single_request_may_fail(store, trouble):
+    place, server = store
+    target = target_of(place)
+    for position in itertools.count():
+        server.troubles = iter([*[""] * position, trouble])
+        target.write("x.seg", DATA)
+        assert target.files() == ("x.seg",)
+        assert content(target, "x.seg") == DATA
+        target.delete("x.seg")
+        assert target.files() == ()
+        if list(server.troubles):
+            break
+
+
+def test_retries_are_bounded(store):
+    place, server = store
+    server.troubles = itertools.repeat("503")
+    with pytest.raises(TargetFailed, match="refused with 503"):
+        target_of(place).files()
+    assert len(server.clients) == len(calls.PAUSES) + 1
+
+
+def test_a_server_that_is_down_is_reported_without_a_pause(monkeypatch):
+    monkeypatch.setattr(calls.time, "sleep", lambda _: pytest.fail("it was retried"))
+    with pytest.raises(TargetFailed, match="connection refused"):
+        target_of(access(f"http://127.0.0.1:{free_port()}")).files()
+
+
+def test_targets_and_threads_share_connections(store):
+    place, server = store
+    for name in NAMES:
+        target_of(place).write(name, name.encode())
+        with pytest.raises(NotThere):
+            content(target_of(place), "missing")
+    assert len(server.clients) == 1
+    target = target_of(place)
+    with ThreadPoolExecutor(4) as pool:
+        assert tuple(pool.map(lambda name: content(target, name).decode(), NAMES * 8)) == NAMES * 8
+    assert len(server.clients) <= 4
+
+
+def test_an_abandoned_download_does_not_disturb_the_next(store):
+    target = target_of(store[0])
+    target.write("x.db", DATA)
+    with target.read("x.db", seconds=60.0) as blocks:
+        next(blocks)
+    assert content(target, "x.db") == DATA
+
+
+def test_a_download_never_joins_two_versions_of_a_file(store):
+    place, server = store
+    target = target_of(place)
+    target.write("x.db", DATA)
+    server.troubles = iter(["", "cut"] if place.url.scheme == "hdfs" else ["cut"])
+    with target.read("x.db", seconds=60.0) as blocks:
+        target.write("x.db", DATA[::-1])
+        with pytest.raises(TargetFailed, match="changed while it was being read"):
+            b"".join(blocks)
+
+
+@pytest.mark.parametrize("store", ["s3"], indirect=True)
+def test_a_download_continues_where_it_broke(store, monkeypatch):
+    """Progress restores the retries, so a large file survives more breaks than there are pauses."""
+    place, server = store
+    monkeypatch.setattr(calls, "PAUSES", (0.0,))
+    target_of(place).write("x.db", DATA)
+    server.troubles = iter(["cut"] * 4)
+    assert content(target_of(place), "x.db") == DATA
+
+
+def s3_listing(folder, page):
+    """The files in a bucket whose listings come from `page(query)`."""
+
+    class Bucket(Handler):
+        def do_GET(self):  # noqa: N802
+            self.say(200, page(dict(parse_qsl(urlsplit(self.path).query))).encode())
+
+    with file_server(folder, Bucket) as server:
+        return target_of(access("s3://bucket", "key:secret", endpoint=server.url)).files()
+
+
+def page_of(names, truncated, token=""):
+    keys = "".join(f"<Contents><Key>demo/{name}</Key></Contents>" for name in names)
+    more = f"<IsTruncated>{json.dumps(truncated)}</IsTruncated>"
+    more += f"<NextContinuationToken>{token}</NextContinuationToken>"
+    return f"<ListBucketResult>{more}{keys}</ListBucketResult>"
+
+
+def test_s3_without_tokens_is_listed_by_marker(tmp_path):
+    def page(query):
+        rest = [name for name in NAMES if f"demo/{name}" > query.get("marker", "")]
+        return page_of(rest[:3], len(rest) > 3)
+
+    assert s3_listing(tmp_path, page) == NAMES
+
+
+def test_s3_listing_gets_past_an_empty_page_and_an_error_with_status_200(tmp_path):
+    error = "<Error><Code>InternalError</Code></Error>"
+    pages = iter([page_of((), True, "next"), error, page_of(NAMES, False)])
+    assert s3_listing(tmp_path, lambda _: next(pages)) == NAMES
+
+
+@pytest.mark.parametrize(
+    "page",
+    [
+        lambda _: page_of(NAMES, True),
+        lambda _: page_of((), True),
+        lambda _: page_of((), True, "same"),
+        lambda _: page_of(NAMES, True, os.urandom(8).hex()),
+    ],
+)
+def test_s3_listing_that_does_not_advance_fails(tmp_path, page):
+    with pytest.raises(TargetFailed, match="does not send the rest"):
+        s3_listing(tmp_path, page)
+
+
+def test_hdfs_is_listed_in_pages(tmp_path):
+    class Paged(WebHdfsHandler):
+        def give(self):
+            rest = [name for name in NAMES if [name] > self.query.get("startAfter", [])]
+            statuses = {"FileStatus": [{"pathSuffix": name} for name in rest[:3]]}
+            page = {"partialListing": {"FileStatuses": statuses}, "remainingEntries": len(rest[3:])}
+            self.say(200, json.dumps({"DirectoryListing": page}).encode())
+
+    with file_server(tmp_path, Paged) as server:
+        assert target_of(hdfs(server)).files() == NAMES
+
+
+def test_hdfs_error_with_status_200_is_not_an_empty_folder(tmp_path):
+    class Failing(WebHdfsHandler):
+        def give(self):
+            self.complain(200, "IOException")
+
+    with file_server(tmp_path, Failing) as server, pytest.raises(TargetFailed):
+        target_of(hdfs(server)).files()

@@ -1,0 +1,13 @@
+"""Fixtures for the tests of several adapters."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.adapters.backups import calls
+
+
+@pytest.fixture
+def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Requests to a backup target are retried without pauses."""
+    monkeypatch.setattr(calls, "PAUSES", (0.0,) * len(calls.PAUSES))
