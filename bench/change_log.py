@@ -33,14 +33,14 @@ import stand
 from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.rebuild import rebuild
 from etcdmesos.adapters.backups.target import DirectoryTarget
-from etcdmesos.adapters.backups.timeline import Timeline
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_call import Message, encoded
 from etcdmesos.adapters.etcd.rewrite import facts_of
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 from etcdmesos.backups.changes import SEGMENT, Change, Extent, Revision, Segment
 from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, Manifest
-from etcdmesos.backups.source import Source
+from etcdmesos.backups.plan import Request, plan_restore
+from etcdmesos.backups.repository import Repository
 from etcdmesos.follower.model import SEGMENT_BYTES
 
 NAME, CLUSTER_ID, TAKEN_AT = "20261122T204500Z-0a0b0c0d-g1-e1", "00000000000000c1", 1795380300.0
@@ -220,8 +220,8 @@ def fetch_only(folder: Path, path: Path) -> float:
 def rebuild_latest(folder: Path, path: Path, last: int) -> tuple[float, float, float]:
     """As the scheduler does it.  Returns seconds, CPU seconds, and the peak memory in MiB."""
     library, began, cpu = library_in(folder), time.monotonic(), time.process_time()
-    timeline = Timeline(library.log, library.catalogue())
-    made = rebuild(library, timeline, timeline.route(Source()), path, seconds=LIMIT)
+    plan = plan_restore(Repository(library.catalogue(), library.log), Request())
+    made = rebuild(library, plan, path, seconds=LIMIT)
     took, cpu = time.monotonic() - began, time.process_time() - cpu
     assert made.revision == last, made
     peak = Path("/proc/self/status").read_text().partition("VmHWM:")[2].split()[0]

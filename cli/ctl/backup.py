@@ -9,7 +9,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -18,11 +18,13 @@ from attrs import asdict
 from etcdmesos.adapters import moments
 from etcdmesos.adapters.backups.drill import Rehearsal, Tools, rehearse, try_snapshot
 from etcdmesos.adapters.backups.rebuild import Rebuilt
-from etcdmesos.adapters.backups.timeline import Route, Timeline
 from etcdmesos.backups.drill import Drill, NotRestorable, described
-from etcdmesos.backups.manifest import Manifest, origin_in
+from etcdmesos.backups.manifest import Manifest
+from etcdmesos.backups.plan import Plan, Request, installation
 from etcdmesos.backups.purpose import purpose
+from etcdmesos.backups.repository import Repository
 from etcdmesos.backups.restored import lease_id
+from etcdmesos.backups.source import NoSuchBackup
 from etcdmesos.cli import flags as f
 from etcdmesos.cli import programs
 from etcdmesos.cli.logs import BOLD, RED, complain
@@ -85,8 +87,13 @@ def _list(client: AdminClient, values: Values, output: Output) -> None:
     told = _read(values) if values["backup_url"] else _asked(client)
     output.show(told, _lines(told, output.width))
     # On stderr, as scripts and shell completion read every line of the table as a backup.
-    for window in told["windows"] if output.form == "table" else ():
-        complain(_WINDOW.format_map(window) + ", closed" * window["closed"])
+    if output.form != "table":
+        return
+    for timeline in reversed(told.get("timelines", [told])):  # earlier schedulers send none
+        if "text" in timeline:
+            complain(timeline["text"])
+        for window in timeline["windows"]:
+            complain(_WINDOW.format_map(window) + ", closed" * window["closed"])
 
 
 def _asked(client: AdminClient) -> dict[str, Any]:
@@ -117,9 +124,18 @@ def _read(values: Values) -> dict[str, Any]:
             "scheduler's -backup-url and -cluster-name"
         )
     backups = [_listed(one, catalogue.drills.get(one.name)) for one in catalogue.backups]
-    origin = origin_in(catalogue.newest.name) if catalogue.newest else ""
-    windows = [one.described() for one in Timeline(library.log, catalogue).windows(origin)]
-    return {"target": url, "trouble": "", "backups": backups, "windows": windows}
+    repository, origin = Repository(catalogue, library.log), ""
+    timelines = {line: line.described(repository.windows(line)) for line in repository.timelines}
+    with suppress(NoSuchBackup):
+        origin = installation(repository, Request(owner=values["framework_name"]))
+    latest = reversed(repository.of_origin(origin))
+    return {
+        "target": url,
+        "trouble": "",
+        "backups": backups,
+        "timelines": list(timelines.values()),
+        "windows": [window for line in latest for window in timelines[line]["windows"]],
+    }
 
 
 def _listed(manifest: Manifest, drill: Drill | None) -> dict[str, Any]:
@@ -141,6 +157,8 @@ def _lines(told: Mapping[str, Any], width: int | None) -> list[Line]:
     if any(one.get("recipients") for one in rows):
         rows = [{**one, "encrypted": "yes" if one.get("recipients") else "no"} for one in rows]
         columns = {**COLUMNS, "ENCRYPTED": "encrypted"}
+    if len({row.get("framework") or "" for row in rows} - {""}) > 1:
+        columns = {**columns, "FRAMEWORK": "framework"}
     head, *others = table(rows, columns, width).split("\n")
     drills = (one["drill"] for one in told["backups"] if one.get("drill"))
     failed = (f"{one['backup']} {one['failure']}" for one in drills if not one["passed"])
@@ -172,11 +190,11 @@ def _whose(backup: Mapping[str, Any]) -> str:
 
 def _verify(client: AdminClient, values: Values, output: Output) -> None:
     """Read it back with its change log, and with -restore, restore it on this machine."""
-    folder, route = target.find(client, values, output, values["backup"], snapshot_alone=True)
+    folder, plan = target.find(client, values, output, values["backup"], snapshot_alone=True)
     if values["at"]:
-        _verify_moment(folder, route, values, output)
+        _verify_moment(folder, plan, values, output)
         return
-    library, manifest = folder.library, route.base
+    library, manifest = folder.library, plan.base
     if values["restore"]:
         with _tools(manifest, values) as tools:
             found = rehearse(library, manifest, tools, threading.Event(), values["seconds"])
@@ -187,13 +205,13 @@ def _verify(client: AdminClient, values: Values, output: Output) -> None:
         told, said = _read_back(folder, manifest, values)
     if output.form == "table":
         output.note(said)
-    last = _read_log(folder, manifest)
+    last = _read_log(folder, plan)
     lines = [Line(f"its change log is undamaged up to revision {last}")] if last else []
     output.show({"name": manifest.name, **told, "log_checked_until": last or None}, lines)
 
 
 def _read_back(folder: Folder, manifest: Manifest, values: Values) -> tuple[dict[str, Any], str]:
-    drill = folder.timeline.catalogue.drills.get(manifest.name)
+    drill = folder.repository.catalogue.drills.get(manifest.name)
     if drill is not None and not drill.passed:
         raise NoBackup(f"{manifest.name} {drill.result}")
     began = time.monotonic()
@@ -204,32 +222,33 @@ def _read_back(folder: Folder, manifest: Manifest, values: Values) -> tuple[dict
     return {"read_seconds": seconds}, said
 
 
-def _read_log(folder: Folder, manifest: Manifest) -> int:
+def _read_log(folder: Folder, plan: Plan) -> int:
     """Read the segments in the backup's folder.  Returns their last revision, or 0 if they add
     none.  Raises LogBroken."""
+    manifest = plan.base
     last = max((one.last for one in folder.library.log.extents(manifest.name)), default=0)
-    for _ in folder.timeline.revisions(manifest, manifest.revision, last):
+    for _ in plan.log.revisions(manifest.revision, last):
         pass
     return last if last > manifest.revision else 0
 
 
-def _verify_moment(folder: Folder, route: Route, values: Values, output: Output) -> None:
+def _verify_moment(folder: Folder, plan: Plan, values: Values, output: Output) -> None:
     """Write the snapshot of that moment, and with -restore, start etcd on it."""
     with target.scratch_file(values) as path:
-        made = target.write(folder, route, path, values, output)
+        made = target.write(folder, plan, path, values, output)
         if values["restore"]:
-            agreed = folder.library.log.newest_hash(route.base.name, made.revision)
-            with _tools(route.base, values) as tools, path.open("rb") as content:
+            agreed = folder.library.log.newest_hash(plan.base.name, made.revision)
+            with _tools(plan.base, values) as tools, path.open("rb") as content:
                 try_snapshot(content, made.size, tools, threading.Event(), agreed)
     how = "etcd serves it" if values["restore"] else "its snapshot and change log are undamaged"
-    output.show(_told(route, made), [Line(f"revision {made.revision} can be restored: {how}")])
+    output.show(_told(plan, made), [Line(f"revision {made.revision} can be restored: {how}")])
 
 
-def _told(route: Route, made: Rebuilt) -> dict[str, Any]:
+def _told(plan: Plan, made: Rebuilt) -> dict[str, Any]:
     return {
-        "name": route.base.name,
+        "name": plan.base.name,
         "revision": made.revision,
-        "as_of": iso_ms(route.at) if route.at else None,
+        "as_of": iso_ms(plan.at) if plan.at else None,
         "caveat": made.caveat,
         "guessed_ttls": {lease_id(lease): ttl for lease, ttl in made.doubts.guessed_ttls.items()},
     }
@@ -240,13 +259,13 @@ def _fetch(client: AdminClient, values: Values, output: Output) -> None:
     path = Path(values["to"])
     if not values["to"] or path.exists():
         raise BadUsage("-to=FILE is required, and must name a file that does not exist yet")
-    folder, route = target.find(client, values, output, values["backup"])
+    folder, plan = target.find(client, values, output, values["backup"])
     try:
-        made = target.write(folder, route, path, values, output)
+        made = target.write(folder, plan, path, values, output)
     except OSError as error:
         raise NoBackup(f"-to={path}: {error.strerror or error}") from None
-    said = f"{route.base.name}: {made.size} bytes at revision {made.revision} in {path}"
-    output.show({**_told(route, made), "file": str(path)}, [Line(said)])
+    said = f"{plan.base.name}: {made.size} bytes at revision {made.revision} in {path}"
+    output.show({**_told(plan, made), "file": str(path)}, [Line(said)])
 
 
 @contextmanager

@@ -10,12 +10,13 @@ from collections.abc import Sequence
 from typing import Any
 
 from etcdmesos.adapters import moments
-from etcdmesos.adapters.backups.browsing import Gap, Log, Period, Start, browse, logs
 from etcdmesos.adapters.etcd.database import entry_in
+from etcdmesos.backups.browsing import Excerpt, Gap, Period, Start, browse, excerpts
 from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.keys import Entry, shown
 from etcdmesos.backups.manifest import origin_in
 from etcdmesos.backups.moment import END
+from etcdmesos.backups.plan import installation
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, YELLOW
 from etcdmesos.errors import BadUsage
@@ -45,18 +46,16 @@ def changes(client: AdminClient, values: Values, output: Output) -> None:
     period = _period(values, output)
     future = period.until is None or period.until.time > time.time()  # noqa: TID251
     folder = target.open_folder(client, values, output, END if future else period.until)
-    timeline, newest = folder.timeline, folder.timeline.catalogue.newest
-    origin = folder.origin or (origin_in(newest.name) if newest else "")
-    found = logs(timeline, origin)
+    found = excerpts(folder.repository, installation(folder.repository, folder.request), period)
     if not found:
         raise target.NoBackup(
             "these backups have no change log: it needs a scheduler of this version, with a "
             "-change-log-interval above 0"
         )
     listing = _Listing(values, output)
-    for log in found:
-        for item in browse(timeline, log, period, first=log is found[0]):
-            if not listing.add(item, log):
+    for excerpt in found:
+        for item in browse(excerpt, period, first=excerpt is found[0]):
+            if not listing.add(item, excerpt):
                 output.note(f"stopped at -limit={values['limit']}: there are more changes")
                 output.note(_how_to_restore(listing, found, values), whole=True)
                 return
@@ -84,10 +83,10 @@ class _Listing:
         self._prefix = os.fsencode(values["prefix"])
         self._with_values, self._limit = values["values"], values["limit"]
         self.count = 0
-        self.last: tuple[int, Log] | None = None
+        self.last: tuple[int, Excerpt] | None = None
         """The revision of the last change that was printed."""
 
-    def add(self, item: Revision | Gap | Start, log: Log) -> bool:
+    def add(self, item: Revision | Gap | Start, excerpt: Excerpt) -> bool:
         """False if a change was left out because of the limit."""
         if not isinstance(item, Revision):
             told, text = _of_a_gap(item) if isinstance(item, Gap) else _of_a_start(item)
@@ -99,7 +98,7 @@ class _Listing:
                 if 0 < self._limit <= self.count:
                     return False
                 self._print(item, "delete" if deleted else "put", entry)
-                self.count, self.last = self.count + 1, (item.number, log)
+                self.count, self.last = self.count + 1, (item.number, excerpt)
         return True
 
     def _print(self, revision: Revision, kind: str, entry: Entry) -> None:
@@ -148,14 +147,15 @@ def _of_a_start(start: Start) -> tuple[dict[str, Any], str]:
     )
 
 
-def _how_to_restore(listing: _Listing, found: Sequence[Log], values: Values) -> str:
+def _how_to_restore(listing: _Listing, found: Sequence[Excerpt], values: Values) -> str:
     assert listing.last is not None
-    number, log = listing.last
+    number, excerpt = listing.last
     before = number - 1
     # Without raised revisions, a number may occur in several clusters.
     having = sum(one.start.revision <= before <= one.end.revision for one in found)
-    ours = origin_in(log.backup.name) == origin_in(found[-1].backup.name)
-    source = [] if having == 1 and ours else [log.backup.name]
+    name = excerpt.log.backups[0].name
+    ours = origin_in(name) == origin_in(found[-1].log.backups[0].name)
+    source = [] if having == 1 and ours else [name]
     what = f"-prefix={values['prefix']}" if values["prefix"] else "-over-living"
     command = shlex.join([PROGRAM, "restore", *source, f"-at={before}", what, "-dry-run"])
     return (

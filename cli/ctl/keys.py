@@ -84,12 +84,12 @@ def snapshot_file(client: AdminClient, values: Values, output: Output) -> Iterat
         return
     values, name = target.of_source(client, values, text)
     with target.with_advice(values):
-        folder, route = target.find(client, values, output, name, snapshot_alone=True, living=True)
+        folder, plan = target.find(client, values, output, name, snapshot_alone=True, living=True)
         by_default = name == LATEST and not values.get("at")
-        if by_default and folder.timeline.end(route.base) > route.base.revision:
+        if by_default and plan.log.end().revision > plan.base.revision:
             output.note(SNAPSHOT_ALONE)
         with target.scratch_file(values) as path:
-            target.write(folder, route, path, values, output)
+            target.write(folder, plan, path, values, output)
             yield path
 
 

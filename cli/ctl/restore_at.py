@@ -68,14 +68,14 @@ def _choice_at_target(
     try:
         place, name = target.of_source(client, values, text)
         folder = target.open_folder(client, place, output, at)
-        route = folder.route(target.source_named(name, at))
+        plan = folder.plan(target.source_named(name, at))
     except EtcdMesosError as error:
         # The scheduler has its own credentials and keys, and the newest writes in its memory.
         if isinstance(error, NoSuchBackup | Unsound) and folder and not folder.behind:
             raise
         return f"the scheduler will choose the revision; this machine cannot: {error}", {}
-    choice = {"backup": route.base.name, "revision": route.revision or route.base.revision}
-    return target.chosen(route, at), choice
+    choice = {"backup": plan.base.name, "revision": plan.revision or plan.base.revision}
+    return target.chosen(plan, at), choice
 
 
 def _restore(client: AdminClient, values: Values, output: Output, told: Told, at: Moment) -> None:

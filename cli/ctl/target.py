@@ -15,15 +15,17 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from etcdmesos.adapters import moments
 from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild
-from etcdmesos.adapters.backups.timeline import LogBroken, Route, Timeline
-from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, is_name, origin_in, origin_of
+from etcdmesos.backups.log import LogBroken
+from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, is_name, origin_of
 from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.plan import Plan, Request, plan_restore
+from etcdmesos.backups.repository import Repository
 from etcdmesos.backups.source import LATEST, NoSuchBackup, Source, Unsound
 from etcdmesos.cli import backup_flags, encryption_flags
 from etcdmesos.cli import flags as f
@@ -40,6 +42,8 @@ PLACE_FLAGS = (
     *backup_flags.TARGET_FLAGS,
     encryption_flags.PRIVATE,
     f.Flag("cluster-name", f.text, "default", "the cluster's name, with -backup-url"),
+    f.Flag("framework-name", f.text, "", "whose backups to use, with -backup-url",
+           unset="the only framework that has backups there"),
 )  # fmt: skip
 READING_FLAGS = (
     *PLACE_FLAGS,
@@ -93,7 +97,7 @@ def of_source(client: AdminClient, values: Values, text: str) -> tuple[Values, s
     if "://" not in text:
         return values, text
     folder, _, name = text.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")
-    return elsewhere(client, values, folder), name
+    return {**elsewhere(client, values, folder), "by_address": name == LATEST}, name
 
 
 def _as_the_scheduler(told: Mapping[str, Any], values: Values) -> Values:
@@ -160,19 +164,17 @@ class Folder:
     """One cluster's backups and change log."""
 
     library: Library
-    timeline: Timeline
-    origin: str = ""
-    """The framework of the scheduler, if it has backups here; else ""."""
+    repository: Repository
+    request: Request
+    """Says whose backups are meant."""
     behind: bool = False
     """Whether the scheduler has writes up to the wanted moment that it could not store yet."""
 
-    def route(self, source: Source, *, snapshot_alone: bool = False, living: bool = False) -> Route:
+    def plan(self, source: Source, *, snapshot_alone: bool = False, living: bool = False) -> Plan:
         """Without a moment, the newest backup is extended to the end of the change log, unless the
-        `snapshot_alone` is wanted.  Raises as `Timeline.route` does."""
-        origin = "" if source.name else self.origin
-        if snapshot_alone and not source.at:
-            return self.timeline.snapshot(source, origin, living=living)
-        return self.timeline.route(source, origin)
+        `snapshot_alone` is wanted.  Raises as `plan_restore` does."""
+        request = evolve(self.request, source=source, with_log=not snapshot_alone, living=living)
+        return plan_restore(self.repository, request)
 
 
 def open_folder(client: AdminClient, values: Values, output: Output, at: Moment | None) -> Folder:
@@ -181,24 +183,34 @@ def open_folder(client: AdminClient, values: Values, output: Output, at: Moment 
     Only the scheduler knows that nothing was written since the last segment.
     """
     place, now = located(client, values), time.time()  # noqa: TID251
-    status = None if values["backup_url"] or at is None else await_log(client, at, output)
+    status: Status = {}
+    if not values["backup_url"]:
+        status = client.get("status") if at is None else await_log(client, at, output)
     library = opened(place)
-    timeline = Timeline(library.log, library.catalogue())
-    if not (timeline.catalogue.backups or timeline.catalogue.broken):
+    repository = Repository(library.catalogue(), library.log)
+    if not (repository.catalogue.backups or repository.catalogue.broken):
         raise NoBackup(f"there is no backup of {place['cluster_name']} at {place['backup_url']}")
-    if status is None or at is None:
-        return Folder(library=library, timeline=timeline)
-    origin = origin_of(status.get("framework_id") or "")
-    known = any(origin_in(one.name) == origin for one in timeline.catalogue.backups)
     behind = False
-    if (log := log_of(status)) is not None:
+    if at is not None and (log := log_of(status)) is not None:
         for window in log["windows"][-1:]:
-            timeline.note_idle(window["cluster_id"], window["last_revision"], _until(window))
+            stored = repository.log_of_cluster(window["cluster_id"])
+            stored.note_idle(window["last_revision"], _until(window))
         if behind := log["unstored_seconds"] > 0 and at.time <= now and not _reaches(log, at, now):
             why = f": {log['failure']}" if log["failure"] else ""
             seconds = log["unstored_seconds"]
             output.note(f"warning: the last {seconds:.0f} s of writes are not stored yet{why}")
-    return Folder(library=library, timeline=timeline, origin=origin if known else "", behind=behind)
+    request = _whose(client, values, status)
+    return Folder(library=library, repository=repository, request=request, behind=behind)
+
+
+def _whose(client: AdminClient, values: Values, status: Status) -> Request:
+    """The same backups as the scheduler would choose from; without one, the flags decide."""
+    if status:
+        origin = origin_of(status["framework_id"]) if status["cluster_id"] else ""
+        return Request(origin=origin, owner=status.get("framework_name", ""))
+    if values.get("by_address") and not values["framework_name"]:
+        return Request(owner=client.get("status").get("framework_name", ""), any_owner=True)
+    return Request(owner=values["framework_name"])
 
 
 def at_of(values: Values, output: Output, flag: str = "at") -> Moment | None:
@@ -242,17 +254,17 @@ def repeated(values: Values, revision: int) -> str:
     return shlex.join([PROGRAM, *words, f"-at={revision}"])
 
 
-def chosen(route: Route, at: Moment | None) -> str:
-    """Which revision and backup `route` leads to."""
-    base = route.base
-    if not route.revision:
+def chosen(plan: Plan, at: Moment | None) -> str:
+    """Which revision and backup `plan` leads to."""
+    base = plan.base
+    if not plan.revision:
         return f"{base.name}: revision {base.revision}, {base.size} bytes"
-    when = f" as of {iso_ms(route.at)}" if route.at else ""
-    if not route.exact:
+    when = f" as of {iso_ms(plan.at)}" if plan.at else ""
+    if not plan.exact:
         when += ", the end of the change log"
-    elif at is not None and route.at < at.time:
+    elif at is not None and plan.at < at.time:
         when += " (the change log has no times between then and that moment)"
-    return f"revision {route.revision}{when}, from backup {base.name}"
+    return f"revision {plan.revision}{when}, from backup {base.name}"
 
 
 def find(
@@ -263,13 +275,13 @@ def find(
     *,
     snapshot_alone: bool = False,
     living: bool = False,
-) -> tuple[Folder, Route]:
+) -> tuple[Folder, Plan]:
     """The way to the backup `name` at the moment of -at, which is printed."""
     source = source_named(name, at_of(values, output))
     folder = open_folder(client, values, output, source.at)
-    route = folder.route(source, snapshot_alone=snapshot_alone, living=living)
-    output.note(chosen(route, source.at))
-    return folder, route
+    plan = folder.plan(source, snapshot_alone=snapshot_alone, living=living)
+    output.note(chosen(plan, source.at))
+    return folder, plan
 
 
 @contextmanager
@@ -284,9 +296,9 @@ def scratch_file(values: Values) -> Iterator[Path]:
         raise NoBackup(f"fetching the backup: {error.strerror or error}") from None
 
 
-def write(folder: Folder, route: Route, path: Path, values: Values, output: Output) -> Rebuilt:
-    """Write the snapshot that `route` leads to.  Raises as `rebuild` does."""
-    made = rebuild(folder.library, folder.timeline, route, path, seconds=values["seconds"])
+def write(folder: Folder, plan: Plan, path: Path, values: Values, output: Output) -> Rebuilt:
+    """Write the snapshot that `plan` leads to.  Raises as `rebuild` does."""
+    made = rebuild(folder.library, plan, path, seconds=values["seconds"])
     if made.caveat:
         output.note(f"warning: {made.caveat}")
     return made

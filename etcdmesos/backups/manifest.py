@@ -103,6 +103,10 @@ NEEDS_KEY = "is encrypted and needs a private key"
 """In every error about a missing or wrong key."""
 
 
+class NoKey(EtcdMesosError):
+    """The private key is missing or wrong.  This says nothing about the state of the data."""
+
+
 class BadManifest(EtcdMesosError):
     """What lies there is no manifest that this version understands."""
 
@@ -237,9 +241,8 @@ class Catalogue:
 
 # Which of several backups is the newest: the one that has most.  Dates are those of the hosts'
 # clocks, and a clock may jump.  Of one framework's backups a later generation is newer, and within
-# a generation a higher revision.  Between frameworks those have nothing to do with each other: who
-# was made from the other's newest backup has more, and otherwise the dates decide.  A cluster that
-# no client wrote to has nothing new: an empty one comes last, and a reseeded one ranks as its seed.
+# a generation a higher revision.  A reseeded cluster that no client wrote to ranks as its seed.
+# Frameworks are listed by date, but only `latest.py` chooses between them.
 
 
 def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
@@ -255,26 +258,13 @@ def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
     for ours in by_framework.values():
         generations = {manifest.generation for manifest in ours}
         ours.sort(key=partial(_content, generations), reverse=True)
-    ancestors = {m.restored_from for ours in by_framework.values() for m in ours}
-
-    def rank(ours: list[Manifest]) -> tuple[bool, bool, float, str]:
-        newest = ours[0].name
-        theirs = [one for one in ancestors if origin_in(one) == origin_in(newest)]
-        went_on = not any(one == newest or is_newer(one, newest) for one in theirs)
-        return (_written(ours[0]), went_on, *_date(ours[0]))
-
-    in_order = sorted(by_framework.values(), key=rank, reverse=True)
+    in_order = sorted(by_framework.values(), key=lambda ours: _date(ours[0]), reverse=True)
     return tuple(manifest for ours in (*in_order, leftovers) for manifest in ours)
 
 
 def is_blank(manifest: Manifest) -> bool:
     """Whether no client had written to its cluster since that was started or reseeded."""
-    return bool(manifest.unchanged_from) or not _written(manifest)
-
-
-def _written(manifest: Manifest) -> bool:
-    """An etcd that was never written to is at revision 1."""
-    return (manifest.unchanged_from or manifest.revision) > 1
+    return bool(manifest.unchanged_from) or manifest.revision <= 1
 
 
 def _content(generations: set[int], manifest: Manifest) -> tuple[int, int, bool, float, str]:
@@ -298,8 +288,10 @@ def is_newer(name: str, than: str) -> bool:
     one, other = parts_of(name), parts_of(than)
     if one.origin != other.origin:
         return one.stamp > other.stamp
-    return _age(one) > _age(other)
+    return sequence_of(name) > sequence_of(than)
 
 
-def _age(parts: NameParts) -> tuple[int, int, str]:
+def sequence_of(name: str) -> tuple[int, int, str]:
+    """Sorts the names of one framework's backups, oldest first."""
+    parts = parts_of(name)
     return parts.generation, parts.epoch, parts.stamp

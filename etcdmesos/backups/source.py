@@ -1,4 +1,4 @@
-"""What a cluster is to be restored from, as the operator says it, and which backup that is.
+"""What a cluster is to be restored from, as the operator says it.
 
 Pure; where backups lie, and how they are read, is not known here.
 """
@@ -12,12 +12,7 @@ from attrs import frozen
 from etcdmesos.backups.manifest import (
     MANIFEST,
     SNAPSHOT,
-    Catalogue,
-    Manifest,
     is_name,
-    is_newer,
-    newest_first,
-    origin_in,
 )
 from etcdmesos.backups.moment import Moment
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -55,7 +50,7 @@ class Source:
     @property
     def there(self) -> Source:
         """The same as it is called in that folder."""
-        last = self.name.rpartition("/")[2]
+        [last] = last_parts([self.name or self.path])
         return Source(name="" if last == LATEST else last, at=self.at)
 
     @property
@@ -136,64 +131,6 @@ NO_WHOLE = (
 )
 
 
-def choose(
-    catalogue: Catalogue,
-    source: Source,
-    origin: str,
-    refused: tuple[str, ...] = (),
-    *,
-    living: bool = False,
-) -> Manifest:
-    """The backup that `source` means: of the framework `origin` alone, if that is not "".
-
-    Those in `refused` are passed over.  For a `living` cluster, so are those taken before a restore
-    of some keys: otherwise repeating that restore would restore the mistake.  Nothing else is: the
-    newest one is it, whatever its state.
-    Raises NoSuchBackup, and Unsound when nobody needs to read that one to see that it is.
-    A backup that has failed its drill is taken only by its name.
-    """
-
-    def wanted(name: str) -> bool:
-        if source.name:
-            return name == source.name
-        return origin in ("", origin_in(name)) and name not in refused
-
-    usable = (m for m in catalogue.backups if source.name or not m.leftover)
-    found = newest_first(m for m in usable if wanted(m.name))
-    if living:
-        found = _regular(found)
-    broken = [
-        name
-        for name in catalogue.broken
-        if wanted(name) and not (found and is_newer(found[0].name, name))
-    ]
-    if broken:
-        raise Unsound(max(broken), NO_WHOLE)
-    if not found:
-        names = sorted({*[m.name for m in catalogue.backups], *catalogue.broken}, reverse=True)
-        raise NoSuchBackup(_nothing(names, source, refused))
-    drill = catalogue.drills.get(found[0].name)
-    if drill is not None and not drill.passed and not source.name:
-        raise Unsound(drill.backup, drill.result)
-    return found[0]
-
-
-def _regular(backups: tuple[Manifest, ...]) -> tuple[Manifest, ...]:
-    """Without those taken before a restore of some keys, unless their cluster has no other."""
-    clusters = {one.cluster_id for one in backups if not one.before_restore}
-    return tuple(one for one in backups if not (one.before_restore and one.cluster_id in clusters))
-
-
 def last_parts(refused: Iterable[str]) -> tuple[str, ...]:
-    """Refused backups and segments, which are known by their addresses, as `choose` takes them."""
+    """Refused backups and segments, which are known by their addresses, as a Request takes them."""
     return tuple(one.rpartition("/")[2].removesuffix(SNAPSHOT) for one in refused)
-
-
-def _nothing(names: list[str], source: Source, refused: tuple[str, ...]) -> str:
-    if source.name:
-        return f"there is no backup {source.name}"
-    if refused:
-        return f"there is no backup before {refused[-1]}"
-    if names:
-        return f"there is no backup of this framework; another framework's newest is {names[0]}"
-    return "there is no backup"

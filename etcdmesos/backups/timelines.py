@@ -9,10 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from enum import Enum
+from typing import Any
 
 from attrs import evolve, frozen
 
+from etcdmesos.backups.history import Window
 from etcdmesos.backups.manifest import Branch, Catalogue, Manifest, origin_in
+from etcdmesos.foreign_text import printable
 
 
 class Ending(Enum):
@@ -47,6 +50,30 @@ class Timeline:
     def name(self) -> str:
         """As in the names of its backups."""
         return f"{self.origin}-g{self.generation}"
+
+    def summary(self) -> str:
+        """Its owner and ending, for people."""
+        ending = self.ending.value if self.ending else "not ended"
+        return f"framework {printable(self.owner) or 'unknown'}, {ending}"
+
+    def described(self, windows: Sequence[Window] = ()) -> dict[str, Any]:
+        """As the API has it.  Of `windows`, it shows its own."""
+        ours = [window for window in windows if window.cluster_id == self.cluster_id]
+        closed = self.ending is None and bool(ours) and ours[-1].closed
+        line = evolve(self, ending=Ending.CLOSED) if closed else self
+        text = f"timeline {self.name}: {line.summary()}, backups: {len(self.backups)}"
+        if branch := self.branch:
+            text += f", began from {printable(branch.backup) or 'a snapshot'}"
+            text += f" at revision {branch.revision}" if branch.revision else ""
+        return {
+            "name": self.name,
+            "owner": self.owner,
+            "cluster_id": self.cluster_id,
+            "branch": {"backup": branch.backup, "revision": branch.revision} if branch else None,
+            "ending": line.ending.value if line.ending else None,
+            "windows": [window.described() for window in ours],
+            "text": text,
+        }
 
     def may_belong_to(self, owner: str) -> bool:
         """An unknown owner may be anyone."""
@@ -99,7 +126,7 @@ def _branch(backups: Sequence[Manifest], *, first: bool) -> Branch | None:
     return branch
 
 
-def successors(timeline: Timeline, among: Iterable[Timeline]) -> list[tuple[Timeline, Branch]]:
+def _successors(timeline: Timeline, among: Iterable[Timeline]) -> list[tuple[Timeline, Branch]]:
     """The owner's other installations that were restored from that of `timeline`."""
     return [
         (other, other.branch)
@@ -117,7 +144,7 @@ def _ending(timeline: Timeline, among: Sequence[Timeline], catalogue: Catalogue)
         return Ending.UNINSTALLED
     last = timeline.backups[0]
     # A cluster that took backups afterwards was only copied, as in a rehearsal.
-    branches = (branch for _, branch in successors(timeline, among))
+    branches = (branch for _, branch in _successors(timeline, among))
     if any(branch.backup == last.name or last.taken_at <= branch.at for branch in branches):
         return Ending.REPLACED
     return None

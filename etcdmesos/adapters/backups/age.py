@@ -18,6 +18,7 @@ import pyrage
 from attrs import field, frozen
 
 from etcdmesos.backups.manifest import NEEDS_KEY
+from etcdmesos.backups.manifest import NoKey as NoKey
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
 SECRET_PREFIX = "AGE-SECRET-KEY-"  # noqa: S105
@@ -27,10 +28,6 @@ _HEADER = re.compile(rb".*?\n--- [^\n]+\n", re.DOTALL)
 _NONCE_BYTES = 16
 _CHUNK_BYTES = 64 * 1024
 _TAG_BYTES = 16
-
-
-class NoKey(EtcdMesosError):
-    """The private key is missing or wrong.  This says nothing about the state of the data."""
 
 
 class NotDecrypted(EtcdMesosError):

@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed
 from etcdmesos.backups.changes import LARGEST_BYTES, BadSegment, Extent, Segment, decode, encode
-from etcdmesos.backups.manifest import LOG, Manifest
+from etcdmesos.backups.log import path_of
+from etcdmesos.backups.manifest import LOG, stem
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.etcd.hashes import DataHash
 
@@ -19,11 +20,6 @@ SUSPECT = ".suspect"
 _HASH = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,10})\.hash")
 
 
-def path_of(backup: str, extent: Extent) -> str:
-    """Where that segment is, in the cluster's folder."""
-    return f"{backup}{LOG}/{extent.file}"
-
-
 class ChangeLog:
     """May be used from one thread at a time.  Every call may raise TargetFailed."""
 
@@ -31,6 +27,14 @@ class ChangeLog:
         """`target` is the cluster's folder.  Only `read` needs `keys`."""
         self._target = target
         self._keys = keys
+
+    def folders(self) -> set[str]:
+        """The backups that have a folder, even if they are gone."""
+        return {stem(folder, LOG) for folder in self._target.folders()} - {""}
+
+    def listings(self, folders: Sequence[str]) -> list[tuple[Extent, ...]]:
+        """The `extents` of each of these backups."""
+        return [self.extents(folder) for folder in folders]
 
     def extents(self, backup: str) -> tuple[Extent, ...]:
         """The segments in that backup's folder, oldest first, except those marked as suspect."""
@@ -56,17 +60,17 @@ class ChangeLog:
         """Copy a segment from one backup's folder to another's, without decrypting it."""
         self._put(to, extent, self._content(source, extent))
 
-    def read(self, backup: Manifest, extent: Extent) -> Segment:
+    def read(self, folder: str, cluster_id: str, extent: Extent) -> Segment:
         """Raises BadSegment and NoKey, too."""
-        name = path_of(backup.name, extent)
+        name = path_of(folder, extent)
         try:
-            stored = self._content(backup.name, extent)
+            stored = self._content(folder, extent)
             content = b"".join(age.plaintext(iter([stored]), self._keys, name))
         except NotThere:
             raise BadSegment("is missing") from None
         except age.NotDecrypted as error:
             raise BadSegment(str(error)) from None
-        return decode(content, backup.cluster_id, extent)
+        return decode(content, cluster_id, extent)
 
     def write_hash(self, backup: str, agreed: DataHash) -> None:
         """Store a hash that a majority reported after that backup.  The file's name says it all."""

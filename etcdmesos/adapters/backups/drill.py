@@ -17,11 +17,15 @@ from etcdmesos.adapters.backups.library import Damaged, Library
 from etcdmesos.adapters.backups.rebuild import rebuild
 from etcdmesos.adapters.backups.scratch_etcd import Scratch, private_folder, scratch_etcd
 from etcdmesos.adapters.backups.target import Target
-from etcdmesos.adapters.backups.timeline import LogBroken, Route, Timeline
 from etcdmesos.adapters.etcd.hashing import Hasher
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.backups.drill import Drill, NotRestorable, NotTried
+from etcdmesos.backups.log import LogBroken
 from etcdmesos.backups.manifest import Manifest
+from etcdmesos.backups.moment import END
+from etcdmesos.backups.plan import Plan, Request, plan_restore
+from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.commands import DrillBackup
 from etcdmesos.cluster.state.events import BackupDrilled
 from etcdmesos.errors import EtcdMesosError
@@ -129,12 +133,14 @@ def rehearse(
 def _extended(library: Library, manifest: Manifest, path: Path, seconds: float) -> tuple[int, str]:
     """Write the snapshot with as much of the log as is sound.  Returns the revision that the log
     has led to or 0, and what is wrong with the rest."""
-    timeline, broken = Timeline(library.log, library.catalogue()), ""
-    last = timeline.due(manifest)
+    request = Request(source=Source(name=manifest.name, at=END))
+    whole = plan_restore(Repository(library.catalogue(), library.log), request)
+    last, broken = whole.revision, ""
     while True:
-        route = Route(base=manifest, revision=last if last > manifest.revision else 0, at=0.0)
+        revision = last if last > manifest.revision else 0
+        plan = Plan(base=manifest, log=whole.log, revision=revision, at=0.0)
         try:
-            made = rebuild(library, timeline, route, path, seconds=seconds)
+            made = rebuild(library, plan, path, seconds=seconds)
         except LogBroken as error:
             last, broken = min(error.last, last - 1), str(error)
         else:

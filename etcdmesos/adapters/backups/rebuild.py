@@ -8,7 +8,6 @@ from pathlib import Path
 from attrs import Factory, evolve, frozen
 
 from etcdmesos.adapters.backups.library import Damaged, Library
-from etcdmesos.adapters.backups.timeline import Route, Timeline
 from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.rewrite import (
     Compacted,
@@ -20,8 +19,8 @@ from etcdmesos.adapters.etcd.rewrite import (
     rewrite,
 )
 from etcdmesos.adapters.etcd.stored_alarms import alarms_in
-from etcdmesos.backups.manifest import origin_in
 from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.plan import Plan, not_covered
 from etcdmesos.backups.restored import Doubts, Origin, buckets_from, caveat
 from etcdmesos.cluster.closing.alarm import is_closing
 from etcdmesos.errors import EtcdMesosError
@@ -45,16 +44,14 @@ class Rebuilt:
         return caveat(self.doubts)
 
 
-def rebuild(
-    library: Library, timeline: Timeline, route: Route, path: Path, *, seconds: float, room: int = 0
-) -> Rebuilt:
-    """Write the snapshot that `route` leads to; `path` gets its name only once it is complete.
+def rebuild(library: Library, plan: Plan, path: Path, *, seconds: float, room: int = 0) -> Rebuilt:
+    """Write the snapshot that `plan` leads to; `path` gets its name only once it is complete.
 
     Each backup is fetched within `seconds`.  History is left out if the file would be larger than
     `room` bytes.  Raises Damaged, LogBroken, NoSuchBackup, TargetFailed, NoKey and OSError.
     """
-    base = route.base
-    if not route.revision:
+    base = plan.base
+    if not plan.revision:
         library.fetch(base, path, seconds=seconds)
         return Rebuilt(revision=base.revision, size=base.size, sha256=base.sha256)
     with tempfile.TemporaryDirectory(prefix=".rebuild-", dir=path.parent) as folder:
@@ -62,18 +59,18 @@ def rebuild(
         library.fetch(base, fetched, seconds=seconds)
         try:
             facts, alarms = facts_of(fetched), _alarms_of(fetched)
-            other_users = _other_users(route, facts)
-            donor = _donor(library, timeline, route, Path(folder), seconds) if other_users else None
+            other_users = _other_users(plan, facts)
+            donor = _donor(library, plan, Path(folder), seconds) if other_users else None
             doubts = Doubts(
                 other_users=other_users and donor is None,
-                unknown_users=route.users is not None and not route.users.known,
-                clock_stepped=route.stepped,
+                unknown_users=plan.users is not None and not plan.users.known,
+                clock_stepped=plan.stepped,
             )
-            revision = route.revision if route.exact else max(route.revision, facts.revision)
-            if revision == facts.revision and donor is None and not (alarms and route.exact):
+            revision = plan.revision if plan.exact else max(plan.revision, facts.revision)
+            if revision == facts.revision and donor is None and not (alarms and plan.exact):
                 fetched.replace(path)
                 return Rebuilt(revision=revision, size=base.size, sha256=base.sha256, doubts=doubts)
-            revisions = timeline.revisions(base, facts.revision, revision)
+            revisions = plan.log.revisions(facts.revision, revision)
             made = rewrite(
                 fetched,
                 result,
@@ -87,7 +84,7 @@ def rebuild(
         except NotReadable as error:
             raise Damaged(f"{base.name} cannot be read: {error}") from None
         except (Compacted, MissingRevision):
-            raise timeline.outside(Moment(revision=route.revision), origin_in(base.name)) from None
+            raise not_covered(Moment(revision=plan.revision), [plan.log]) from None
         result.replace(path)
     doubts = evolve(doubts, guessed_ttls=made.guessed_ttls, corrupt_alarm=_corrupt(alarms))
     return Rebuilt(
@@ -117,22 +114,20 @@ def _corrupt(alarms: tuple[Alarm, ...]) -> bool:
     return any(alarm.kind == "CORRUPT" and not is_closing(alarm) for alarm in alarms)
 
 
-def _other_users(route: Route, facts: Facts) -> bool:
+def _other_users(plan: Plan, facts: Facts) -> bool:
     """At the end of the log, a snapshot that is as new may have newer users, too."""
-    users = route.users
+    users = plan.users
     if users is None or not users.differs_from(facts.users):
         return False
-    newer = route.revision > facts.revision and not 0 < users.revision < facts.users.revision
-    return route.exact or route.closed or newer
+    newer = plan.revision > facts.revision and not 0 < users.revision < facts.users.revision
+    return plan.exact or plan.closed or newer
 
 
-def _donor(
-    library: Library, timeline: Timeline, route: Route, folder: Path, seconds: float
-) -> Path | None:
+def _donor(library: Library, plan: Plan, folder: Path, seconds: float) -> Path | None:
     """Another snapshot of the cluster that has the users of that moment, if there is one."""
-    path, base, users = folder / "users.db", route.base, route.users
+    path, base, users = folder / "users.db", plan.base, plan.users
     assert users is not None
-    for other in timeline.related(base):
+    for other in plan.log.backups:
         if other != base and other.users == users:
             try:
                 library.fetch(other, path, seconds=seconds)

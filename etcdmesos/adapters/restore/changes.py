@@ -6,18 +6,15 @@ import contextlib
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from attrs import evolve
-
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.target import Target
-from etcdmesos.adapters.backups.timeline import LogBroken, Timeline
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.pinned import pinned
 from etcdmesos.backups.change_stream import encode_stream
 from etcdmesos.backups.changes import Revision, Segment
-from etcdmesos.backups.manifest import Manifest
-from etcdmesos.backups.source import NoSuchBackup
+from etcdmesos.backups.log import Log, LogBroken
+from etcdmesos.backups.repository import Repository
 from etcdmesos.cluster.state.commands import FindChanges, FindStoredChanges, PublishChanges
 from etcdmesos.cluster.state.events import ChangesFound, ChangesPublished
 from etcdmesos.cluster.state.views import Continuation
@@ -39,20 +36,15 @@ def found_at_target(
     command: FindStoredChanges, library: Library, recent: Segment | None
 ) -> ChangesFound:
     """Reads every segment that is needed.  Raises TargetFailed and NoKey."""
-    cluster_id, after = command.cluster_id, command.after
-    timeline = Timeline(library.log, library.catalogue(), recent, command.suspect_logs)
-    backup = _backup_of(timeline, cluster_id)
-    if backup is None:
-        found = _in_memory(cluster_id, after, recent)
-    else:
-        end, last, size, damage = max(after, timeline.end(backup)), after, 0, ""
-        try:
-            for revision in timeline.revisions(backup, after, end):
-                last, size = revision.number, size + revision.size
-        except LogBroken as broken:
-            damage = f"{broken.name} {broken.fault}"
-        found = Continuation(after=after, last=last, end=end, size=size, damage=damage)
-    return ChangesFound(cluster_id=cluster_id, found=evolve(found, stored=True))
+    log, after = _log(command, library, recent), command.after
+    end, last, size, damage = max(after, log.end().revision), after, 0, ""
+    try:
+        for revision in log.revisions(after, end):
+            last, size = revision.number, size + revision.size
+    except LogBroken as broken:
+        damage = f"{broken.name} {broken.fault}"
+    found = Continuation(after=after, last=last, end=end, size=size, damage=damage, stored=True)
+    return ChangesFound(cluster_id=command.cluster_id, found=found)
 
 
 def published_revisions(
@@ -60,18 +52,13 @@ def published_revisions(
 ) -> Iterable[Revision]:
     """The revisions that `command` means.  The target is opened only if memory lacks some.
 
-    Raises TargetFailed, NoKey, NoSuchBackup and LogBroken; so does the iteration.
+    Raises TargetFailed, NoKey and LogBroken; so does the iteration.
     """
     cluster_id, after, last = command.cluster_id, command.after, command.last
     remembered = _following(cluster_id, after, recent)
     if len(remembered) >= last - after:
         return remembered[: last - after]
-    opened = library()
-    timeline = Timeline(opened.log, opened.catalogue(), recent, command.suspect_logs)
-    backup = _backup_of(timeline, cluster_id)
-    if backup is None:
-        raise NoSuchBackup("the backups with the change log of this cluster are gone")
-    return timeline.revisions(backup, after, last)
+    return _log(command, library(), recent).revisions(after, last)
 
 
 def _in_memory(cluster_id: str, after: int, recent: Segment | None) -> Continuation:
@@ -88,8 +75,11 @@ def _following(cluster_id: str, after: int, recent: Segment | None) -> Sequence[
     return recent.revisions[after - recent.extent.after :]
 
 
-def _backup_of(timeline: Timeline, cluster_id: str) -> Manifest | None:
-    return next((one for one in timeline.catalogue.backups if one.cluster_id == cluster_id), None)
+def _log(
+    command: FindStoredChanges | PublishChanges, library: Library, recent: Segment | None
+) -> Log:
+    repository = Repository(library.catalogue(), library.log, recent, command.suspect_logs)
+    return repository.log_of_cluster(command.cluster_id)
 
 
 class ChangesPort(Port):

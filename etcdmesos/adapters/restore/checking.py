@@ -10,16 +10,17 @@ from etcdmesos.adapters.backups.drill import Tools as Tools
 from etcdmesos.adapters.backups.library import Damaged, Library
 from etcdmesos.adapters.backups.rebuild import Rebuilt
 from etcdmesos.adapters.backups.target import NotThere
-from etcdmesos.adapters.backups.timeline import LogBroken, Route, Timeline
 from etcdmesos.backups.changes import Segment
 from etcdmesos.backups.drill import NotRestorable
+from etcdmesos.backups.log import LogBroken
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END, Moment
+from etcdmesos.backups.plan import Plan, plan_restore
+from etcdmesos.backups.repository import Repository
 from etcdmesos.backups.source import (
     NO_WHOLE,
     NoSuchBackup,
     Unsound,
-    last_parts,
 )
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state.commands import CheckBackup
@@ -28,7 +29,7 @@ from etcdmesos.cluster.state.settings import SLOWEST
 
 Tester = Callable[[Manifest, float], bool]
 """Restores a backup, which is fetched within so many seconds; False if that was not tried."""
-Builder = Callable[[Timeline, Route, float], Rebuilt]
+Builder = Callable[[Plan, float], Rebuilt]
 """Makes the snapshot of a moment, like `rebuild`, and keeps it."""
 
 
@@ -67,17 +68,16 @@ def _sound(
     recent: Segment | None,
 ) -> Point:
     """Raises Unsound, NoSuchBackup and TargetFailed."""
-    source, refused = command.source.there, last_parts(command.refused)
-    timeline = Timeline(library.log, library.catalogue(), recent, command.suspect_logs)
-    if built is None or not command.with_log:
-        route = timeline.snapshot(source, command.origin, refused, living=command.living)
-    else:
-        route = timeline.route(source, command.origin, refused)
-    base = route.base
+    repository = Repository(library.catalogue(), library.log, recent, command.suspect_logs)
+    request = command.request
+    if built is None:
+        request = evolve(request, source=evolve(request.source, at=None), with_log=False)
+    plan = plan_restore(repository, request)
+    base = plan.base
     seconds = command.seconds + base.size / SLOWEST
     try:
-        if route.revision and built is not None:
-            return moved(route, built(timeline, route, seconds))
+        if plan.revision and built is not None:
+            return moved(plan, built(plan, seconds))
         if tried is None or not tried(base, seconds):
             library.check(base, seconds=seconds)
     except NotThere as error:  # an index may name what somebody has deleted
@@ -87,16 +87,16 @@ def _sound(
     return evolve(point_of(base), without_alarms=base.name in library.with_alarms)
 
 
-def moved(route: Route, made: Rebuilt) -> Point:
+def moved(plan: Plan, made: Rebuilt) -> Point:
     """What a restore goes by, of a snapshot that was made with the change log."""
     return evolve(
-        point_of(route.base),
+        point_of(plan.base),
         revision=made.revision,
-        taken_at=route.at or route.base.taken_at,
+        taken_at=plan.at or plan.base.taken_at,
         size=made.size,
         sha256=made.sha256,
-        moment=Moment(time=route.at, revision=made.revision) if made.changed else None,
-        closed=route.closed and not made.doubts.other_users,
+        moment=Moment(time=plan.at, revision=made.revision) if made.changed else None,
+        closed=plan.closed and not made.doubts.other_users,
         caveat=made.caveat,
     )
 

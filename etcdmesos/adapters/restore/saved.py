@@ -33,14 +33,14 @@ from etcdmesos.adapters.processes.reseed_programs import Programs
 from etcdmesos.adapters.sandbox.data_copy import snapshot_of_copy
 from etcdmesos.backups.manifest import SNAPSHOT, Manifest, is_name
 from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.plan import Request, plan_restore
+from etcdmesos.backups.repository import Repository
 from etcdmesos.backups.restored import Doubts, caveat
 from etcdmesos.backups.source import (
     LATEST,
     NoSuchBackup,
     Source,
     Unsound,
-    choose,
-    last_parts,
 )
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.errors import EtcdMesosError
@@ -71,23 +71,22 @@ class Snapshot:
         return bool(alarms_in(Reader(self.content.fileno())))
 
 
-def backup_at(
-    path: Path, wall_clock: Callable[[], float], refused: Sequence[str] = ()
-) -> Manifest | None:
-    """The backup that `path` means in a cluster's folder of them; `latest` is none of the files
-    `refused`.  None: no backup is meant, or no manifest tells of it.
+def backup_at(path: Path, wall_clock: Callable[[], float], request: Request) -> Manifest | None:
+    """The backup that `path` means in a repository.  None: no backup is meant, or it has no
+    manifest.
 
-    Raises NoSuchBackup and Unsound of the newest alone, and TargetFailed.
+    Raises NoSuchBackup and Unsound for `latest` alone, and TargetFailed.
     """
     source = source_at(path)
     if source is None:
         return None
-    catalogue = Library(DirectoryTarget(path.parent), path.parent.name, wall_clock).catalogue()
-    if source.newest:
-        return choose(catalogue, source, "", last_parts(refused))
+    library = Library(DirectoryTarget(path.parent), path.parent.name, wall_clock)
+    request = evolve(request, source=source, with_log=False)
     try:
-        return choose(catalogue, source, "")
+        return plan_restore(Repository(library.catalogue(), library.log), request).base
     except (NoSuchBackup, Unsound):
+        if source.newest:
+            raise
         return None
 
 

@@ -19,7 +19,6 @@ from etcdmesos.adapters.backups.library import Library, named
 from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild, strip
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
 from etcdmesos.adapters.backups.target import DirectoryTarget, Target
-from etcdmesos.adapters.backups.timeline import Route, Timeline
 from etcdmesos.adapters.http.artifacts import Reading
 from etcdmesos.adapters.restore.checking import checked, moved
 from etcdmesos.adapters.restore.saved import (
@@ -34,6 +33,7 @@ from etcdmesos.backups.changes import Segment
 from etcdmesos.backups.drill import NotRestorable, NotTried
 from etcdmesos.backups.manifest import SNAPSHOT, Manifest, is_name
 from etcdmesos.backups.moment import END, Moment
+from etcdmesos.backups.plan import Plan, Request
 from etcdmesos.backups.source import (
     NoSuchBackup,
     Source,
@@ -165,17 +165,16 @@ class Snapshots:
         self,
         command: CheckBackup,
         library: Library,
-        timeline: Timeline,
-        route: Route,
+        plan: Plan,
         seconds: float,
     ) -> Rebuilt:
-        base = route.base
+        base = plan.base
         with private_folder(self._tools.folder, base.size) as folder:
             path = folder / "snapshot.db"
-            made = rebuild(library, timeline, route, path, seconds=seconds, room=command.room)
-            saved = Snapshot(point=moved(route, made), content=path.open("rb"))
+            made = rebuild(library, plan, path, seconds=seconds, room=command.room)
+            saved = Snapshot(point=moved(plan, made), content=path.open("rb"))
         self._keep(saved)
-        expected = base.data_hash if command.source.newest and not route.exact else None
+        expected = base.data_hash if command.source.newest and not plan.exact else None
         trial = partial(
             try_snapshot, saved.content, made.size, self._tools, self._cancelled, expected
         )
@@ -224,7 +223,7 @@ class Snapshots:
                 raise NoSuchBackup("there is no older backup")
             if (logged := self._check_with_log(command, file)) is not None:
                 return logged
-            backup = backup_at(file, _wall_clock, command.refused)
+            backup = backup_at(file, _wall_clock, command.request)
             if backup is not None:
                 file = file.with_name(backup.name + SNAPSHOT)
             saved = self._open(file, backup, source.at)
@@ -249,12 +248,12 @@ class Snapshots:
             return None
         library = Library(DirectoryTarget(file.parent), file.parent.name, _wall_clock, self._keys)
         backups = [one for one in library.catalogue().backups if there.name in ("", one.name)]
-        if not any(source.at or library.log.extents(one.name) for one in backups):
+        if not (backups and (source.at or library.log.folders())):
             return None
-        answer = self._check_in(library, evolve(command, source=evolve(there, at=source.at)))
+        answer = self._check_in(library, command)
         if isinstance(answer, BackupDamaged):
             name = answer.name + SNAPSHOT if is_name(answer.name) else answer.name
-            return evolve(answer, source=source, name=name and str(file.parent / name))
+            return evolve(answer, name=name and str(file.parent / name))
         path = str(file.with_name(answer.point.name + SNAPSHOT))
         answer = BackupChecked(source=source, point=evolve(answer.point, name=path, path=path))
         self._call_it(answer)
@@ -285,7 +284,7 @@ class Snapshots:
         if _is_stripped(point):
             return self._stripped(point, seconds, room)
         if point.moment is None:
-            return self._open(Path(point.path), backup_at(Path(point.path), _wall_clock))
+            return self._open(Path(point.path), backup_at(Path(point.path), _wall_clock, Request()))
         source = Source(name="" if point.path else point.name, path=point.path, at=point.moment)
         again = CheckBackup(source=source, origin="", refused=(), seconds=seconds, room=room)
         answer = self._check(again)

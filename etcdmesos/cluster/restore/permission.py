@@ -12,7 +12,9 @@ from attrs import evolve
 
 from etcdmesos.backups.history import described
 from etcdmesos.backups.manifest import Manifest, origin_of
-from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, choose, shown
+from etcdmesos.backups.plan import Request, plan_restore
+from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, shown
 from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.decisions import refused_in
@@ -88,7 +90,7 @@ def room(model: Model) -> int:
 
 def origin_wanted(model: Model, source: Source) -> str:
     """The framework that the newest backup must be from: after a loss, the lost one itself, as
-    other clusters of the same name may share the target; for a new cluster, any ("")."""
+    other clusters of the same name may share the target; for a new cluster, ""."""
     own = model.record.served and source.own
     return origin_of(model.record.framework_id) if own else ""
 
@@ -104,8 +106,15 @@ def known_backup(model: Model, source: Source, *, living: bool = False) -> Manif
     if catalogue is None:
         raise NoSuchBackup("the list of backups has not been read yet")
     if last is not None and last not in catalogue.backups:
-        catalogue = evolve(catalogue, backups=(last, *catalogue.backups))
-    return choose(catalogue, source, origin_wanted(model, source), living=living)
+        catalogue = evolve(catalogue, backups=backups(model))
+    request = Request(
+        source=evolve(source, at=None),
+        origin=origin_wanted(model, source),
+        owner=model.record.framework_name,
+        with_log=False,
+        living=living,
+    )
+    return plan_restore(Repository(catalogue), request).base
 
 
 def unfit(model: Model, source: Source) -> str:
@@ -125,6 +134,9 @@ def outside_the_log(model: Model, source: Source, now: float) -> str:
     at, follower, found = source.at, model.follower, restorable(model)
     if at is None or not source.own or not found or not _all_logs_listed(model):
         return ""
+    catalogue, origin = model.backups.catalogue, origin_of(model.record.framework_id)
+    if catalogue and any(line.origin != origin for line in Repository(catalogue).lineage(origin)):
+        return ""  # the follower does not list the logs of earlier installations
     # A cluster that answers has moved on since the follower last looked.
     tail, live = follower.tail, follower.situation.member is not None
     runs = [run for runs in follower.logs.values() for run in runs]

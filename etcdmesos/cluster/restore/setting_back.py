@@ -133,6 +133,7 @@ def backup_check(model: Model, source: Source, refused: tuple[str, ...] = ()) ->
     return CheckBackup(
         source=source,
         origin=origin_wanted(model, source),
+        owner=model.record.framework_name,
         refused=refused,
         suspect_logs=model.record.suspect_logs,
         seconds=model.settings.restore.check_limit,

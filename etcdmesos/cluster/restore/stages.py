@@ -271,6 +271,7 @@ def _check_backup(context: Context, restore: Restore) -> Context:
         CheckBackup(
             source=restore.source,
             origin=origin_wanted(context.model, restore.source),
+            owner=context.model.record.framework_name,
             refused=tuple(restore.refused),
             suspect_logs=context.model.record.suspect_logs,
             seconds=context.model.settings.restore.check_limit,

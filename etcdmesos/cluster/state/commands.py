@@ -14,7 +14,8 @@ from attrs import field, frozen
 
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Manifest
-from etcdmesos.backups.source import Source
+from etcdmesos.backups.plan import Request
+from etcdmesos.backups.source import Source, last_parts
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.certificates.contents import Contents
 from etcdmesos.cluster.restore.record import Point
@@ -442,7 +443,8 @@ class CheckBackup(Paced):
 
     source: Source
     origin: str
-    """The framework that it must be from; "" for any."""
+    """The framework that it must be from; "" for any of its `owner`."""
+    owner: str = field(default="", eq=False, repr=False)
     refused: tuple[str, ...]
     """Backups that are known to be damaged."""
     seconds: float
@@ -453,9 +455,22 @@ class CheckBackup(Paced):
     with_log: bool = field(default=True, eq=False, repr=False)
     """False: the newest backup is used as it is, too."""
     living: bool = field(default=False, eq=False, repr=False)
-    """Whether it is to replace a cluster that serves; see `backups.source.choose`."""
+    """Whether it is to replace a cluster that serves; see `backups.plan.Request`."""
     suspect_logs: tuple[SuspectLog, ...] = field(default=(), eq=False, repr=False)
     """Parts of the stored change log that are skipped, although they have no marks yet."""
+
+    @property
+    def request(self) -> Request:
+        """What to look for in the repository that `source` names."""
+        return Request(
+            source=self.source.there,
+            origin=self.origin,
+            owner=self.owner,
+            any_owner=not self.source.own,
+            refused=last_parts(self.refused),
+            with_log=self.with_log,
+            living=self.living,
+        )
 
 
 @frozen(kw_only=True)

@@ -8,6 +8,8 @@ from typing import Any
 from etcdmesos.backups.drill import described as described_drill
 from etcdmesos.backups.manifest import Manifest, newest_first
 from etcdmesos.backups.purpose import purpose
+from etcdmesos.backups.timelines import timelines
+from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.reason import Code, Reason
@@ -57,11 +59,13 @@ def listed(model: Model) -> dict[str, Any]:
     """The body of GET /backups: those that count, newest first, as last read."""
     settings, view = model.settings.backups, model.backups
     backups = view.catalogue.backups if view.catalogue else ()
+    lines, windows = timelines(view.catalogue) if view.catalogue else (), restorable(model)
     return {
         "target": settings.target if settings else None,
         "s3_endpoint": settings.s3_endpoint if settings else "",
         "s3_region": settings.s3_region if settings else "",
         "backups": [_described(model, manifest) for manifest in backups],
+        "timelines": [timeline.described(windows) for timeline in lines],
         "trouble": str(trouble(model) or ""),
     }
 
@@ -79,6 +83,7 @@ def _described(model: Model, manifest: Manifest) -> dict[str, Any]:
         "revision": manifest.revision,
         "size": manifest.size,
         "sha256": manifest.sha256,
+        "framework": manifest.framework,
         "member": manifest.member,
         "generation": manifest.generation,
         "cluster_id": manifest.cluster_id,

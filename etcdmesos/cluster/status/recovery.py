@@ -389,7 +389,7 @@ def _restore_data(one: Restored) -> str:
         missing,
         f"The highest revision seen was {one.highest_revision}." if one.highest_revision else "",
         "" if one.bump else "Clients may see some revisions twice.",
-        f"To undo this, run `restore {one.before} -over-living`." if one.before else "",
+        f"To undo this, run `restore {one.before} -at=end -over-living`." if one.before else "",
         f"Warning: {caveat}." if caveat else "",
         f"Skipped: {skipped}." if skipped else "",
     )

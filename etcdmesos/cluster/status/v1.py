@@ -55,6 +55,7 @@ def status(model: Model, now: float) -> dict[str, Any]:
         "pause": _pause(model, now),
         "serving": serving,
         **told,
+        "framework_name": model.settings.framework_name,
         "counters": counters,
         "backups": _backups(model, told["backups"]),
         "members": [_member(one) for one in told["members"]],

@@ -8,10 +8,10 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.rebuild import Rebuilt
-from etcdmesos.adapters.backups.timeline import Route, Timeline
 from etcdmesos.backups.changes import Segment
-from etcdmesos.backups.manifest import SNAPSHOT, origin_in
+from etcdmesos.backups.manifest import SNAPSHOT
 from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.plan import Plan, not_covered
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.simulation.backups.segments import keys_in
@@ -44,17 +44,17 @@ class _Builder:
         self._library = library
         self.made: Snapshot | None = None
 
-    def __call__(self, timeline: Timeline, route: Route, seconds: float) -> Rebuilt:
+    def __call__(self, plan: Plan, seconds: float) -> Rebuilt:
         """Raises Damaged, LogBroken, NoSuchBackup and TargetFailed."""
-        base, storage = route.base, self._storage
+        base, storage = plan.base, self._storage
         self._library.check(base, seconds=seconds)
         self.made = snapshot = storage.snapshot(storage.content(base.name + SNAPSHOT))
-        revision = route.revision if route.exact else max(route.revision, snapshot.revision)
+        revision = plan.revision if plan.exact else max(plan.revision, snapshot.revision)
         if revision == snapshot.revision:
             return Rebuilt(revision=revision, size=base.size, sha256=base.sha256)
         if revision < snapshot.state.compacted:
-            raise timeline.outside(Moment(revision=route.revision), origin_in(base.name))
-        written = keys_in(timeline.revisions(base, snapshot.revision, revision))
+            raise not_covered(Moment(revision=plan.revision), [plan.log])
+        written = keys_in(plan.log.revisions(snapshot.revision, revision))
         self.made = made = evolve(snapshot, state=snapshot.state.moved_to(revision, written))
         storage.built.add(made.sha256)
         return Rebuilt(revision=revision, size=len(made.content), sha256=made.sha256, changed=True)

@@ -9,9 +9,13 @@ from attrs import evolve
 
 from etcdmesos.adapters.restore.checking import point_of
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
-from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, choose
+from etcdmesos.backups.source import NoSuchBackup, Source, Unsound
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.restore.permission import objection_to_restore, origin_wanted, under_way
+from etcdmesos.cluster.restore.permission import (
+    known_backup,
+    objection_to_restore,
+    under_way,
+)
 from etcdmesos.cluster.restore.record import Restore, RestoreStage
 from etcdmesos.cluster.restore.setting_back import stop_members
 from etcdmesos.cluster.restore.stages import begin, chosen
@@ -109,9 +113,10 @@ def restores_what_nobody_read_back() -> Cores:
         if restore is None or restore.stage is not RestoreStage.CHOOSING or catalogue is None:
             return ACTIONS["plan_restore"](context)
         try:
-            made = choose(catalogue, restore.source, origin_wanted(model, restore.source))
+            made = known_backup(model, restore.source)
         except (NoSuchBackup, Unsound):
             return ACTIONS["plan_restore"](context)
+        assert made is not None
         return chosen(context, restore, point_of(made))
 
     return scheduler_with(actions={"plan_restore": act})

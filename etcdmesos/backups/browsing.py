@@ -6,23 +6,15 @@ One segment is in memory at a time.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from attrs import frozen
 
-from etcdmesos.adapters.backups.change_log import path_of
-from etcdmesos.adapters.backups.timeline import Timeline
 from etcdmesos.backups.changes import BadSegment, Revision
-from etcdmesos.backups.manifest import Manifest, origin_in
-from etcdmesos.backups.moment import Moment
-
-
-@frozen(kw_only=True, order=True)
-class Mark:
-    """The cluster had this revision at this Unix time."""
-
-    revision: int
-    at: float
+from etcdmesos.backups.log import Log, Mark, path_of
+from etcdmesos.backups.log_folders import Filed, Part
+from etcdmesos.backups.moment import END, Moment
+from etcdmesos.backups.repository import Repository
 
 
 @frozen(kw_only=True)
@@ -67,51 +59,50 @@ class Gap:
 
 
 @frozen(kw_only=True)
-class Log:
-    """The change log of one cluster, from one reseed or restore to the next."""
+class Excerpt:
+    """The part of one timeline's log that a period needs."""
 
-    backup: Manifest
-    """Its newest."""
+    log: Log
+    segments: Sequence[Filed]
     start: Mark
+    """Where the log begins, or any point before the period."""
     end: Mark
+    """Where the log ends."""
 
 
-def logs(timeline: Timeline, origin: str) -> list[Log]:
-    """The logs of that framework and of those that it was restored from, oldest first."""
-    backups = [one for one in timeline.catalogue.backups if not one.leftover]
-    found: list[Log] = []
-    seen = set[str]()
-    while origin not in seen:
-        seen.add(origin)
-        ours = [one for one in backups if origin_in(one.name) == origin]
-        newest = {one.cluster_id: one for one in reversed(ours)}
-        in_order = sorted(newest.values(), key=lambda one: one.generation)
-        found[:0] = filter(None, (_log_of(timeline, one) for one in in_order))
-        origin = next((origin_in(one.restored_from) for one in ours if one.restored_from), origin)
+def excerpts(repository: Repository, origin: str, period: Period) -> list[Excerpt]:
+    """Of that installation and of those that it was restored from, oldest first."""
+    found: list[Excerpt] = []
+    for timeline in repository.lineage(origin):
+        log = repository.log(timeline)
+        backups, segments = _part(log, period)
+        if not segments:
+            continue
+        start = min(
+            *(Mark(backup.revision, backup.taken_at) for backup in backups),
+            *(Mark(extent.after, extent.since) for extent, _ in segments),
+        )
+        found.insert(0, Excerpt(log=log, segments=segments, start=start, end=log.end()))
+        if period.since is not None and start.at < period.since.time:
+            break
     return found
 
 
-def _log_of(timeline: Timeline, backup: Manifest) -> Log | None:
-    extents = [extent for extent, _ in timeline.filed(backup)]
-    if not extents:
-        return None
-    snapshots = (one for one in timeline.related(backup) if not one.leftover)
-    marks = [
-        *(Mark(revision=one.revision, at=one.taken_at) for one in snapshots),
-        *(Mark(revision=one.after, at=one.since) for one in extents),
-        *(Mark(revision=one.last, at=one.until) for one in extents),
-    ]
-    return Log(backup=backup, start=min(marks), end=max(marks))
+def _part(log: Log, period: Period) -> Part:
+    since, until = period.since, period.until or END
+    if (since or until).revision:
+        return log.by_revision(since.revision - 1 if since else 0, until.revision or math.inf)
+    first = -math.inf if since is None else since.time or math.inf
+    return log.by_time(first, max(first, until.time or math.inf))
 
 
-def browse(
-    timeline: Timeline, log: Log, period: Period, *, first: bool
-) -> Iterator[Revision | Gap | Start]:
-    """What `log` has in `period`.  Raises TargetFailed and NoKey."""
-    if period.has(log.start.revision, log.start.at):
-        yield Start(mark=log.start, first=first)
-    done, damage = log.start, ""
-    for extent, backup in sorted(timeline.filed(log.backup), key=lambda one: one[0]):
+def browse(excerpt: Excerpt, period: Period, *, first: bool) -> Iterator[Revision | Gap | Start]:
+    """What `excerpt` has in `period`.  Raises TargetFailed and NoKey."""
+    if period.has(excerpt.start.revision, excerpt.start.at):
+        yield Start(mark=excerpt.start, first=first)
+    done, damage = excerpt.start, ""
+    for filed in sorted(excerpt.segments, key=lambda filed: filed.extent):
+        extent = filed.extent
         start = Mark(revision=extent.after, at=extent.since)
         end = Mark(revision=extent.last, at=extent.until)
         outside = period.begins_after(end.revision, end.at) or period.ends_before(
@@ -120,10 +111,9 @@ def browse(
         revisions: Iterator[Revision] = iter(())
         if end.revision > max(start.revision, done.revision) and not outside:
             try:
-                revisions = iter(timeline.read((extent, backup)).revisions)
+                revisions = iter(excerpt.log.read(filed).revisions)
             except BadSegment as error:
-                assert backup is not None
-                damage = damage or f"{path_of(backup.name, extent)} {error}"
+                damage = damage or f"{path_of(filed.folder, extent)} {error}"
                 continue
         yield from _gap(done, start, damage, period)
         for one in revisions:
@@ -132,7 +122,7 @@ def browse(
         if end.revision > done.revision:
             damage = ""
         done = max(done, end)
-    yield from _gap(done, log.end, damage, period)
+    yield from _gap(done, excerpt.end, damage, period)
 
 
 def _gap(after: Mark, last: Mark, damage: str, period: Period) -> Iterator[Gap]:
