@@ -21,6 +21,7 @@ from etcdmesos.adapters.etcd.snapshot import SnapshotHash
 from etcdmesos.adapters.etcd.stored_alarms import noticing_alarms
 from etcdmesos.backups import drill as drills
 from etcdmesos.backups import manifest as names
+from etcdmesos.backups import uninstalled
 from etcdmesos.backups.drill import DRILL, Drill
 from etcdmesos.backups.manifest import (
     MANIFEST,
@@ -134,6 +135,7 @@ class Library:
             backups=newest_first(counted),
             unfinished=tuple((n, taken_at(n)) for n in sorted(snapshots - manifests)),
             broken=tuple(sorted(manifests - {m.name for m in counted})),
+            uninstalled=uninstalled.marked(files),
             read_at=self._wall_clock(),
         )
 
@@ -164,6 +166,12 @@ class Library:
         """Store the result beside its backup.  Raises TargetFailed."""
         self._target.write(drill.backup + DRILL, drills.encode(drill))
         self._drills[drill.backup] = drill
+
+    def mark_uninstalled(self, origin: str) -> None:
+        """End the timelines of that framework, if it has any.  Raises TargetFailed."""
+        files = self._target.files()
+        if (marker := uninstalled.marker(files, origin)) and marker not in files:
+            self._target.write(marker, uninstalled.CONTENT)
 
     @contextlib.contextmanager
     def _snapshot(

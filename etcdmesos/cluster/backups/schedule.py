@@ -11,8 +11,8 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.backups import purpose
-from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
-from etcdmesos.cluster.backups.undo import earlier_restore
+from etcdmesos.backups.manifest import origin_of
+from etcdmesos.cluster.backups.manifest import manifest_of
 from etcdmesos.cluster.corruption.comparing import agreed_since, suspected, wait_for_comparison
 from etcdmesos.cluster.cutover import published, revision_of
 from etcdmesos.cluster.health.assessment import (
@@ -35,7 +35,7 @@ from etcdmesos.cluster.state.commands import (
     VerifyBackup,
 )
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.settings import BackupSettings
 from etcdmesos.cluster.state.views import BackupRun, BackupStage, Survivor
 from etcdmesos.cluster.tasks.launch import message
@@ -287,43 +287,12 @@ def _sent(context: Context, member: Member, run: BackupRun, settings: BackupSett
             context,
             f"{run.member} is behind: it has revision {report.revision}, and {run.floor} is needed",
         )
-    manifest = Manifest(
-        name=run.name,
-        cluster=model.record.cluster_name,
-        cluster_id=(run.survivor or model.record).cluster_id,
-        generation=(run.survivor or model.record).generation,
-        member=run.member,
-        taken_at=run.taken_at,
-        revision=report.revision,
-        term=report.term,
-        etcd_version=member.etcd_version,
-        size=report.size,
-        sha256=report.sha256,
-        tool=settings.tool,
-        survivor=run.survivor is not None,
-        leftover=run.of_leftover,
-        before_restore=model.backups.before_restore and run.survivor is None,
-        reason="" if run.survivor or model.backups.before_restore else _reason(model),
-        restored_from=_ancestor(model.record),
-        unchanged_from=0 if run.survivor else _unchanged_from(model.record, report.revision),
-        data_hash=run.data_hash,
-        users=run.users,
-    )
+    manifest = manifest_of(model, member, run, settings)
     ends_at = context.now + settings.limit_of(report.size)
     run = evolve(
         run, stage=BackupStage.COMPARING, manifest=manifest, heard_at=context.now, ends_at=ends_at
     )
     return _verify(with_run(context, run), run, settings)
-
-
-def _reason(model: Model) -> str:
-    """Why the backup in progress is taken."""
-    order, view = model.restore_prepared(), model.backups
-    asked_at, point = (order.saving_since, order.point) if order else (None, None)
-    if point is None or asked_at is None or view.opened_at is None or view.opened_at < asked_at:
-        return view.reason or purpose.SCHEDULED
-    repeated = earlier_restore(model.record.restores, point.name, point.revision)
-    return purpose.BEFORE_REPEATED_RESTORE if repeated else purpose.BEFORE_RESTORE
 
 
 def _verify(context: Context, run: BackupRun, settings: BackupSettings) -> Context:
@@ -342,22 +311,6 @@ def _verify(context: Context, run: BackupRun, settings: BackupSettings) -> Conte
     verify = VerifyBackup(manifest=run.manifest, way=run.way, tags=run.report.tags, seconds=seconds)
     counting = evolve(run, stage=BackupStage.COUNTING, ends_at=context.now + seconds)
     return with_run(context, counting).wake_by(counting.ends_at).emit(verify)
-
-
-def _unchanged_from(record: Record, revision: int) -> int:
-    """The revision of the seed's snapshot, if nothing was written between the last reseed and
-    `revision`; else 0."""
-    for last in record.reseeds[-1:]:
-        if last.generation == record.generation and revision == last.revision + last.bump:
-            return last.revision
-    return 0
-
-
-def _ancestor(record: Record) -> str:
-    """The backup of another framework that this cluster was restored from; "" for none."""
-    own = origin_of(record.framework_id)
-    sources = [one.source.rpartition("/")[2] for one in record.restores]
-    return next((n for n in reversed(sources) if origin_in(n) not in ("", own)), "")
 
 
 def _again(context: Context, run: BackupRun) -> Context:

@@ -1,0 +1,90 @@
+"""What does the manifest of a new backup say?"""
+
+from __future__ import annotations
+
+from etcdmesos.backups import purpose
+from etcdmesos.backups.manifest import SNAPSHOT, Branch, Manifest, is_name, origin_in, origin_of
+from etcdmesos.cluster.backups.undo import earlier_restore
+from etcdmesos.cluster.reseed.record import Reseeded
+from etcdmesos.cluster.restore.record import Restored
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.cluster.state.settings import BackupSettings
+from etcdmesos.cluster.state.views import BackupRun
+
+
+def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSettings) -> Manifest:
+    """Describe the snapshot that `member` has sent."""
+    record, report = model.record, run.report
+    assert report is not None
+    cluster = run.survivor or record
+    return Manifest(
+        name=run.name,
+        cluster=record.cluster_name,
+        framework=record.framework_name,
+        cluster_id=cluster.cluster_id,
+        generation=cluster.generation,
+        member=run.member,
+        taken_at=run.taken_at,
+        revision=report.revision,
+        term=report.term,
+        etcd_version=member.etcd_version,
+        size=report.size,
+        sha256=report.sha256,
+        tool=settings.tool,
+        survivor=run.survivor is not None,
+        leftover=run.of_leftover,
+        before_restore=model.backups.before_restore and run.survivor is None,
+        reason="" if run.survivor or model.backups.before_restore else _reason(model),
+        restored_from=_ancestor(record),
+        branch=_branch(record, cluster.generation),
+        unchanged_from=0 if run.survivor else _unchanged_from(record, report.revision),
+        data_hash=run.data_hash,
+        users=run.users,
+    )
+
+
+def _reason(model: Model) -> str:
+    """Why the backup in progress is taken."""
+    order, view = model.restore_prepared(), model.backups
+    asked_at, point = (order.saving_since, order.point) if order else (None, None)
+    if point is None or asked_at is None or view.opened_at is None or view.opened_at < asked_at:
+        return view.reason or purpose.SCHEDULED
+    repeated = earlier_restore(model.record.restores, point.name, point.revision)
+    return purpose.BEFORE_REPEATED_RESTORE if repeated else purpose.BEFORE_RESTORE
+
+
+def _unchanged_from(record: Record, revision: int) -> int:
+    """The revision of the seed's snapshot, if nothing was written between the last reseed and
+    `revision`; else 0."""
+    for last in record.reseeds[-1:]:
+        if last.generation == record.generation and revision == last.revision + last.bump:
+            return last.revision
+    return 0
+
+
+def _branch(record: Record, generation: int) -> Branch | None:
+    """The reseed or restore that began that generation; None if the record has none."""
+    for recovery in record.recoveries:
+        if recovery.generation == generation:
+            return Branch(
+                backup=_backup_of(recovery),
+                revision=recovery.revision,
+                first_revision=recovery.revision + recovery.bump,
+                at=recovery.at,
+            )
+    return None
+
+
+def _ancestor(record: Record) -> str:
+    """The backup of another framework that this cluster was restored from; "" for none."""
+    own = origin_of(record.framework_id)
+    names = map(_backup_of, reversed(record.restores))
+    return next((name for name in names if name and origin_in(name) != own), "")
+
+
+def _backup_of(recovery: Reseeded | Restored) -> str:
+    """The name of the backup that it restored, without folder and suffix; "" for other data."""
+    source = recovery.source if isinstance(recovery, Restored) else recovery.backup
+    name = source.rpartition("/")[2].removesuffix(SNAPSHOT)
+    return name if is_name(name) else ""
