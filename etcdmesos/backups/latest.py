@@ -1,7 +1,7 @@
 """Which of an owner's installations does `latest` mean?
 
 Revisions of two installations cannot be compared, and the later one may be a mistake.  So an
-installation is left out only for one of the reasons below.  If several remain, the operator chooses.
+installation is left out only for one of the reasons below.  If several remain, it is ambiguous.
 """
 
 from __future__ import annotations

@@ -38,7 +38,7 @@ class Segments(Protocol):
         """The segments in each of these folders."""
         ...
 
-    def read(self, folder: str, cluster_id: str, extent: Extent) -> Segment:
+    def read(self, folder: str, cluster_id: str, extent: Extent, /) -> Segment:
         """Raises BadSegment and NoKey."""
         ...
 

@@ -32,7 +32,7 @@ SHOWN_CANDIDATES = 5
 class Request:
     """What is to be restored, and for whom."""
 
-    source: Source = Source()
+    source: Source = field(factory=Source)
     """A backup that is named is used whoever owns it."""
     origin: str = ""
     """The installation that asks; "" if it has no cluster yet, or reads another repository."""
@@ -207,7 +207,7 @@ def _to_moment(repository: Repository, request: Request, moment: Moment) -> Plan
     refusal = str(not_covered(moment, [past.log for past in pasts], repository.failed))
     if not moment.revision:
         _require_no_gap(pasts, moment.time, refusal)
-    searched = {past.bases[0].cluster_id for past in pasts}
+    searched = {past.log.cluster_id for past in pasts if past.until == math.inf}
     others = [line for line in repository.timelines if line.cluster_id not in searched]
     if candidates := _candidates(repository, others, moment):
         refusal += f"; to use another timeline, name its backup: {candidates}"

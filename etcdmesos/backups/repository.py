@@ -25,7 +25,7 @@ class _NoSegments:
     def listings(self, folders: Sequence[str]) -> Iterable[Sequence[Extent]]:
         return [()] * len(folders)
 
-    def read(self, folder: str, cluster_id: str, extent: Extent) -> Segment:
+    def read(self, *_: object) -> Segment:
         raise BadSegment("is missing")
 
 

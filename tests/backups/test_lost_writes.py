@@ -11,8 +11,9 @@ from etcdmesos.backups.keys import Entry
 from etcdmesos.backups.lost_writes import lost_writes
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.retention import Keep, expired
-from etcdmesos.backups.source import NoSuchBackup, Source, choose
+from etcdmesos.backups.source import NoSuchBackup, Source
 from tests.backups.test_retention import DAY, OURS, catalogue, manifest
+from tests.backups.test_sources import choose
 
 Write = tuple[bytes, bool]
 """A key, and whether it is put or deleted."""

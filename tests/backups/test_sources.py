@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
-from etcdmesos.backups.manifest import Catalogue, Manifest, name_of, origin_of
-from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, choose, shown
+from etcdmesos.backups.manifest import Catalogue, Manifest, name_of, newest_first, origin_of
+from etcdmesos.backups.plan import Request, plan_restore
+from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, shown
 from etcdmesos.errors import BadUsage
 
 OURS, OTHERS = origin_of("ours"), origin_of("others")
@@ -79,7 +81,7 @@ def manifest(
     return Manifest(
         name=name_of(f"20261122T20{minute:02}00Z", origin, generation, epoch),
         cluster="demo",
-        cluster_id="",
+        cluster_id=f"{origin}-{generation}",
         generation=generation,
         member="etcd-1",
         taken_at=60.0 * minute,
@@ -93,7 +95,12 @@ def manifest(
 
 
 def catalogue(*backups: Manifest, broken: tuple[str, ...] = ()) -> Catalogue:
-    return Catalogue(backups=backups, broken=broken, read_at=0.0)
+    return Catalogue(backups=newest_first(backups), broken=broken, read_at=0.0)
+
+
+def choose(known, source, origin, refused=(), living=False):
+    request = Request(source=source, origin=origin, refused=refused, living=living, with_log=False)
+    return plan_restore(Repository(known), request).base
 
 
 def test_the_newest_is_taken_of_whom_it_should_be() -> None:
@@ -104,8 +111,7 @@ def test_the_newest_is_taken_of_whom_it_should_be() -> None:
 
 
 def test_the_newest_is_the_one_that_has_most_whatever_the_clock_said() -> None:
-    """By generation, then by revision.  Between frameworks, which have nothing to do with each
-    other, by the date of the newest of each."""
+    """By generation, then by revision."""
     ahead, more, grown = (
         manifest(50, revision=9),
         manifest(10, revision=51),
@@ -113,11 +119,6 @@ def test_the_newest_is_the_one_that_has_most_whatever_the_clock_said() -> None:
     )
     assert choose(catalogue(ahead, more), Source(), OURS) == more
     assert choose(catalogue(ahead, more, grown), Source(), OURS) == grown
-    theirs = manifest(20, OTHERS, revision=2)
-    assert choose(catalogue(ahead, more, theirs), Source(), "") == theirs
-    assert choose(catalogue(ahead, theirs, evolve(more, taken_at=1300.0)), Source(), "") == (
-        evolve(more, taken_at=1300.0)
-    )
 
 
 def test_a_cluster_that_no_client_wrote_to_is_never_the_newest() -> None:
@@ -130,15 +131,6 @@ def test_a_cluster_that_no_client_wrote_to_is_never_the_newest() -> None:
     assert choose(catalogue(good, newer), Source(), OURS) == newer
     written = manifest(4, revision=10**9 + 52, generation=2)
     assert choose(catalogue(good, reseeded, written), Source(), OURS) == written
-
-
-def test_who_was_made_from_anothers_backup_has_more() -> None:
-    """Whatever the dates are, unless the other one went on."""
-    theirs = manifest(50, OTHERS, revision=9)
-    ours = evolve(manifest(10, revision=9), restored_from=theirs.name)
-    assert choose(catalogue(theirs, ours), Source(), "") == ours
-    went_on = manifest(51, OTHERS, revision=10)
-    assert choose(catalogue(theirs, ours, went_on), Source(), "") == went_on
 
 
 def test_a_broken_manifest_is_passed_over_only_for_one_that_is_newer() -> None:
@@ -179,7 +171,7 @@ def test_a_survivors_is_taken_unless_it_has_less_than_a_quorums() -> None:
 def test_there_being_none_is_said() -> None:
     with pytest.raises(NoSuchBackup, match=r"there is no backup$"):
         choose(catalogue(), Source(), OURS)
-    with pytest.raises(NoSuchBackup, match="another framework's newest is"):
+    with pytest.raises(NoSuchBackup, match="to use another's, name one"):
         choose(catalogue(manifest(2, OTHERS)), Source(), OURS)
 
 

@@ -14,11 +14,11 @@ from etcdmesos.adapters.backups.change_log import ChangeLog
 from etcdmesos.adapters.backups.following import Following
 from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.backups.target import DirectoryTarget
-from etcdmesos.adapters.backups.timeline import Timeline
 from etcdmesos.adapters.restore.checking import point_of
 from etcdmesos.backups.changes import Change, Revision, Users
 from etcdmesos.backups.manifest import Catalogue, Manifest
-from etcdmesos.backups.source import Source
+from etcdmesos.backups.plan import Request, plan_restore
+from etcdmesos.backups.repository import Repository
 from etcdmesos.cluster.closing.alarm import closing_alarm
 from etcdmesos.cluster.closing.requests import dry_run_of_close, dry_run_of_reopen
 from etcdmesos.cluster.state import commands as c
@@ -195,12 +195,11 @@ class ClosingDirectives:
         """What a restore would find at the target, and whether etcd takes writes."""
         assert self.etcd is not None
         catalogue = Catalogue(backups=self.stored_backups, read_at=self.unix_time())
-        timeline = Timeline(ChangeLog(self._target()), catalogue)
-        route = timeline.route(Source())
-        users = route.base.users.revision if route.base.users else "unknown"
-        found = f"revision {timeline.reach(route.base, route.base.revision)}, users {users}"
+        plan = plan_restore(Repository(catalogue, ChangeLog(self._target())), Request())
+        users = plan.base.users.revision if plan.base.users else "unknown"
+        found = f"revision {plan.log.reach(plan.base.revision)}, users {users}"
         writes = "rejects" if self.etcd.raised else "takes"
-        mark = "closed" if route.closed else "not closed"
+        mark = "closed" if plan.closed else "not closed"
         self.say(f"the target has {found}, {mark}; etcd {writes} writes")
 
     def do_checked_log(self, closed: str = "") -> None:

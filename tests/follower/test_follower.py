@@ -14,10 +14,11 @@ from etcdmesos.adapters.backups.change_log import ChangeLog
 from etcdmesos.adapters.backups.following import Following
 from etcdmesos.adapters.backups.log_clock import SETTLE, LogClock
 from etcdmesos.adapters.backups.target import DirectoryTarget, TargetFailed
-from etcdmesos.adapters.backups.timeline import Timeline
 from etcdmesos.backups.changes import Change, Missed, Revision, Users
 from etcdmesos.backups.manifest import Catalogue
 from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.plan import Request, plan_restore
+from etcdmesos.backups.repository import Repository
 from etcdmesos.backups.source import NoSuchBackup, Source
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.follower.controller import BACKLOG, MOST_SEGMENTS, controller
@@ -160,15 +161,22 @@ class Site:
         except EtcdMesosError as error:
             return CommandFailed(command=command, reason=str(error))
 
-    def timeline(self, keys=age.NO_KEYS):
+    def repository(self, keys=age.NO_KEYS):
         log = ChangeLog(DirectoryTarget(self.folder), keys)
-        return Timeline(log, Catalogue(backups=self.backups, read_at=self.unix_time()))
+        return Repository(Catalogue(backups=self.backups, read_at=self.unix_time()), log)
+
+    def stored_log(self):
+        return self.repository().log_of_cluster(self.backups[0].cluster_id)
+
+    def plan(self, source):
+        return plan_restore(self.repository(), Request(source=source))
 
     def restorable(self, backup=None, etcd=None, keys=age.NO_KEYS):
         """The revision that the target alone restores; what it has must be etcd's history."""
-        backup, timeline = backup or self.backups[0], self.timeline(keys)
-        last = timeline.reach(backup, backup.revision)
-        read = [one.changes for one in timeline.revisions(backup, backup.revision, last)]
+        backup = backup or self.backups[0]
+        log = self.repository(keys).log_of_cluster(backup.cluster_id)
+        last = log.reach(backup.revision)
+        read = [one.changes for one in log.revisions(backup.revision, last)]
         written = (etcd or self.etcd).revisions[backup.revision - 1 : last - 1]
         assert read == [one.changes for one in written]
         return last
@@ -276,12 +284,12 @@ def test_a_gap_that_the_follower_left_is_not_taken_for_a_missing_segment(site):
     site.start_scheduler()
     site.write(BACKLOG + 1)
     site.run(20, writes_per_tick=1)
-    assert site.timeline().route(Source()).revision == before
+    assert site.plan(Source()).revision == before
     [resumed] = [one for one in site.segments() if "-resumed" in one.name]
     for one in site.segments():
         if one.name.startswith(resumed.name.partition("-")[0]):
             one.unlink()
-    assert site.timeline().route(Source()).revision > before  # which names the missing one
+    assert site.plan(Source()).revision > before  # which names the missing one
 
 
 def test_a_gap_is_also_marked_by_a_scheduler_that_exits_right_after_it(site):
@@ -293,7 +301,7 @@ def test_a_gap_is_also_marked_by_a_scheduler_that_exits_right_after_it(site):
     site.run(TICK, writes_per_tick=1)
     site.write(3)
     site.following.store_rest()
-    assert site.timeline().route(Source()).revision == before
+    assert site.plan(Source()).revision == before
     assert sum("-resumed" in one.name for one in site.segments()) == 1
 
 
@@ -370,7 +378,7 @@ def test_the_old_cluster_is_stored_to_its_end_after_a_restore(site):
 
 def test_the_closed_mark_is_set_and_taken_back(site):
     def closed():
-        return site.timeline().windows(backed_up.ORIGIN)[-1].closed
+        return site.stored_log().windows()[-1].closed
 
     site.write(5)
     site.closed_at = site.etcd.revision
@@ -399,10 +407,10 @@ def test_a_moment_in_an_outage_shows_the_earlier_time_that_it_restores(site):
     site.run(30, writes_per_tick=1)
     site.etcd.up = True
     site.run(20, writes_per_tick=1)
-    route = site.timeline().route(Source(at=Moment(time=cut_at + 20)))
-    assert route.revision == seen
-    assert route.at <= cut_at + 0.01
-    assert site.timeline().route(Source(at=Moment(time=cut_at + 35))).at == cut_at + 35
+    plan = site.plan(Source(at=Moment(time=cut_at + 20)))
+    assert plan.revision == seen
+    assert plan.at <= cut_at + 0.01
+    assert site.plan(Source(at=Moment(time=cut_at + 35))).at == cut_at + 35
 
 
 def test_a_closing_cluster_requests_backups_often_but_not_without_a_pause(site):
@@ -416,7 +424,7 @@ def test_a_closing_cluster_requests_backups_often_but_not_without_a_pause(site):
 
 
 def stored_ttls(site, revision):
-    [found] = site.timeline().revisions(site.backups[-1], revision - 1, revision)
+    [found] = site.stored_log().revisions(revision - 1, revision)
     return dict(found.leases)
 
 
@@ -447,10 +455,10 @@ def test_the_closed_mark_waits_for_ttls(site):
     site.write(leases=[7])
     site.closed_at = site.etcd.revision
     site.run(10)
-    assert not site.timeline().route(Source()).closed
+    assert not site.plan(Source()).closed
     site.etcd.ttls[7] = 600
     site.run(2)
-    assert site.timeline().route(Source()).closed
+    assert site.plan(Source()).closed
     assert stored_ttls(site, 2) == {7: 600}
 
 
@@ -477,12 +485,12 @@ def moments(site, seconds, every=4):
 
 def restored(site, wanted):
     """The revision that each of these times gives, unless it is refused."""
-    found, timeline = {}, site.timeline()
+    found, repository = {}, site.repository()
     for time in wanted:
         with suppress(NoSuchBackup):
-            route = timeline.route(Source(at=Moment(time=time)))
-            assert (route.at, route.stepped) == (time, False)
-            found[time] = route.revision
+            plan = plan_restore(repository, Request(source=Source(at=Moment(time=time))))
+            assert (plan.at, plan.stepped) == (time, False)
+            found[time] = plan.revision
     return found
 
 
@@ -499,7 +507,7 @@ def test_a_brief_clock_step_changes_no_time(site, step):
     wanted |= moments(site, 40)
     moments(site, 12)
     assert restored(site, wanted) == wanted
-    assert site.timeline().windows(backed_up.ORIGIN)[-1].until <= site.unix_time()
+    assert site.stored_log().windows()[-1].until <= site.unix_time()
 
 
 @STEPS
@@ -512,7 +520,7 @@ def test_times_are_refused_until_a_corrected_clock_has_settled(tmp_path, step):
     site.clock_error = 0
     uncertain = moments(site, SETTLE - 20, every=20)
     assert restored(site, uncertain) == {}
-    assert site.timeline().route(Source()).stepped
+    assert site.plan(Source()).stepped
     moments(site, 60)
     site.back_up()
     wanted = moments(site, 20)
@@ -532,4 +540,4 @@ def test_a_time_that_two_schedulers_have_used_is_refused(site):
     moments(site, 100)
     assert restored(site, wanted | twice) == wanted
     with pytest.raises(NoSuchBackup, match=r"clock was changed.*specify a revision"):
-        site.timeline().route(Source(at=Moment(time=min(twice))))
+        site.plan(Source(at=Moment(time=min(twice))))

@@ -183,6 +183,7 @@ paths:
                   s3_region: {type: string, description: Empty for the default of the AWS tools}
                   trouble: {type: string, description: Why backups cannot be taken or read}
                   backups: {type: array, items: {$ref: "#/components/schemas/Backup"}}
+                  timelines: {type: array, items: {$ref: "#/components/schemas/Timeline"}}
                 required: [target, trouble, backups]
   /v1/watch:
     get:
@@ -435,6 +436,7 @@ components:
         epoch: {type: integer, description: Goes up with every takeover by a scheduler}
         highest_revision: {type: integer, description: etcd's highest revision ever seen}
         framework_id: {type: string}
+        framework_name: {type: string}
         master: {type: string, description: The leading Mesos master}
         counters:
           type: object
@@ -787,6 +789,7 @@ components:
         revision: {type: integer}
         size: {type: integer, description: In bytes}
         sha256: {type: string}
+        framework: {type: string, description: The name of the framework that owns it; empty if it is not known}
         member: {type: string}
         generation: {type: integer}
         cluster_id: {type: string}
@@ -814,6 +817,36 @@ components:
             log_failure: {type: string, description: What is wrong with the change log}
             log_matches: {type: [boolean, "null"], description: With its log it has a later hash of the majority; null if not compared}
           required: [backup, at, passed, seconds, hash_compared, failure]
+    Timeline:
+      description: The backups of one etcd cluster.  Only the scheduler's own timelines have windows here
+      type: object
+      properties:
+        name: {type: string, description: As in the names of its backups}
+        owner: {type: string, description: The framework's name; empty if it is not known}
+        cluster_id: {type: string}
+        branch:
+          description: Where it began; null after a bootstrap, or if that is not known
+          type: [object, "null"]
+          properties:
+            backup: {type: string, description: Empty for a member's data or another file}
+            revision: {type: integer, description: 0 if it is not known}
+        ending: {type: [string, "null"], description: "closed, replaced or uninstalled"}
+        windows: {$ref: "#/components/schemas/Windows"}
+        text: {type: string}
+      required: [name, owner, cluster_id, branch, ending, windows, text]
+    Windows:
+      description: The periods in which every moment can be restored, oldest first
+      type: array
+      items:
+        type: object
+        properties:
+          since: {$ref: "#/components/schemas/Moment"}
+          until: {$ref: "#/components/schemas/Moment"}
+          first_revision: {type: integer}
+          last_revision: {type: integer}
+          cluster_id: {type: string}
+          closed: {type: boolean, description: Writes were stopped at its last revision}
+        required: [since, until, first_revision, last_revision, cluster_id, closed]
     ChangeLog:
       description: null when there is no change log
       anyOf:
@@ -821,19 +854,7 @@ components:
         - type: object
           properties:
             state: {type: string, description: "The follower's: waiting, opening, following, interrupted or finishing"}
-            windows:
-              description: The periods in which every moment can be restored, oldest first
-              type: array
-              items:
-                type: object
-                properties:
-                  since: {$ref: "#/components/schemas/Moment"}
-                  until: {$ref: "#/components/schemas/Moment"}
-                  first_revision: {type: integer}
-                  last_revision: {type: integer}
-                  cluster_id: {type: string}
-                  closed: {type: boolean, description: Writes were stopped at its last revision}
-                required: [since, until, first_revision, last_revision, cluster_id, closed]
+            windows: {$ref: "#/components/schemas/Windows"}
             seen_revision: {type: integer, description: "The newest revision in the log, stored or not"}
             unstored_seconds: {type: number, description: Seconds of writes that cannot be restored yet}
             failure: {type: string, description: Why changes cannot be read or stored}

@@ -90,6 +90,12 @@ export const backUp = ({ status, acts }, redraw) => acts && status.serving && bu
 
 export const acknowledge = ({ acts }, redraw) => acts && button("acknowledge", redraw);
 
+/** What restores a backup.  An undo backup needs its log, which has the writes until the members were stopped. */
+export const sourceOf = ({ name, undo, cluster_id }, status) => ({ source: name, at: undo && cluster_id !== status.cluster_id ? "end" : "" });
+
+/** The listed backups, without those of other frameworks. */
+export const ownBackups = (status) => (polled.backups ?? []).filter(({ framework }) => !framework || framework === status.framework_name);
+
 /** A button that restores the backup `source`, or the time `at`. */
 export function restore({ status, acts }, redraw, { source = "latest", at = "" }, text) {
   return acts && button("restore", redraw, { source, at, older: false, over_living: status.phase !== "lost" }, text);
@@ -116,8 +122,9 @@ export function dialog({ status }, redraw) {
   const close = h("button", { type: "button", key: "close", onclick: () => panel().close() }, answer?.kind === "good" ? "Close" : "Cancel");
   if (chosen.member) return menu(chosen.member, close, redraw);
   const { operation, given } = chosen;
-  const subject = given.member || given.at || given.source;
-  const verb = given.at ? "Restore to a point in time" : label(operation.name);
+  const time = given.at !== "end" && given.at;
+  const subject = given.member || time || given.source;
+  const verb = time ? "Restore to a point in time" : label(operation.name);
   const title = h("h2", { id: "dialog-title" }, verb, subject ? `: ${subject}` : "");
   if (answer?.kind === "good") return [title, h("p", { role: "status", class: "answer good" }, sentence(answer.text)), close];
   const fields = Object.entries(operation.parameters.properties).filter(([name]) => !(name in given));
@@ -174,7 +181,7 @@ function choices(name, schema, status) {
     size: () => [["", "choose"], ...[1, 2, 3, 4, 5, 6, 7].filter((size) => size !== status.cluster_size).map((size) => [size, size])],
     seconds: () => [[1800, "30 minutes"], [7200, "2 hours"], [28800, "8 hours"], [0, "until you resume"]],
     // Without a backup target, the operator types a URL.
-    source: () => status.backups && [["latest", "the newest"], ...(polled.backups ?? []).map((one) => [one.name, `${one.name}, revision ${one.revision}${one.undo ? " (undo backup)" : ""}`])],
+    source: () => status.backups && [["latest", "the newest"], ...ownBackups(status).map((one) => [one.name, `${one.name}, revision ${one.revision}${one.undo ? " (undo backup)" : ""}`])],
     action: () => {
       if (reasons.includes("rolling")) return [["pause", "pause"], ["stop", "stop"], ["undo", "undo"]];
       if (reasons.includes("rollout_paused")) return [["resume", "resume"], ["stop", "stop"], ["undo", "undo"]];

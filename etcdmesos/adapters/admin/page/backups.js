@@ -1,7 +1,6 @@
 // The backups, the change log, and past reseeds and restores.
-import { backUp, restore } from "./actions.js";
+import { backUp, ownBackups, restore, sourceOf } from "./actions.js";
 import { h } from "./dom.js";
-import { polled } from "./source.js";
 import { bytes, counted, moment, sentence, since } from "./words.js";
 
 let limit = 4;
@@ -19,7 +18,7 @@ export function backups(view, redraw) {
     "Restore drill": last_drill && drill(last_drill, now),
     Target: target,
   };
-  const all = polled.backups ?? [];
+  const all = ownBackups(status);
   return [
     h("div", { class: "heading" }, title, backUp(view, redraw)),
     h("dl", { class: "facts" }, Object.entries(facts).map(([name, value]) => value && [h("dt", {}, name), h("dd", { "data-label": name }, value)])),
@@ -59,7 +58,7 @@ function entry(backup, view, redraw) {
   return h("li", { key: name },
     h("span", {}, `${since(taken_at, view.now)} ago`, reason ? ` · ${reason} ` : " ", undo && h("span", { class: "badge warning" }, "undo backup"),
       h("small", {}, `Revision ${revision} · ${bytes(size)}`), h("small", {}, name)),
-    restore(view, redraw, { source: name }, "Restore"));
+    restore(view, redraw, sourceOf(backup, view.status), "Restore"));
 }
 
 export function past({ status }) {

@@ -1,5 +1,5 @@
 // The restore picker: choose a time or a backup on the timeline, then preview the restore.
-import { restore } from "./actions.js";
+import { restore, sourceOf } from "./actions.js";
 import { h } from "./dom.js";
 
 export const picked = { time: NaN, backup: null };
@@ -42,7 +42,7 @@ export function picker(view, redraw) {
 
 function choice(status) {
   const { time, backup } = picked;
-  if (backup) return { hint: `Backup ${backup.name}, revision ${backup.revision}`, parameters: { source: backup.name } };
+  if (backup) return { hint: `Backup ${backup.name}, revision ${backup.revision}`, parameters: sourceOf(backup, status) };
   if (!status.backups.change_log) return { hint: "To restore a backup, click it in the Restore lane." };
   if (Number.isNaN(time)) return { hint: "Click a time or a backup in the Restore lane, or type a time in UTC." };
   // The dry run decides: the newest writes may be restorable before the status shows them.

@@ -1,4 +1,5 @@
 // The cluster's history in lanes: availability, leader, operations, and what can be restored.
+import { ownBackups } from "./actions.js";
 import { h } from "./dom.js";
 import { period, ranges, ticks } from "./period.js";
 import { pickBackup, picked, picker, pickTime, windows } from "./picker.js";
@@ -85,7 +86,7 @@ function axis(scale) {
 
 function restorable(scale, { status, now }, redraw) {
   // Undo backups are drawn last, because the next backup follows within seconds and would cover them.
-  const backups = (polled.backups ?? []).filter((one) => scale.contains(one.taken_at)).sort((a, b) => Boolean(a.undo) - Boolean(b.undo));
+  const backups = ownBackups(status).filter((one) => scale.contains(one.taken_at)).sort((a, b) => Boolean(a.undo) - Boolean(b.undo));
   return [
     windows(status).filter(scale.overlaps).map((one) =>
       bar(scale, one, "window", "restorable", { onclick: (click) => pickTime(scale.timeAt(click), one, redraw) })),

@@ -1,0 +1,201 @@
+"""Restore plans with several owners, second tries, missing files and a long past."""
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.backups.browsing import Period, browse, excerpts
+from etcdmesos.backups.changes import BadSegment, Extent, Revision, Segment
+from etcdmesos.backups.manifest import Branch, Catalogue, name_of, newest_first, origin_of
+from etcdmesos.backups.moment import END, Moment
+from etcdmesos.backups.plan import Request, plan_restore
+from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.source import NoSuchBackup, Source, Unsound
+from etcdmesos.units import iso
+from tests.backups.test_sources import manifest
+
+BUMP = 10**9
+
+
+class Store:
+    """Segments in memory.  A busy cluster writes once a second, and takes a backup every 100 s."""
+
+    def __init__(self):
+        self.backups, self.broken, self.uninstalled = [], [], set()
+        self.logs, self.listed = {}, 0
+
+    def run(self, cluster, since, count=1, *, owner="prod", busy=True, source=None, **more):
+        """Returns the backups.  `source` is the plan that the cluster was restored from."""
+        revision, branch = more.get("revision", 1), None
+        if source is not None:
+            taken = source.revision or source.base.revision
+            revision = taken + BUMP
+            branch = Branch(
+                backup=source.base.name, revision=taken, first_revision=revision, at=since
+            )
+        for at in range(since, since + 100 * count, 100):
+            name = name_of(iso(at).replace("-", "").replace(":", ""), origin_of(cluster), 1, 1)
+            backup = evolve(
+                manifest(0), name=name, cluster_id=cluster, taken_at=at, revision=revision
+            )
+            restored_from = branch.backup if branch else ""
+            self.backups.append(
+                evolve(
+                    backup,
+                    framework=owner,
+                    branch=branch if owner else None,
+                    restored_from=restored_from,
+                )
+            )
+            extent = Extent(after=revision, last=revision + 100 * busy, since=at, until=at + 100)
+            self.logs[name], revision = (cluster, extent), extent.last
+        if more.get("uninstalled"):
+            self.uninstalled.add(origin_of(cluster))
+        return self.backups[-count:]
+
+    def folders(self):
+        return self.logs
+
+    def listings(self, folders):
+        self.listed += len(folders)
+        return [self.logs.get(folder, ())[1:] for folder in folders]
+
+    def read(self, folder, cluster_id, extent):
+        if self.logs[folder] != (cluster_id, extent):
+            raise BadSegment("holds another segment")
+        numbers = range(extent.after + 1, extent.last + 1)
+        revisions = [Revision(n, extent.since + n - extent.after, ()) for n in numbers]
+        return Segment(cluster_id=cluster_id, extent=extent, revisions=revisions)
+
+    def repository(self):
+        catalogue = Catalogue(
+            backups=newest_first(self.backups),
+            broken=tuple(self.broken),
+            uninstalled=frozenset(self.uninstalled),
+            read_at=0.0,
+        )
+        return Repository(catalogue, self)
+
+    def plan(self, at=None, name="", **request):
+        return plan_restore(self.repository(), Request(source=Source(name=name, at=at), **request))
+
+    def restored(self, *moment, **request):
+        """Whose data is restored, and which revision."""
+        plan = self.plan(*moment, **request)
+        read = [
+            revision.number for revision in plan.log.revisions(plan.base.revision, plan.revision)
+        ]
+        return plan.base.cluster_id, max([plan.base.revision, *read])
+
+
+@pytest.fixture
+def store():
+    return Store()
+
+
+@pytest.mark.parametrize("at", [None, END, Moment(time=1050), Moment(revision=50)])
+def test_another_owners_backup_is_used_only_when_it_is_named(store, at):
+    [staging] = store.run("staging", 1010, owner="staging")
+    for asking in ({"owner": "prod"}, {"origin": origin_of("prod")}):
+        with pytest.raises(NoSuchBackup, match=f"{staging.name} .framework staging"):
+            store.plan(at, **asking)
+        assert store.restored(at, staging.name, **asking)[0] == "staging"
+    assert store.restored(at, owner="prod", any_owner=True)[0] == "staging"
+
+    [production] = store.run("prod", 1000)
+    for any_owner in (False, True):
+        assert store.restored(at, owner="prod", any_owner=any_owner)[0] == "prod"
+    with pytest.raises(NoSuchBackup, match=f"ambiguous.*{staging.name}.*{production.name}"):
+        store.plan(at)
+
+
+IDLE, GONE = {"busy": False}, {"uninstalled": True}
+EARLY = Moment(revision=5)
+LATEST = {
+    # The first runs from 1000 to 1200.  For the second: its start, its source, its life.
+    "empty by mistake": ({}, 2000, None, IDLE, "first"),
+    "empty by mistake, then written to": ({}, 2000, None, {}, None),
+    "the same, and uninstalled": ({}, 2000, None, GONE, None),
+    "installed again": (GONE, 2000, None, {}, "second"),
+    "restored": ({}, 2000, END, {}, "second"),
+    "restored, and later uninstalled": ({}, 2000, END, GONE, "second"),
+    "restored by a clock that is behind": (GONE, 500, END, {}, "second"),
+    "rolled back, and used": ({}, 2000, EARLY, {}, "second"),
+    "rolled back, and not used yet": (GONE, 2000, EARLY, IDLE, None),
+    "a try that was too early": (GONE, 2000, EARLY, IDLE | GONE, "first"),
+    "the same, with writes": (GONE, 2000, EARLY, GONE, None),
+    "a rehearsal": ({}, 1010, EARLY, GONE, "first"),
+    "both kept running": ({}, 1150, EARLY, {}, None),
+    "restored by an earlier version": ({"owner": ""}, 2000, END, {"owner": ""}, "second"),
+    "copied by an earlier version": ({"owner": ""}, 1150, END, {"owner": ""}, None),
+}
+
+
+@pytest.mark.parametrize("case", LATEST)
+def test_latest_goes_by_what_the_timelines_contain(store, case):
+    first, since, moment, second, expected = LATEST[case]
+    _, older = store.run("first", 1000, 2, **first)
+    [newer] = store.run("second", since, source=moment and store.plan(moment), **second)
+    if expected:
+        assert store.restored(owner="prod")[0] == expected
+    else:
+        with pytest.raises(NoSuchBackup, match=f"ambiguous.*{newer.name}.*{older.name}"):
+            store.plan(owner="prod")
+
+
+@pytest.mark.parametrize("life", [{}, IDLE, GONE, IDLE | GONE, {"owner": ""}])
+@pytest.mark.parametrize("origin", ["", origin_of("try")])
+def test_a_later_moment_is_found_after_a_try_that_was_too_early(store, life, origin):
+    store.run("first", 1000, 2, **GONE)
+    store.run("try", 2000, source=store.plan(EARLY), **life)
+    for moment in (Moment(time=1150), Moment(revision=151)):
+        assert store.restored(moment, owner="prod", origin=origin) == ("first", 151)
+
+
+def test_what_the_source_wrote_after_it_was_copied_is_not_the_copys_past(store):
+    *_, last = store.run("source", 1000, 5)
+    store.run("copy", 1010, source=store.plan(EARLY))
+    for moment in (Moment(time=1450), Moment(revision=451)):
+        with pytest.raises(NoSuchBackup, match=f"name its backup: {last.name}"):
+            store.plan(moment, origin=origin_of("copy"))
+
+
+def test_the_log_is_found_without_its_backups(store):
+    _, *lost = store.run("prod", 1000, 6)
+    del store.backups[1:]
+    assert store.restored() == ("prod", 601)
+    assert store.restored(Moment(time=1550)) == ("prod", 551)
+
+    store.broken = [lost[-1].name]
+    with pytest.raises(Unsound, match=lost[-1].name):
+        store.plan()
+    assert store.restored(refused=(lost[-1].name,)) == ("prod", 601)
+
+    store.run("staging", 1000, 9, owner="staging")
+    store.backups.clear()
+    assert store.repository().log_of_cluster("prod").reach(450) == 601
+
+
+@pytest.mark.parametrize("busy", [True, False])
+def test_the_cost_of_a_question_does_not_grow_with_the_history(busy):
+    def listed(count):
+        store, end = Store(), 1000 + 100 * count
+        store.run("prod", 1000, count, busy=busy)
+        assert store.restored() == ("prod", 1 + 100 * count * busy)
+        for time in (end - 30, 2050):
+            revision = 1 + (time - 1000) * busy
+            for moment in (Moment(time=time), Moment(revision=revision)):
+                assert store.restored(moment) == ("prod", revision)
+        period = Period(since=Moment(time=end - 59))
+        [excerpt] = excerpts(store.repository(), origin_of("prod"), period)
+        assert len(list(browse(excerpt, period, first=True))) == 60 * busy
+        return store.listed
+
+    assert listed(1440) == listed(48) < 30
+
+
+def test_a_time_that_occurs_twice_is_refused_however_many_backups_lie_between(store):
+    store.run("prod", 1000, 40)
+    store.run("prod", 2001, 40, revision=4001)
+    with pytest.raises(NoSuchBackup, match="clock was changed"):
+        store.plan(Moment(time=3050))
+    assert store.restored(Moment(time=5551)) == ("prod", 7551)
