@@ -31,6 +31,8 @@ from etcdmesos.adapters.admin.measuring import Measuring
 from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.admin.v1 import MemberLogs
+from etcdmesos.adapters.backups.catalogue import CatalogueCache
+from etcdmesos.adapters.backups.checking import Checker, CheckPort
 from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.drill import DrillPort
 from etcdmesos.adapters.backups.following import Following, StartWatch
@@ -459,7 +461,7 @@ def _attach_backups(
     Returns a function that opens the backups as a restore does."""
     cluster, access = values["cluster_name"], backup_flags.access(values)
     target = opener(access, cluster) if access is not None else None
-    recipients = encryption_flags.public_keys(values)
+    recipients, cache = encryption_flags.public_keys(values), CatalogueCache()
     if target is not None:
         runtime.attach(
             ForwardingBackupPort(
@@ -467,6 +469,7 @@ def _attach_backups(
                 target,
                 cluster,
                 recipients=recipients,
+                cache=cache,
                 intake=intake,
                 address=address,
                 certificate=certificate,
@@ -475,7 +478,8 @@ def _attach_backups(
     keys = encryption_flags.private_keys_of_scheduler(values)
     following = Following(start_watch, target, recipients=recipients) if target else None
     if target is not None and following is not None:
-        runtime.attach(DrillPort(runtime.post, target, cluster, tools, keys))
+        runtime.attach(DrillPort(runtime.post, target, cluster, tools, keys, cache=cache))
+        runtime.attach(CheckPort(runtime.post, lambda: Checker(target())))
         runtime.attach(ChangeLogPort(runtime.post, following))
         runtime.attach(
             ChangesPort(
@@ -485,6 +489,7 @@ def _attach_backups(
                 opener=target,
                 cluster=cluster,
                 recent=following.recent,
+                cache=cache,
                 keys=keys,
                 certificate=certificate,
             )
@@ -499,6 +504,7 @@ def _attach_backups(
         opener=target,
         cluster=cluster,
         elsewhere=elsewhere,
+        cache=cache,
         keys=keys,
         recent=following.recent if following is not None else lambda: None,
     )

@@ -21,7 +21,7 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.adapters.backups.directory": "etcdmesos.adapters.backups.target",
     "etcdmesos.adapters.backups.download": "etcdmesos.adapters.restore.port",
     "etcdmesos.adapters.backups.http_put": "etcdmesos.adapters.backups.plain_http",
-    "etcdmesos.adapters.backups.port": "etcdmesos.adapters.backups.library",
+    "etcdmesos.adapters.backups.port": "etcdmesos.adapters.backups.backup_port",
     "etcdmesos.adapters.backups.refusals": "etcdmesos.adapters.backups.target",
     "etcdmesos.adapters.backups.rehearsal": "etcdmesos.adapters.backups.drill",
     "etcdmesos.adapters.backups.sending": "etcdmesos.adapters.backups.upload",

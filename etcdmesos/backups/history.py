@@ -2,28 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from bisect import bisect_left
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import accumulate
+from operator import attrgetter
 from typing import Any
 
-from attrs import evolve, frozen
+from attrs import evolve, fields_dict, frozen
 
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.manifest import Manifest, origin_in
 from etcdmesos.units import iso, iso_ms
 
+_ORDER = attrgetter(*fields_dict(Extent))
+"""The order of extents; many times faster than comparing them."""
+
 
 def merged(extents: Iterable[Extent]) -> tuple[Extent, ...]:
     """The runs without a gap, oldest first.  Segments may overlap."""
-    runs: list[Extent] = []
-    for one in sorted(extents):
-        if not runs or one.after > runs[-1].last:
-            runs.append(one)
-            continue
-        run = runs[-1]
-        end = max(run, one, key=lambda extent: (extent.last, extent.until))
-        since = min(run.since, one.since)
-        runs[-1] = evolve(end, after=run.after, since=since, resumed=run.resumed)
-    return tuple(runs)
+    runs: list[list[Extent]] = []
+    last = -1
+    for extent in sorted(extents, key=_ORDER):
+        if extent.after > last:
+            runs.append([])
+        runs[-1].append(extent)
+        last = max(last, extent.last)
+    return tuple(map(_joined, runs))
+
+
+def _joined(run: Sequence[Extent]) -> Extent:
+    if len(run) == 1:
+        return run[0]
+    end, since = max(run, key=attrgetter("last", "until")), min(extent.since for extent in run)
+    return evolve(end, after=run[0].after, since=since, resumed=run[0].resumed)
 
 
 def run_from(extents: Iterable[Extent], revision: int) -> Extent | None:
@@ -70,31 +81,56 @@ class Window:
         }
 
 
+class Coverage:
+    """One cluster's backups and log.  Its windows take time only for each run of the log."""
+
+    def __init__(self, bases: Iterable[Manifest], extents: Iterable[Extent]) -> None:
+        """A window may begin at any of the `bases`."""
+        self.runs = merged(extents)
+        self._bases = sorted(bases, key=attrgetter("revision"))
+        # A backup's date is too late if the clock was ahead then, so later backups limit it.
+        dates = (base.taken_at for base in reversed(self._bases))
+        self._dates = list(accumulate(dates, min))[::-1]
+
+    def windows(self, more: Iterable[Extent] = ()) -> Iterator[Window]:
+        """Oldest first, with `more` segments."""
+        for run in merged((*self.runs, *more)):
+            first = bisect_left(self._bases, run.after, key=attrgetter("revision"))
+            if first < len(self._bases) and (base := self._bases[first]).revision <= run.last:
+                yield Window(
+                    since=min(max(run.since, self._dates[first]), run.until),
+                    until=run.until,
+                    first=base.revision,
+                    last=run.last,
+                    cluster_id=base.cluster_id,
+                    closed=run.closed,
+                )
+
+
+def coverage(
+    backups: Iterable[Manifest], logs: Mapping[str, Sequence[Extent]], failed: Collection[str] = ()
+) -> dict[str, Coverage]:
+    """By cluster ID, oldest first.  The arguments are those of `windows`."""
+    clusters: dict[str, list[Manifest]] = {}
+    for backup in sorted(backups, key=attrgetter("generation", "revision", "taken_at")):
+        if not backup.leftover:
+            clusters.setdefault(backup.cluster_id, []).append(backup)
+    return {
+        cluster_id: Coverage(
+            (backup for backup in related if backup.name not in failed),
+            (extent for backup in related for extent in logs.get(backup.name, ())),
+        )
+        for cluster_id, related in clusters.items()
+    }
+
+
 def windows(
-    backups: Sequence[Manifest], logs: Mapping[str, Sequence[Extent]]
+    backups: Sequence[Manifest], logs: Mapping[str, Sequence[Extent]], failed: Collection[str] = ()
 ) -> tuple[Window, ...]:
-    """The windows of one framework's `backups`, oldest first.  `logs` are by backup."""
-    found: list[Window] = []
-    oldest_first = sorted(backups, key=lambda one: (one.generation, one.revision, one.taken_at))
-    for backup in oldest_first:
-        ours = (one for one in found if one.cluster_id == backup.cluster_id)
-        if backup.leftover or any(one.first <= backup.revision <= one.last for one in ours):
-            continue
-        related = [one for one in backups if same_cluster(one, backup)]
-        extents = (extent for other in related for extent in logs.get(other.name, ()))
-        if (run := run_from(extents, backup.revision)) is not None:
-            # The first backup's date is too late if the clock was ahead then.
-            taken_at = min(other.taken_at for other in related if other.revision >= backup.revision)
-            window = Window(
-                since=min(max(run.since, taken_at), run.until),
-                until=run.until,
-                first=backup.revision,
-                last=run.last,
-                cluster_id=backup.cluster_id,
-                closed=run.closed,
-            )
-            found.append(window)
-    return tuple(found)
+    """The windows of one framework's `backups`, oldest first.  `logs` are by backup.  No window
+    begins at a backup that is named in `failed`, but its segments count."""
+    clusters = coverage(backups, logs, failed).values()
+    return tuple(window for cluster in clusters for window in cluster.windows())
 
 
 _SHOWN = 3

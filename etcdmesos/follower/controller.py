@@ -82,7 +82,7 @@ def unmarked(follower: Follower) -> bool:
     base, situation = follower.base, follower.situation
     if base is None or base != situation.base or situation.closed_at:
         return False
-    runs = follower.logs.get(base.name, ())
+    runs = follower.runs
     return follower.marked is False and bool(runs) and not runs[-1].closed
 
 
@@ -164,14 +164,12 @@ def _unstored(model: Follower) -> bool:
 def begin(context: Context) -> Context:
     """Follow the scheduler's cluster, with nothing but the old logs from the one before."""
     old = context.model
-    clusters = {part.cluster_id for part in old.situation.suspect}
-    outdated = {backup.name for backup in old.situation.backups if backup.cluster_id in clusters}
     fresh = Follower(
         phase=old.phase,
         commands_asked=old.commands_asked,
         situation=old.situation,
         cluster_id=old.situation.cluster_id,
-        logs={name: runs for name, runs in old.logs.items() if name not in outdated},
+        older={} if old.situation.suspect else old.logs,
         discarded=old.situation.suspect,
         needs_new_base=bool(old.situation.suspect),
         complete_at=context.now,
@@ -224,10 +222,12 @@ def take_folder(context: Context) -> Context:
     """Store segments beside this backup from now on."""
     event, model = event_of(context, LogOpened), context.model
     assert isinstance(context.ended, OpenLog)
-    base = context.ended.base
+    base, older = context.ended.base, {**model.logs, **event.logs}
+    runs = older.pop(base.name, ())
     return context.update(
         base=base,
-        logs=event.logs,
+        runs=runs,
+        older=older,
         segments=event.segments,
         base_users=base.users or (model.tail.users if model.tail is not None else None),
         refilled=False,
@@ -239,9 +239,8 @@ def take_folder(context: Context) -> Context:
 def take_segment(context: Context) -> Context:
     """Note that a segment is stored."""
     event, model = event_of(context, SegmentStored), context.model
-    runs = merged((*model.logs.get(event.backup, ()), event.extent))
     context = context.update(
-        logs={**model.logs, event.backup: runs},
+        runs=merged((*model.runs, event.extent)),
         segments=model.segments + 1,
         store_failure="",
         unstored_since=model.store_asked_at,
@@ -333,12 +332,7 @@ def open_log(context: Context) -> Context:
     due_at = model.store_asked_at + STORE_AGAIN
     if model.store_failure and context.now < due_at:
         return context.wake_by(due_at)
-    opening = OpenLog(
-        cluster_id=model.cluster_id,
-        base=situation.base,
-        backups=situation.backups,
-        relist=model.needs_new_base and model.base is None,
-    )
+    opening = OpenLog(cluster_id=model.cluster_id, base=situation.base, previous=situation.previous)
     return context.update(store_asked_at=context.now).ask(opening)
 
 
@@ -364,8 +358,7 @@ def store_segment(context: Context) -> Context:
 
 def _store_at(model: Follower, tail: TailState, closed: bool, now: float) -> float | None:
     """None while there is nothing to store."""
-    assert model.base is not None
-    situation, runs = model.situation, model.logs.get(model.base.name, ())
+    situation, runs = model.situation, model.runs
     if not runs or tail.users != model.stored_users or tail.unstored_step:
         return now
     if tail.last >= runs[-1].last and {runs[-1].closed, model.marked} != {closed}:

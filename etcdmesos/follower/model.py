@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from attrs import frozen
 
@@ -11,7 +11,7 @@ from etcdmesos.backups.changes import Extent, Users
 from etcdmesos.backups.history import run_from
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.suspect import SuspectLog
-from etcdmesos.statemachine.context import Stateful
+from etcdmesos.statemachine.context import Stateful, changed
 from etcdmesos.statemachine.step import Command, Event, Paced
 
 SEGMENT_BYTES = 8 * 1024 * 1024
@@ -39,10 +39,10 @@ class Situation:
     member: Watched | None = None
     """None if no member answers."""
     serving: bool = False
-    backups: tuple[Manifest, ...] = ()
-    """All of this framework, newest first."""
     base: Manifest | None = None
     """The newest backup of this cluster; new segments follow it.  None while any is suspect."""
+    previous: Manifest | None = None
+    """This cluster's backup before `base`."""
     suspect: tuple[SuspectLog, ...] = ()
     """Parts of this cluster's log that have yet to be marked at the target."""
     backing_up: bool = False
@@ -105,13 +105,11 @@ class DiscardChanges(FollowerCommand):
 
 @frozen(kw_only=True)
 class OpenLog(FollowerCommand, Paced):
-    """List the log, and copy into the folder of `base` the segments that were stored while it was
-    taken.  Ends in LogOpened or a failure."""
+    """List the folder of `base`, and copy into it the segments that went to that of `previous`
+    while it was taken.  Ends in LogOpened or a failure."""
 
     base: Manifest
-    backups: tuple[Manifest, ...]
-    relist: bool = False
-    """Whether segments of older backups were marked since their folders were listed."""
+    previous: Manifest | None
 
 
 @frozen(kw_only=True)
@@ -176,7 +174,7 @@ class LogOpened(FollowerEvent):
     ends = OpenLog
     backup: str
     logs: Mapping[str, tuple[Extent, ...]]
-    """By backup: the runs of its segments."""
+    """For that backup and the previous one: the runs of its segments."""
     segments: int
     """How many `backup` has."""
 
@@ -219,7 +217,10 @@ class Follower(Stateful):
 
     base: Manifest | None = None
     """The backup whose folder is open."""
-    logs: Mapping[str, tuple[Extent, ...]] = {}
+    runs: tuple[Extent, ...] = ()
+    """Of the segments in that folder."""
+    older: Mapping[str, tuple[Extent, ...]] = {}
+    """The same by backup, for the other folders that have been listed.  It changes rarely."""
     segments: int = 0
     base_users: Users | None = None
     refilled: bool = False
@@ -252,10 +253,26 @@ class Follower(Stateful):
         return self.began_at > after or self.sources.get(member, -1) >= after
 
     @property
+    def logs(self) -> Mapping[str, tuple[Extent, ...]]:
+        """`older` and `runs` together."""
+        return self.older if self.base is None else {**self.older, self.base.name: self.runs}
+
+    def with_older(self, logs: Mapping[str, tuple[Extent, ...]]) -> Follower:
+        """With these listings, except for one of the open folder."""
+        older = {**self.older, **logs}
+        older.pop(self.base.name if self.base else "", None)
+        return self if older == self.older else changed(self, {"older": older})
+
+    def without_older(self, backups: Collection[str]) -> Follower:
+        """Without the listings of these backups' folders."""
+        older = {name: runs for name, runs in self.older.items() if name not in backups}
+        return changed(self, {"older": older}) if backups else self
+
+    @property
     def run(self) -> Extent | None:
         """The stored segments that continue `base` without a gap."""
         base = self.base
-        return None if base is None else run_from(self.logs.get(base.name, ()), base.revision)
+        return None if base is None else run_from(self.runs, base.revision)
 
     @property
     def end(self) -> int:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.backups.library import taken_at
+from etcdmesos.adapters.backups.catalogue import taken_at
 from etcdmesos.cluster.health.assessment import quorum
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e

@@ -28,6 +28,7 @@ from etcdmesos.simulation.backups.ports import (
     BackupPort,
     ChangeLogPort,
     ChangesPort,
+    CheckPort,
     Process,
     RestorePort,
 )
@@ -171,6 +172,7 @@ class SchedulerHost(Supervised[Model, Record]):
             self.change_log = ChangeLogPort(process)
             core.attach(self.change_log)
             core.attach(BackupPort(process))
+            core.attach(CheckPort(process))
             for port in (RestorePort, ChangesPort):
                 core.attach(port(process, self.change_log.following.recent))
         for mesos_port in world.mesos_ports(self.host.name, core.post):

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
+from etcdmesos.adapters.backups.catalogue import taken_at
 from etcdmesos.adapters.backups.choose import Access, TargetUrl
-from etcdmesos.adapters.backups.library import taken_at
 from etcdmesos.backups import manifest
 from etcdmesos.backups import manifest as m
 from etcdmesos.errors import BadUsage

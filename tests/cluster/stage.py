@@ -121,7 +121,12 @@ class Stage(
         assert step.wake_at is None or step.wake_at > self.now, "would wake at once, for ever"
         self.model, self.wake_at = step.model, step.wake_at
         fails = step.save is not None and self.store != "ok"
-        silent = (*RECURRING, c.ReadMaintenance, *((ReadChanges, OpenLog) if self.logged else ()))
+        silent = (
+            *RECURRING,
+            c.ReadMaintenance,
+            c.ListLogs,
+            *((ReadChanges, OpenLog) if self.logged else ()),
+        )
         shown = [short.command(x) for x in step.commands if not isinstance(x, silent)]
         shown = [line for line in shown if " describe_copy " not in line]
         if step.save is not None:

@@ -131,12 +131,13 @@ class Site:
 
     def _hear(self, event):
         etcd = self.etcd
+        ours = (backup for backup in self.backups if backup.cluster_id == etcd.cluster_id)
         situation = Situation(
             cluster_id=etcd.cluster_id,
             member=Watched(name="m", client_url="u", revision=etcd.revision) if etcd.up else None,
             serving=etcd.up and self.now >= self.serving_from,
-            backups=self.backups,
-            base=next((one for one in self.backups if one.cluster_id == etcd.cluster_id), None),
+            base=next(ours, None),
+            previous=next(ours, None),
             closed_at=self.closed_at,
         )
         told = changed(self.follower, {"situation": situation})

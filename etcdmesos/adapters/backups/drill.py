@@ -13,6 +13,7 @@ from typing import IO
 from attrs import frozen
 
 from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.library import Damaged, Library
 from etcdmesos.adapters.backups.rebuild import rebuild
 from etcdmesos.adapters.backups.scratch_etcd import Scratch, private_folder, scratch_etcd
@@ -213,10 +214,14 @@ class DrillPort(Port):
         tools: Tools,
         keys: age.PrivateKeys = age.NO_KEYS,
         wall_clock: Callable[[], float] = time.time,  # noqa: TID251
+        *,
+        cache: CatalogueCache | None = None,
     ) -> None:
         """`opener` opens the folder of that cluster, and may raise TargetFailed."""
         super().__init__(post, OrderedWorker("drills"))
-        self._library: Callable[[], Library] = lambda: Library(opener(), cluster, wall_clock, keys)
+        self._library: Callable[[], Library] = lambda: Library(
+            opener(), cluster, wall_clock, keys, cache
+        )
         self._tools = tools
         self._wall_clock = wall_clock
         self._cancelled = threading.Event()

@@ -11,10 +11,10 @@ from attrs import evolve
 from etcdmesos.adapters.backups.change_log import ChangeLog
 from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.backups.tail import TAIL_BYTES, Tail
-from etcdmesos.adapters.backups.target import NotThere, Target, TargetFailed
+from etcdmesos.adapters.backups.target import NotThere, Target
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
-from etcdmesos.backups.changes import Extent, Missed, Revision, Segment, Users
-from etcdmesos.backups.history import merged, reach, same_cluster
+from etcdmesos.backups.changes import Missed, Revision, Segment, Users
+from etcdmesos.backups.history import merged, reach
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.follower.model import (
@@ -72,10 +72,8 @@ class Following:
         """With the member's URL."""
         self._log: ChangeLog | None = None
         self._opened: Manifest | None = None
-        self._runs: dict[str, tuple[Extent, ...]] = {}
-        """Of the backups whose folders get no more segments."""
-        self._newest: dict[str, int] = {}
-        """For each backup whose folder was opened: the newest revision in the backup or its log."""
+        self._newest = 0
+        """The newest revision in the backup whose folder is open, or in its log."""
 
     def recent(self) -> Segment | None:
         """The newest revisions, stored or not.  May be called from any thread."""
@@ -139,29 +137,20 @@ class Following:
         return self._tail
 
     def _open(self, command: OpenLog, log: ChangeLog) -> Event:
-        base = command.base
-        own = list(log.extents(base.name))
-        others = [one for one in command.backups if one != base and not one.leftover]
-        before = next((one for one in others if same_cluster(one, base) and not one.survivor), None)
-        listed = {} if command.relist else self._runs
-        runs = {one.name: listed[one.name] for one in others if one.name in listed}
-        if before is not None:
-            theirs = log.extents(before.name)
-            runs[before.name] = merged(theirs)
+        base, previous = command.base, command.previous
+        own, logs = list(log.extents(base.name)), {}
+        if previous is not None:
+            theirs = log.extents(previous.name)
+            logs[previous.name] = merged(theirs)
             reached, have = reach(own, base.revision), set(own)
             for extent in theirs:
                 if extent.last > reached and extent not in have:
                     with contextlib.suppress(NotThere):
-                        log.copy(extent, before.name, base.name)
+                        log.copy(extent, previous.name, base.name)
                         own.append(extent)
-        with contextlib.suppress(TargetFailed):  # these are only for showing what can be restored
-            for one in others:
-                if one.name not in runs:
-                    runs[one.name] = merged(log.extents(one.name))
-        self._runs, self._opened = runs, base
-        self._newest = {name: last for name, last in self._newest.items() if name in runs}
-        self._newest[base.name] = max([base.revision, *(extent.last for extent in own)])
-        logs = {**runs, base.name: merged(own)}
+        self._opened = base
+        self._newest = max([base.revision, *(extent.last for extent in own)])
+        logs[base.name] = merged(own)
         return LogOpened(
             cluster_id=command.cluster_id, backup=base.name, logs=logs, segments=len(own)
         )
@@ -171,12 +160,11 @@ class Following:
         if tail is None or tail.cluster_id != command.cluster_id:
             raise EtcdMesosError("the changes of that cluster are no longer in memory")
         segment = tail.next_segment(closed=command.closed)
-        newest = self._newest.get(command.backup, 0)
-        if 0 < newest < segment.extent.after:
+        if 0 < self._newest < segment.extent.after:
             segment = evolve(segment, extent=evolve(segment.extent, resumed=True))
         log.write(command.backup, segment, self._recipients)
         tail.mark_stored(segment)
-        self._newest[command.backup] = max(newest, segment.extent.last)
+        self._newest = max(self._newest, segment.extent.last)
         return SegmentStored(
             cluster_id=command.cluster_id,
             backup=command.backup,

@@ -15,7 +15,8 @@ from concurrent.futures import Future
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.library import BackupPort
+from etcdmesos.adapters.backups.backup_port import BackupPort
+from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.target import ANY_SIZE, IDLE_SECONDS, Target, TargetFailed
 from etcdmesos.adapters.backups.upload import UploadFailed, send
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
@@ -45,9 +46,10 @@ class ForwardingBackupPort(BackupPort):
         intake: Intake,
         address: str,
         certificate: bytes,
+        cache: CatalogueCache | None = None,
     ) -> None:
         """`intake` is served at `address` (http://host:port), and with TLS under `certificate`."""
-        super().__init__(post, opener, cluster)
+        super().__init__(post, opener, cluster, cache=cache)
         self._recipients = tuple(recipients)
         self._intake = intake
         self._address = address

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import calendar
 import contextlib
 import hashlib
-import logging
 import os
 import time
 from collections.abc import Callable, Iterator
@@ -15,8 +13,9 @@ from urllib.parse import unquote
 from attrs import frozen
 
 from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.catalogue import STAMP, CatalogueCache, CatalogueReader
 from etcdmesos.adapters.backups.change_log import ChangeLog
-from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed, Withheld
+from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
 from etcdmesos.adapters.etcd.stored_alarms import noticing_alarms
 from etcdmesos.backups import drill as drills
@@ -26,33 +25,10 @@ from etcdmesos.backups.drill import DRILL, Drill
 from etcdmesos.backups.manifest import (
     MANIFEST,
     SNAPSHOT,
-    BadManifest,
     Catalogue,
     Manifest,
-    decode,
     encode,
-    newest_first,
 )
-from etcdmesos.cluster.state.commands import (
-    AbandonBackup,
-    DeleteBackup,
-    MarkSuspectLog,
-    PrepareUpload,
-    ReadCatalogue,
-    SaveDrill,
-    SaveHash,
-    VerifyBackup,
-)
-from etcdmesos.cluster.state.events import BackupVerified, CatalogueRead, UploadPrepared
-from etcdmesos.statemachine.ports import Post
-from etcdmesos.statemachine.step import Command, CommandDone, Event
-from etcdmesos.statemachine.threads import OrderedWorker, Port
-
-log = logging.getLogger(__name__)
-
-
-_STAMP = "%Y%m%dT%H%M%SZ"
-_MANIFEST_BYTES = 64 * 1024
 
 
 @frozen(kw_only=True)
@@ -77,95 +53,42 @@ class Library:
         cluster: str,
         wall_clock: Callable[[], float],
         keys: age.PrivateKeys = age.NO_KEYS,
+        cache: CatalogueCache | None = None,
     ) -> None:
         """`target` is the folder of that cluster; `wall_clock` gives Unix time.  Only `check` and
-        `fetch` need `keys`, for encrypted backups."""
+        `fetch` need `keys`, for encrypted backups.  Libraries of one folder may share a `cache`."""
         self.log = ChangeLog(target, keys)
         self.with_alarms: set[str] = set()
         """The backups that were read, and may have an alarm."""
         self._keys = keys
         self._target = target
-        self._cluster = cluster
         self._wall_clock = wall_clock
-        self._manifests: dict[str, Manifest] = {}
-        self._drills: dict[str, Drill | None] = {}
-        self._names: frozenset[str] = frozenset()
-        """Those that were there when it was last looked."""
+        self._reader = CatalogueReader(target, cluster, cache or CatalogueCache())
 
     def new_name(self, origin: str, generation: int, epoch: int) -> str:
         """A name for a backup begun now; none that is there already, also when the clock was put
         back."""
         seconds = self._wall_clock()
         while True:
-            stamp = time.strftime(_STAMP, time.gmtime(seconds))
+            stamp = time.strftime(STAMP, time.gmtime(seconds))
             name = names.name_of(stamp, origin, generation, epoch)
-            if name not in self._names:
+            if self._reader.listed.isdisjoint((name + MANIFEST, name + SNAPSHOT)):
                 return name
             seconds += 1.0
 
     def catalogue(self) -> Catalogue:
-        """What lies there.  Raises TargetFailed; a single manifest that is unreadable is logged,
-        and its backup is neither listed nor called unfinished.  Where none can be read, it is not
-        the manifests that are wrong."""
-        files = set(self._target.files())
-        manifests = {n for f in files if (n := names.stem(f, names.MANIFEST))}
-        snapshots = {n for f in files if (n := names.stem(f, names.SNAPSHOT))}
-        self._names = frozenset(manifests | snapshots)
-        self._manifests = {n: m for n, m in self._manifests.items() if n in manifests}
-        ignored: list[BadManifest | Withheld] = []
-        for name in sorted(manifests - self._manifests.keys()):
-            try:
-                self._manifests[name] = self._manifest(name)
-            except NotThere:  # somebody was interrupted between the file and the index
-                manifests.discard(name)
-            except (BadManifest, Withheld) as error:
-                ignored.append(error)
-        withheld = [one for one in ignored if isinstance(one, Withheld)]
-        if withheld and not self._manifests:
-            raise withheld[-1]
-        if ignored:  # in one line, as a store may have archived all that are older than a month
-            log.warning(
-                "backups are ignored", extra={"count": len(ignored), "reason": str(ignored[-1])}
-            )
-        counted = [m for name, m in self._manifests.items() if name in snapshots]
-        drilled = sorted(m.name for m in counted if m.name + DRILL in files)
-        self._drills = {n: self._drills.get(n) or self._drill(n) for n in drilled}
-        return Catalogue(
-            drills={name: one for name, one in self._drills.items() if one is not None},
-            backups=newest_first(counted),
-            unfinished=tuple((n, taken_at(n)) for n in sorted(snapshots - manifests)),
-            broken=tuple(sorted(manifests - {m.name for m in counted})),
-            uninstalled=uninstalled.marked(files),
-            read_at=self._wall_clock(),
-        )
+        """What the target has.  Raises TargetFailed."""
+        return self._reader.read(self._wall_clock())
 
-    def _manifest(self, name: str) -> Manifest:
-        """Raises BadManifest and TargetFailed."""
-        content = self._small_file(name + names.MANIFEST)
-        if len(content) > _MANIFEST_BYTES:
-            raise BadManifest(f"the manifest of {name} is too long")
-        return decode(content, self._cluster, name)
-
-    def _drill(self, name: str) -> Drill | None:
-        """None if the result cannot be read.  Raises TargetFailed."""
-        with contextlib.suppress(NotThere, Withheld):
-            return drills.decode(self._small_file(name + DRILL), name)
-        return None
-
-    def _small_file(self, file: str) -> bytes:
-        """Its content, or its beginning if it is longer than any manifest."""
-        content = b""
-        with self._target.read(file, seconds=SHORT.total) as blocks:
-            for block in blocks:
-                content += block
-                if len(content) > _MANIFEST_BYTES:
-                    break
-        return content
+    def save_index(self) -> None:
+        """Update the index from the last catalogue, if that is due and the target allows it.  Only
+        the scheduler does this."""
+        self._reader.save_index()
 
     def save_drill(self, drill: Drill) -> None:
         """Store the result beside its backup.  Raises TargetFailed."""
         self._target.write(drill.backup + DRILL, drills.encode(drill))
-        self._drills[drill.backup] = drill
+        self._reader.listed |= {drill.backup + DRILL}
 
     def mark_uninstalled(self, origin: str) -> None:
         """End the timelines of that framework, if it has any.  Raises TargetFailed."""
@@ -210,7 +133,6 @@ class Library:
         else:
             _compare(manifest.name, self._stored(manifest.name, seconds), manifest.encryption)
         self._target.write(manifest.name + names.MANIFEST, encode(manifest))
-        self._manifests[manifest.name] = manifest
 
     def check(self, manifest: Manifest, *, seconds: float) -> None:
         """Raises Damaged unless the snapshot is what `manifest` says; TargetFailed and NoKey."""
@@ -251,11 +173,10 @@ class Library:
     def delete(self, name: str) -> None:
         """Remove a backup and its change log.  It stops counting first, and its snapshot goes last,
         so a deletion that was cut short is finished later.  Raises TargetFailed."""
-        for suffix in (names.MANIFEST, *([DRILL] if name in self._drills else [])):
+        for suffix in (names.MANIFEST, *([DRILL] if name + DRILL in self._reader.listed else [])):
             self._target.delete(name + suffix)
         self.log.delete(name)
         self._target.delete(name + names.SNAPSHOT)
-        self._manifests.pop(name, None)
 
 
 def _compare(name: str, found: Content, expected: Manifest | names.Encryption) -> None:
@@ -276,95 +197,3 @@ def named(path: str) -> Path:
     there, as addresses are written, with %20 for a space."""
     plain, read = Path(path), Path(unquote(path))
     return read if not plain.exists() and read.parent.exists() else plain
-
-
-def taken_at(name: str) -> float:
-    """Unix time that a backup's name says; 0 when it says none."""
-    with contextlib.suppress(ValueError):
-        return float(calendar.timegm(time.strptime(name.partition("-")[0], _STAMP)))
-    return 0.0
-
-
-# Carries out what the core asks of the target: looks, ways in, counting, deleting.
-#
-# One thing after the other, on a thread of its own; each ends within a limit.  The target is
-# opened when it is first needed, and again after a failure to open it.
-
-
-CLOSE_SECONDS = 2.0
-
-
-class BackupPort(Port):
-    """A CommandPort for everything that is asked of the target."""
-
-    carries_out = (
-        ReadCatalogue,
-        PrepareUpload,
-        VerifyBackup,
-        AbandonBackup,
-        DeleteBackup,
-        SaveDrill,
-        SaveHash,
-        MarkSuspectLog,
-    )
-    harmless = (ReadCatalogue,)
-    expected = (TargetFailed,)
-    knows_secrets = True
-    close_seconds = CLOSE_SECONDS
-
-    def __init__(
-        self,
-        post: Post[Event],
-        opener: Callable[[], Target],
-        cluster: str,
-        wall_clock: Callable[[], float] = time.time,  # noqa: TID251
-    ) -> None:
-        """`opener` opens the folder of that cluster, and may raise TargetFailed."""
-        super().__init__(post, OrderedWorker("backups"))
-        self._opener = opener
-        self._cluster = cluster
-        self._wall_clock = wall_clock
-        self._opened: tuple[Target, Library] | None = None
-
-    def _carry_out(self, command: Command) -> Event:
-        return carry_out(command, *self._target())
-
-    def _target(self) -> tuple[Target, Library]:
-        if self._opened is None:
-            target = self._opener()
-            self._opened = target, Library(target, self._cluster, self._wall_clock)
-        return self._opened
-
-
-def carry_out(command: Command, target: Target, library: Library) -> Event:
-    """Do what `command` asks of the target, and say what came of it.  Raises TargetFailed."""
-    match command:
-        case ReadCatalogue():
-            return CatalogueRead(catalogue=library.catalogue())
-        case PrepareUpload():
-            name = library.new_name(command.origin, command.generation, command.epoch)
-            way = target.way_in(name + SNAPSHOT, size=command.size, seconds=command.seconds)
-            return UploadPrepared(name=name, taken_at=taken_at(name), way=way)
-        case VerifyBackup(manifest=manifest):
-            target.finish(manifest.name + SNAPSHOT, command.way, command.tags)
-            library.count(manifest, seconds=command.seconds)
-            return BackupVerified(manifest=manifest)
-        case SaveDrill(drill=drill):
-            library.save_drill(drill)
-            return CommandDone(command=command)
-        case SaveHash():
-            library.log.write_hash(command.backup, command.agreed)
-            return CommandDone(command=command)
-        case MarkSuspectLog():
-            for backup in command.backups:
-                library.log.mark(backup, command.suspect)
-            return CommandDone(command=command)
-        case AbandonBackup(name=name):
-            # Its being counted may have been given up by then, and done all the same.
-            if name + MANIFEST not in target.files():
-                target.abandon(name + SNAPSHOT, command.way)
-            return CommandDone(command=command)
-        case _:
-            assert isinstance(command, DeleteBackup)
-            library.delete(command.name)
-            return CommandDone(command=command)

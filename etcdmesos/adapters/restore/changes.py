@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from attrs import evolve
 
 from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.timeline import LogBroken, Timeline
@@ -112,6 +113,7 @@ class ChangesPort(Port):
         recent: Callable[[], Segment | None],
         keys: age.PrivateKeys = age.NO_KEYS,
         certificate: bytes = b"",
+        cache: CatalogueCache | None = None,
     ) -> None:
         """The arguments are those of RestorePort and Snapshots."""
         stored = OrderedWorker("stored-changes")
@@ -122,6 +124,7 @@ class ChangesPort(Port):
         self._cluster = cluster
         self._recent = recent
         self._keys = keys
+        self._cache = cache
         self._certificate = certificate
 
     def _carry_out(self, command: Command) -> Event:
@@ -141,4 +144,4 @@ class ChangesPort(Port):
 
     def _library(self) -> Library:
         """A new one each time: a target is used from one thread at a time."""
-        return Library(self._opener(), self._cluster, _wall_clock, self._keys)
+        return Library(self._opener(), self._cluster, _wall_clock, self._keys, self._cache)

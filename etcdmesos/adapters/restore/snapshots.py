@@ -14,6 +14,7 @@ from urllib.parse import unquote
 from attrs import evolve
 
 from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.drill import Tools, rehearse, try_snapshot
 from etcdmesos.adapters.backups.library import Library, named
 from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild, strip
@@ -62,6 +63,7 @@ class Snapshots:
         elsewhere: Callable[[str], Target] | None = None,
         keys: age.PrivateKeys = age.NO_KEYS,
         recent: Callable[[], Segment | None] = lambda: None,
+        cache: CatalogueCache | None = None,
     ) -> None:
         """`opener` opens the folder of that cluster at the target, and may raise TargetFailed;
         None: there is no target.  `elsewhere` opens the folder at an address, and may raise
@@ -72,6 +74,7 @@ class Snapshots:
         self._cluster = cluster
         self._elsewhere = elsewhere
         self._keys = keys
+        self._cache = cache
         self._recent = recent
         self._saved: Snapshot | None = None
         self._cancelled = threading.Event()
@@ -143,7 +146,8 @@ class Snapshots:
         try:
             folder = source.folder
             cluster = unquote(folder).rpartition("/")[2] or self._cluster
-            library = Library(self._target(folder), cluster, _wall_clock, self._keys)
+            cache = None if folder else self._cache
+            library = Library(self._target(folder), cluster, _wall_clock, self._keys, cache)
             answer = self._check_in(library, command)
         except (NoSuchBackup, BadUsage) as error:
             return BackupDamaged(source=source, name="", reason=str(error))

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.backups.history import Window, windows
-from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
+from etcdmesos.backups.history import Window
 from etcdmesos.backups.purpose import FOR_CHANGE_LOG
 from etcdmesos.cluster.backups.schedule import ask_for_backup, plan_look
 from etcdmesos.cluster.corruption.comparing import suspected
 from etcdmesos.cluster.corruption.suspect_log import plan_marks
 from etcdmesos.cluster.cutover import revision_of
 from etcdmesos.cluster.health.assessment import assess
-from etcdmesos.cluster.safety.copies import backups
+from etcdmesos.cluster.safety.copies import (
+    bases,
+    older_logs,
+    open_log,
+)
 from etcdmesos.cluster.state.commands import SaveHash
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
@@ -94,26 +97,18 @@ def _step(context: Context, event: Event) -> Context:
 
 
 def _situation(model: Model, now: float) -> Situation:
-    ours, state, view = _ours(model), assess(model, now), model.backups
-    present = (one for one in ours if one.cluster_id == model.record.cluster_id)
+    newest, state, view = bases(model), assess(model, now), model.backups
     suspect = tuple(s for s in model.record.suspect_logs if s.cluster_id == model.record.cluster_id)
     return Situation(
         interval=model.settings.change_log,
         cluster_id=model.record.cluster_id,
         member=_watched(model, state.leader),
         serving=state.serving,
-        backups=ours,
         suspect=suspect,
-        base=None if suspect else next((one for one in present if not one.survivor), None),
+        base=None if suspect else next(newest, None),
+        previous=None if suspect else next(newest, None),
         backing_up=view.asked or view.run is not None or view.failures > 0,
         closed_at=0 if model.record.closure is None else model.record.closure.closed_at,
-    )
-
-
-def _ours(model: Model) -> tuple[Manifest, ...]:
-    origin = origin_of(model.record.framework_id)
-    return tuple(
-        one for one in backups(model) if origin_in(one.name) == origin and not one.leftover
     )
 
 
@@ -143,5 +138,6 @@ def restorable(model: Model) -> tuple[Window, ...]:
         evolve(one, until=max(one.until, follower.complete_until))
         if (one.cluster_id, one.last) == (follower.cluster_id, follower.end)
         else one
-        for one in windows(_ours(model), follower.logs)
+        for cluster_id, older in older_logs(model).items()
+        for one in older.windows(open_log(model, cluster_id))
     )

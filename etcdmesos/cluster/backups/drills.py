@@ -9,12 +9,17 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.drill import Drill
-from etcdmesos.backups.manifest import Manifest, generation_in, origin_in, origin_of
+from etcdmesos.backups.manifest import Manifest, generation_in
 from etcdmesos.backups.purpose import AFTER_FAILED_DRILL
+from etcdmesos.cluster.backups.listed import with_catalogue
 from etcdmesos.cluster.backups.schedule import AVOIDED, ask_for_backup
 from etcdmesos.cluster.corruption.suspect_log import suspect_log_after
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.copies import backups, drills
+from etcdmesos.cluster.safety.copies import (
+    drills,
+    installation,
+    present_backups,
+)
 from etcdmesos.cluster.state.commands import Command, DrillBackup, SaveDrill
 from etcdmesos.cluster.state.events import BackupDrilled, CommandDone
 from etcdmesos.cluster.state.model import Context, Model
@@ -42,21 +47,15 @@ def plan_drills(context: Context) -> Context:
     return context.ask(DrillBackup(manifest=backup, seconds=settings.limit_of(backup.size)))
 
 
-def _ours(model: Model, name: str) -> bool:
-    present = (origin_of(model.record.framework_id), model.record.generation)
-    return (origin_in(name), generation_in(name)) == present
-
-
 def _untried(model: Model) -> Manifest | None:
     """The newest backup of the present cluster, unless it has been drilled."""
-    ours = (one for one in backups(model) if _ours(model, one.name) and not one.leftover)
-    newest = next(ours, None)
+    newest = next(iter(present_backups(model)), None)
     return None if newest is None or newest.name in drills(model) else newest
 
 
 def _due_at(model: Model, interval: float, now: float) -> float:
     last = last_drill(model)
-    if last is None or not last.flawless or not _ours(model, last.backup):
+    if last is None or not last.flawless or generation_in(last.backup) != model.record.generation:
         return now
     at = last.at - model.settings.wall_clock
     return now if at > now + interval else at + interval  # a clock was far ahead
@@ -64,27 +63,24 @@ def _due_at(model: Model, interval: float, now: float) -> float:
 
 def last_drill(model: Model) -> Drill | None:
     """The drill of the newest backup of this framework that has had one."""
-    known, origin = drills(model), origin_of(model.record.framework_id)
-    ours = (one.name for one in backups(model) if origin_in(one.name) == origin)
-    return next((known[name] for name in ours if name in known), None)
+    return installation(model).last_drill
 
 
 def take_drill(context: Context) -> Context:
     """Keep the result.  After a first failure, another member gives a backup at once."""
     drill, model = event_of(context, BackupDrilled).drill, context.model
-    before = last_drill(model)
-    context = context.update(drills=DrillView(last=drill))
+    before, backup = last_drill(model), installation(model).by_name.get(drill.backup)
+    if backup is None or model.backups.catalogue is None:
+        return context
+    context = with_catalogue(context.update(drills=DrillView(last=drill)), model.backups.catalogue)
     if drill.log_matches is False and model.in_charge:
         context = suspect_log_after(context, drill.backup)
     if drill.passed:
         first = drill.log_failure and (before is None or before.flawless)
         return ask_for_backup(context, AFTER_FAILED_DRILL) if first else context
-    givers = {
-        one.member: context.now + AVOIDED for one in backups(model) if one.name == drill.backup
-    }
-    context = context.update(
-        backups=evolve(model.backups, avoided={**model.backups.avoided, **givers})
-    )
+    view = context.model.backups
+    avoided = {**view.avoided, backup.member: context.now + AVOIDED}
+    context = context.update(backups=evolve(view, avoided=avoided))
     first = before is None or before.passed
     return ask_for_backup(context, AFTER_FAILED_DRILL) if first else context
 
@@ -108,13 +104,8 @@ def take_drill_outcome(context: Context, command: Command) -> Context:
 def drill_trouble(model: Model) -> Reason | None:
     """That the last drill has failed or could not be run; None if all is well."""
     if (last := last_drill(model)) is not None and not last.passed:
-        known = drills(model)
-        passed = (
-            one.name for one in backups(model) if one.name in known and known[one.name].passed
-        )
-        return Reason(
-            Code.DRILL_FAILED, backup=last.backup, said=last.result, passed=next(passed, "")
-        )
+        passed = installation(model).last_passed
+        return Reason(Code.DRILL_FAILED, backup=last.backup, said=last.result, passed=passed)
     if last is not None and last.log_failure:
         return Reason(Code.DRILL_FAILED, backup=last.backup, said=last.result, passed="")
     if model.drills.failure:

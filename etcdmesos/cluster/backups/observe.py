@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
+from etcdmesos.backups.manifest import Catalogue, origin_of
 from etcdmesos.backups.purpose import MANUAL
+from etcdmesos.cluster.backups.listed import with_backup, with_catalogue, without_backup
 from etcdmesos.cluster.backups.schedule import fail, with_run
 from etcdmesos.cluster.leftovers.upload import note_upload
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
+from etcdmesos.cluster.safety.copies import (
+    bases,
+)
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context
@@ -28,28 +32,19 @@ def take_catalogue(context: Context) -> Context:
     if settings is None:
         return context
     catalogue, view = event_of(context, e.CatalogueRead).catalogue, context.model.backups
-    due_at = view.due_at
+    context, due_at = with_catalogue(context, catalogue), view.due_at
     if not view.failures and view.run is None:
         due_at = _next(context, settings, catalogue)
         if view.catalogue is not None:
             due_at = min(due_at, view.due_at)  # a backup dated in the future delays nothing
-    return context.update(backups=evolve(view, catalogue=catalogue, due_at=due_at))
+    return context.update(backups=evolve(context.model.backups, due_at=due_at))
 
 
 def _next(context: Context, settings: BackupSettings, catalogue: Catalogue) -> float:
     """When the next backup is due: one interval after the newest of this cluster, or at once if
     there is none, as after a reseed.  Clusters that started together differ a little."""
     origin = origin_of(context.model.record.framework_id)
-    newest = next(
-        (
-            manifest
-            for manifest in catalogue.backups
-            if origin_in(manifest.name) == origin
-            and manifest.generation == context.model.record.generation
-            and not manifest.survivor
-        ),
-        None,
-    )
+    newest = next(bases(context.model), None)
     if newest is None:
         return context.now
     part = int(origin, 16) / 0x100000000 * settings.jitter
@@ -80,7 +75,9 @@ def take_upload_target(context: Context) -> Context:
 
 def take_verified(context: Context) -> Context:
     """A backup is complete; the list is read again, after which old ones may be deleted."""
-    manifest, view = event_of(context, e.BackupVerified).manifest, context.model.backups
+    manifest = event_of(context, e.BackupVerified).manifest
+    context = with_backup(context, manifest)
+    view = context.model.backups
     ours = _is(view.run, manifest.name)
     if manifest.leftover:
         view = evolve(view, run=None if ours else view.run, look_at=context.now)
@@ -128,25 +125,15 @@ def take_backup_outcome(context: Context, command: c.Command) -> Context:
                 view,
                 tidying=view.tidying if done else reason,  # another one may have failed before
                 look_at=context.now if done else view.look_at,
-                catalogue=_less(view.catalogue, command.name) if done else view.catalogue,
             )
-            return context.update(backups=settled)
+            context = context.update(backups=settled)
+            return without_backup(context, command.name) if done else context
         case _:
             return context
 
 
 def _is(run: BackupRun | None, name: str) -> bool:
     return run is not None and run.name == name
-
-
-def _less(catalogue: Catalogue | None, name: str) -> Catalogue | None:
-    if catalogue is None:
-        return None
-    return evolve(
-        catalogue,
-        backups=tuple(m for m in catalogue.backups if m.name != name),
-        unfinished=tuple(u for u in catalogue.unfinished if u[0] != name),
-    )
 
 
 # Executors

@@ -25,7 +25,9 @@ from etcdmesos.cluster.health.assessment import (
 )
 from etcdmesos.cluster.leftovers.upload import note_failed_upload
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.copies import backups
+from etcdmesos.cluster.safety.copies import (
+    present_backups,
+)
 from etcdmesos.cluster.state.commands import (
     AbandonBackup,
     DeleteBackup,
@@ -454,13 +456,9 @@ def _is_fresh(model: Model, now: float) -> bool:
     begun = view.last_begun
     if view.last is not None and view.last.cluster_id == cluster_id and begun is not None:
         return now - begun <= FRESH
-    made = next(iter(backups(model)), None)
+    made = next(iter(present_backups(model)), None)
     # Its time is from another host's clock: one far in the future is not trusted.
-    return (
-        made is not None
-        and made.cluster_id == cluster_id
-        and abs(model.unix_time(now) - made.taken_at) <= FRESH
-    )
+    return made is not None and abs(model.unix_time(now) - made.taken_at) <= FRESH
 
 
 def send_survivor(context: Context, member: Member, taken: SavedSnapshot, term: int) -> Context:

@@ -12,7 +12,10 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.suspect import SuspectLog
-from etcdmesos.cluster.safety.copies import backups
+from etcdmesos.cluster.safety.copies import (
+    installation,
+    present_backups,
+)
 from etcdmesos.cluster.state.commands import Command, MarkSuspectLog
 from etcdmesos.cluster.state.events import CommandDone
 from etcdmesos.cluster.state.model import Context, Model
@@ -25,7 +28,7 @@ def suspect_log_from(context: Context, member: str) -> Context:
     if model.comparison.cluster_id == cluster_id and member in model.comparison.verified:
         revision, at = model.comparison.verified[member]
         suspect = evolve(suspect, after=revision, since=model.unix_time(at))
-    elif ours := [m for m in backups(model) if m.cluster_id == cluster_id]:
+    elif ours := present_backups(model):
         suspect = _after(next((m for m in ours if m.data_hash), ours[-1]))
     watched = model.follower.may_have_read(member, suspect.after)
     return _save(context, evolve(suspect, member=member)) if watched else context
@@ -33,7 +36,7 @@ def suspect_log_from(context: Context, member: str) -> Context:
 
 def suspect_log_after(context: Context, backup: str) -> Context:
     """Suspect the whole log that follows this backup."""
-    manifest = next((m for m in backups(context.model) if m.name == backup), None)
+    manifest = installation(context.model).by_name.get(backup)
     return context if manifest is None else _save(context, _after(manifest))
 
 
@@ -64,7 +67,7 @@ def plan_marks(context: Context) -> Context:
 def _holders(model: Model, suspect: SuspectLog) -> tuple[str, ...]:
     """The backups whose folders may have suspect segments.  Two older ones are among them, as
     segments go to the previous folder until a backup is complete."""
-    ours = [m for m in backups(model) if m.cluster_id == suspect.cluster_id and not m.survivor]
+    ours = [m for m in installation(model).of_cluster(suspect.cluster_id) if not m.survivor]
     older = [m.name for m in ours if m.revision <= suspect.after and m.taken_at <= suspect.since]
     unaffected = set(older[2:])
     return tuple(m.name for m in reversed(ours) if m.name not in unaffected)
@@ -75,5 +78,9 @@ def take_marks_outcome(context: Context, command: Command) -> Context:
     assert isinstance(command, MarkSuspectLog)
     if not (isinstance(context.event, CommandDone) and context.model.in_charge):
         return context
-    saved = context.model.record.suspect_logs
+    model, saved = context.model, context.model.record.suspect_logs
+    context = context.update(
+        follower=model.follower.without_older(set(command.backups)),
+        checks=evolve(model.checks, outdated=True),
+    )
     return context.update_record(suspect_logs=tuple(s for s in saved if s != command.suspect))

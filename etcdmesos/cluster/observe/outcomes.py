@@ -9,6 +9,7 @@ from attrs import evolve
 from etcdmesos.cluster.backups.change_log import take_hash_outcome, tell_follower
 from etcdmesos.cluster.backups.drills import take_drill_outcome
 from etcdmesos.cluster.backups.observe import take_backup_outcome
+from etcdmesos.cluster.backups.survey import take_survey_failure
 from etcdmesos.cluster.closing.stages import take_alarm_outcome
 from etcdmesos.cluster.corruption.comparing import take_comparison_outcome
 from etcdmesos.cluster.corruption.suspect_log import take_marks_outcome
@@ -303,6 +304,7 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
         take_backup_outcome,
     ),
     **dict.fromkeys((ReadChanges, DiscardChanges, OpenLog, StoreSegment), tell_follower),
+    c.ListLogs: take_survey_failure,
     c.DrillBackup: take_drill_outcome,
     c.SaveDrill: take_drill_outcome,
     c.SaveHash: take_hash_outcome,

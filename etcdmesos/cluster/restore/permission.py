@@ -14,6 +14,7 @@ from etcdmesos.backups.history import described
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, choose, shown
 from etcdmesos.cluster.backups.change_log import restorable
+from etcdmesos.cluster.backups.survey import unlisted_logs
 from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.membership.newcomers import backup_unfit
@@ -100,11 +101,9 @@ def known_backup(model: Model, source: Source, *, living: bool = False) -> Manif
     """
     if source.path or source.folder:
         return None
-    catalogue, last = model.backups.catalogue, model.backups.last
+    catalogue = model.backups.catalogue
     if catalogue is None:
         raise NoSuchBackup("the list of backups has not been read yet")
-    if last is not None and last not in catalogue.backups:
-        catalogue = evolve(catalogue, backups=(last, *catalogue.backups))
     return choose(catalogue, source, origin_wanted(model, source), living=living)
 
 
@@ -123,7 +122,7 @@ def unfit(model: Model, source: Source) -> str:
 def outside_the_log(model: Model, source: Source, now: float) -> str:
     """Why the moment of `source` cannot be restored; "" if it can, or only the target can tell."""
     at, follower, found = source.at, model.follower, restorable(model)
-    if at is None or not source.own or not found or not _all_logs_listed(model):
+    if at is None or not source.own or not found or unlisted_logs(model):
         return ""
     # A cluster that answers has moved on since the follower last looked.
     tail, live = follower.tail, follower.situation.member is not None
@@ -141,11 +140,6 @@ def outside_the_log(model: Model, source: Source, now: float) -> str:
 
 CLOCK_SKEW = 5.0
 """Seconds by which the operator's clock may be ahead.  The restore port decides on those."""
-
-
-def _all_logs_listed(model: Model) -> bool:
-    follower = model.follower
-    return all(one.name in follower.logs for one in follower.situation.backups)
 
 
 # The address at which the member fetches the snapshot.

@@ -6,7 +6,10 @@ from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.restored import access_warning
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.safety.copies import backups
+from etcdmesos.cluster.safety.copies import (
+    backups,
+    present_backups,
+)
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.etcd.users import Users
 
@@ -15,8 +18,8 @@ _UNKNOWN = Users(0, None)
 
 def present_users(model: Model) -> Users:
     """As they were last seen."""
-    tail, cluster_id = model.follower.tail, model.record.cluster_id
-    saved = (backup.users for backup in backups(model) if backup.cluster_id == cluster_id)
+    tail = model.follower.tail
+    saved = (backup.users for backup in present_backups(model))
     return (tail.users if tail else None) or next(saved, None) or _UNKNOWN
 
 

@@ -85,7 +85,7 @@ def prefers(model: Model, backup: Manifest, member: Member, revision: int) -> bo
 def _other_users(model: Model, backup: Manifest, revision: int) -> bool:
     """Whether users may have changed between `revision` and `backup`.  The log has no such changes,
     but each one leads to a backup."""
-    ours = (one for one in copies.backups(model) if one.cluster_id == backup.cluster_id)
+    ours = copies.installation(model).of_cluster(backup.cluster_id)
     before = next((one for one in ours if one.revision < revision and not one.survivor), None)
     unknown = backup.users is not None and not backup.users.known
     return unknown or before is None or before.users != backup.users

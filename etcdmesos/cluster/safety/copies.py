@@ -13,9 +13,10 @@ from attrs import frozen
 
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
-from etcdmesos.backups.history import reach
-from etcdmesos.backups.manifest import Manifest, newest_first, origin_in, origin_of
-from etcdmesos.cluster.health.assessment import last_report
+from etcdmesos.backups.history import Coverage, coverage, reach
+from etcdmesos.backups.installation import Installation
+from etcdmesos.backups.manifest import Catalogue, Manifest, origin_of
+from etcdmesos.cluster.health.assessment import last_report, memoised
 from etcdmesos.cluster.reseed.members import seed_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import NOWHERE, Member, Record, number_of
@@ -67,42 +68,76 @@ def of_strays(model: Model) -> Iterator[Copy]:
             yield Copy(holder=task_id, revision=report.revision, path=report.sandbox)
 
 
+_UNREAD = Catalogue(read_at=0.0)
+
+
+def installation(model: Model) -> Installation:
+    """This framework's backups that are known to be complete."""
+    return _installation(model.backups.catalogue or _UNREAD, model.record.framework_id)
+
+
+@memoised
+def _installation(catalogue: Catalogue, framework_id: str) -> Installation:
+    return Installation(catalogue, origin_of(framework_id))
+
+
 def backups(model: Model) -> tuple[Manifest, ...]:
-    """All backups that are known to be complete, newest first."""
-    view = model.backups
-    listed = view.catalogue.backups if view.catalogue is not None else ()
-    return (
-        listed if view.last is None or view.last in listed else newest_first((view.last, *listed))
-    )
+    """This framework's backups, newest first, without those of former members."""
+    return installation(model).backups
+
+
+def present_backups(model: Model) -> tuple[Manifest, ...]:
+    """Those of the present cluster."""
+    return installation(model).of_cluster(model.record.cluster_id)
+
+
+def bases(model: Model) -> Iterator[Manifest]:
+    """Those of the present cluster that were taken with a quorum.  The change log follows them."""
+    return (backup for backup in present_backups(model) if not backup.survivor)
 
 
 def drills(model: Model) -> Mapping[str, Drill]:
     """By backup, the results of restore drills."""
-    catalogue, last = model.backups.catalogue, model.drills.last
-    stored = catalogue.drills if catalogue is not None else {}
-    return stored if last is None else {**stored, last.backup: last}
+    return (model.backups.catalogue or _UNREAD).drills
 
 
 def newest_backup(model: Model, damaged: Collection[str] = ()) -> Manifest | None:
     """The backup of the present cluster with the highest revision that is not known to be damaged;
     None if there is none."""
-    damaged = {*damaged, *(name for name, drill in drills(model).items() if not drill.passed)}
-    ours = (m for m in backups(model) if m.cluster_id == model.record.cluster_id)
-    return max((m for m in ours if m.name not in damaged), key=lambda m: m.revision, default=None)
+    failed = installation(model).failed
+    sound = (m for m in present_backups(model) if m.name not in failed and m.name not in damaged)
+    return next(sound, None)
 
 
 def log_holders(model: Model) -> set[str]:
     """The backups whose folders may have the newest segments of the change log.  That of the
     backup before the newest has them until the follower has copied them."""
-    ours = [m.name for m in backups(model) if m.cluster_id == model.record.cluster_id]
     base = model.follower.base
-    return set(ours[:2]) if base is None else {base.name}
+    return {backup.name for backup in present_backups(model)[:2]} if base is None else {base.name}
+
+
+def older_logs(model: Model) -> Mapping[str, Coverage]:
+    """By cluster ID: the backups, and the log in the folders that get no more segments."""
+    return _older_logs(installation(model), model.follower.older)
+
+
+@memoised
+def _older_logs(ours: Installation, logs: Mapping[str, tuple[Extent, ...]]) -> dict[str, Coverage]:
+    return coverage(ours.backups, logs, ours.failed)
+
+
+def open_log(model: Model, cluster_id: str) -> tuple[Extent, ...]:
+    """The rest of that cluster's log: the runs in the folder that the follower has open."""
+    base = model.follower.base
+    ours = base and base.cluster_id == cluster_id and base.name in installation(model).by_name
+    return model.follower.runs if ours else ()
 
 
 def stored_log(model: Model) -> list[Extent]:
-    """What the follower knows of the present cluster's change log at the backup target."""
-    ours = (m.name for m in backups(model) if m.cluster_id == model.record.cluster_id)
-    return [run for name in ours for run in model.follower.logs.get(name, ())]
+    """What is known of the present cluster's change log at the backup target.  The newest folders
+    are listed first, so only older parts may be unknown."""
+    older = older_logs(model).get(model.record.cluster_id)
+    return [*(older.runs if older else ()), *open_log(model, model.record.cluster_id)]
 
 
 def log_end(model: Model) -> int:
@@ -177,9 +212,5 @@ def generations(model: Model) -> Iterator[tuple[str, int]]:
     """The generations that executors and this framework's newest backup have shown, by name."""
     for reports in (model.copies, model.reports):
         yield from ((task_id, report.generation) for task_id, report in reports.items())
-    catalogue = model.backups.catalogue
-    if catalogue is not None and catalogue.backups:
-        origin = origin_of(model.record.framework_id)
-        ours = (one for one in catalogue.backups if origin_in(one.name) == origin)
-        if (newest := next(ours, None)) is not None:
-            yield newest.name, newest.generation
+    if (newest := installation(model).newest) is not None:
+        yield newest.name, newest.generation

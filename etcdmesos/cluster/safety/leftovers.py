@@ -35,6 +35,6 @@ def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
         return Wait(kept)
     if unix < leftover.until:
         return Wait(kept, now + leftover.until - unix)
-    listed = any(backup.name == leftover.backup for backup in copies.backups(model))
+    listed = leftover.backup in copies.installation(model).by_name
     spare = listed or leftover.released or leftover.removed_as_corrupt
     return Granted() if spare and assess(model, now).serving else Wait(kept)

@@ -334,6 +334,13 @@ class SignCertificate(Command):
 
 
 @frozen(kw_only=True)
+class ListLogs(Paced):
+    """List the log folders of these backups.  Ends in LogsListed or a failure."""
+
+    backups: tuple[str, ...]
+
+
+@frozen(kw_only=True)
 class ReadCatalogue(Paced):
     """Read the list of backups at the target.  Ends in CatalogueRead or a failure."""
 

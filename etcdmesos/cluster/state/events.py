@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 from attrs import field, frozen
 
+from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Catalogue, Manifest
 from etcdmesos.backups.moment import Moment
@@ -288,6 +289,15 @@ class CertificateSigned(Event):
 
 
 # Backups
+
+
+@frozen(kw_only=True)
+class LogsListed(Event):
+    """The log folders of older backups were listed."""
+
+    ends = c.ListLogs
+    logs: Mapping[str, tuple[Extent, ...]]
+    """By backup: the runs of its segments."""
 
 
 @frozen(kw_only=True)

@@ -23,6 +23,7 @@ from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.views import (
     AdoptionView,
     BackupView,
+    CheckView,
     ClosingView,
     ComparisonView,
     DefragRun,
@@ -427,6 +428,7 @@ class Model(Stateful):
     adoption: AdoptionView = field(factory=AdoptionView)
     backups: BackupView = field(factory=BackupView)
     drills: DrillView = field(factory=DrillView)
+    checks: CheckView = field(factory=CheckView)
     follower: Follower = field(factory=Follower)
     follower_wakes_at: float | None = None
     closing: ClosingView = field(factory=ClosingView)

@@ -92,7 +92,8 @@ class BackupView:
     """Everything known about this cluster's backups."""
 
     catalogue: Catalogue | None = None
-    """The list of backups, as last read; None if it has to be read first."""
+    """The list of backups as last read, with what this scheduler has done since; None if it has to
+    be read first."""
     look_at: float = 0.0
     run: BackupRun | None = None
     called_off: tuple[str, str] | None = None
@@ -123,7 +124,7 @@ class BackupView:
     avoided: Mapping[str, float] = {}
     """By member that could not send its last one: until when others are preferred."""
     last: Manifest | None = None
-    """The last complete backup that this scheduler took."""
+    """The last complete backup that this scheduler took, while the target has it."""
     last_begun: float | None = None
     """When `last` was begun, by the monotonic clock; None if that is not known."""
     last_ended: float | None = None
@@ -132,6 +133,16 @@ class BackupView:
     """Completed since this scheduler started."""
     failed: int = 0
     """Failed since this scheduler started."""
+
+
+@frozen(kw_only=True)
+class CheckView:
+    """This scheduler's checks of what the backup target really has."""
+
+    outdated: bool = False
+    """Whether the target has changed since the command in progress began."""
+    list_at: float = 0.0
+    """When more log folders may be listed."""
 
 
 @frozen(kw_only=True)

@@ -6,21 +6,24 @@ from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.backups.drill import described as described_drill
-from etcdmesos.backups.manifest import Manifest, newest_first
+from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.purpose import purpose
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.copies import drills
+from etcdmesos.cluster.safety.copies import (
+    drills,
+    installation,
+)
 from etcdmesos.cluster.state.commands import DeleteBackup
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.views import BackupRun, BackupView
+from etcdmesos.cluster.state.views import BackupRun
 from etcdmesos.cluster.status.change_log import log_news, log_stats
 
 
 def remedy(model: Model) -> Reason | None:
     """What there is to restore from; None when no backups are taken."""
-    settings, made = model.settings.backups, newest(model.backups)
+    settings, made = model.settings.backups, installation(model).newest
     if settings is None:
         return None
     if made is None and model.backups.catalogue is None:
@@ -36,13 +39,13 @@ def backup_stats(model: Model, now: float) -> dict[str, Any] | None:
     settings, view = model.settings.backups, model.backups
     if settings is None:
         return None
-    made = newest(view)
+    made = installation(model).newest
     return {
         "target": settings.target,
         "newest": _described(model, made) if made else None,
         "last_drill": described_drill(last_drill(model)),
         "change_log": log_stats(model, now),
-        "count": len(view.catalogue.backups) if view.catalogue else None,
+        "count": len(installation(model).by_name) if view.catalogue else None,
         "next_in_seconds": round(max(0.0, view.due_at - now), 1),
         "under_way": _progress(view.run) if view.run else None,
         "failures_in_a_row": view.failures,
@@ -64,12 +67,6 @@ def listed(model: Model) -> dict[str, Any]:
         "backups": [_described(model, manifest) for manifest in backups],
         "trouble": str(trouble(model) or ""),
     }
-
-
-def newest(view: BackupView) -> Manifest | None:
-    """The newest backup that is known to count."""
-    known = [view.last, view.catalogue.newest if view.catalogue else None]
-    return next(iter(newest_first(m for m in known if m)), None)
 
 
 def _described(model: Model, manifest: Manifest) -> dict[str, Any]:

@@ -11,10 +11,14 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from attrs import define, evolve
+from attrs import define, evolve, field
 
-from etcdmesos.adapters.backups.library import BackupPort as RealPort
-from etcdmesos.adapters.backups.library import Library, carry_out
+from etcdmesos.adapters.backups.backup_port import BackupPort as RealPort
+from etcdmesos.adapters.backups.backup_port import carry_out
+from etcdmesos.adapters.backups.catalogue import CatalogueCache
+from etcdmesos.adapters.backups.checking import Checker
+from etcdmesos.adapters.backups.checking import CheckPort as RealCheckPort
+from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.backups.target import SHORT, TargetFailed
 from etcdmesos.adapters.restore.changes import found_at_target, found_in_memory, published_revisions
@@ -34,6 +38,7 @@ from etcdmesos.cluster.state.commands import (
 from etcdmesos.cluster.state.events import (
     BackupChecked,
     BackupDamaged,
+    CatalogueRead,
     ChangesPublished,
     SnapshotPublished,
 )
@@ -51,7 +56,7 @@ from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Eve
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
-__all__ = ["BackupPort", "ChangeLogPort", "ChangesPort", "Process", "RestorePort"]
+__all__ = ["BackupPort", "ChangeLogPort", "ChangesPort", "CheckPort", "Process", "RestorePort"]
 
 _TALKING = (0.01, 0.3)
 _READING = (0.1, 3.0)
@@ -71,6 +76,7 @@ class Process:
     party: str
     post: Post[Event]
     framework_id: Callable[[], str]
+    cache: CatalogueCache = field(factory=CatalogueCache)
     _lent: str = ""
 
     def lend(self, name: str, seconds: float, **content: Any) -> str:
@@ -103,7 +109,9 @@ class _TargetPort:
         self._storage = storage = process.world.storage
         self._clock = process.clock
         self._target = TargetFrom(storage, process.party)
-        self._library = Library(self._target, CLUSTER, lambda: storage.unix_time)
+        self._library = Library(
+            self._target, CLUSTER, lambda: storage.unix_time, cache=process.cache
+        )
         self._waiting: deque[Command] = deque()
         self._closed = False
 
@@ -121,9 +129,12 @@ class _TargetPort:
         """What comes of it.  Raises EtcdMesosError."""
         raise NotImplementedError
 
+    def _seconds(self, least: float, most: float) -> float:
+        return self._storage.random.uniform(least, most)
+
     def _begin(self) -> None:
         reads = isinstance(self._waiting[0], self.reads)
-        seconds = self._storage.random.uniform(*(_READING if reads else _TALKING))
+        seconds = self._seconds(*(_READING if reads else _TALKING))
         self._clock.call_after(seconds, self._carry_out, 0.0)
 
     def _carry_out(self, waited: float) -> None:
@@ -143,7 +154,7 @@ class _TargetPort:
         except EtcdMesosError as error:
             self._process.world.observer.log.disturbed()
             event = CommandFailed(command=command, reason=str(error))
-        self._clock.call_after(self._storage.random.uniform(*_TALKING), self._answered, event)
+        self._clock.call_after(self._seconds(*_TALKING), self._answered, event)
 
     def _answered(self, event: Event) -> None:
         if self._closed:
@@ -161,7 +172,27 @@ class BackupPort(_TargetPort):
     reads = (VerifyBackup,)
 
     def _answer(self, command: Command) -> Event:
-        return carry_out(command, self._target, self._library)
+        event = carry_out(command, self._target, self._library)
+        if isinstance(event, CatalogueRead):
+            self._library.save_index()
+        return event
+
+
+class CheckPort(_TargetPort):
+    """For the commands that find out what the target really has."""
+
+    carries_out = RealCheckPort.carries_out
+
+    def __init__(self, process: Process) -> None:
+        super().__init__(process)
+        self._checker = Checker(self._target)
+
+    def _seconds(self, least: float, most: float) -> float:
+        """Slow, so that other commands overtake these."""
+        return 2 * most
+
+    def _answer(self, command: Command) -> Event:
+        return self._checker.carry_out(command)
 
 
 class ChangeLogPort(_TargetPort):

@@ -16,7 +16,7 @@ from typing import Protocol
 
 from attrs import define, field, frozen
 
-from etcdmesos.adapters.backups.library import taken_at
+from etcdmesos.adapters.backups.catalogue import taken_at
 from etcdmesos.adapters.backups.target import NotThere, TargetFailed
 from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.manifest import (

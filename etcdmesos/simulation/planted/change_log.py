@@ -98,8 +98,8 @@ def deletes_the_log_with_a_newer_backup() -> Cores:
 
     class Deleting(Following):
         def _open(self, command: OpenLog, log: ChangeLog) -> Event:
-            for older in command.backups[1:]:
-                log.delete(older.name)
+            if command.previous is not None:
+                log.delete(command.previous.name)
             return super()._open(command, log)
 
     return evolve(real_cores(), following=Deleting)

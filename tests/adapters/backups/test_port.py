@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.backups.library import BackupPort
+from etcdmesos.adapters.backups.backup_port import BackupPort
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.backups.manifest import Catalogue, Manifest, origin_of
 from etcdmesos.cluster.state.commands import (

@@ -1,0 +1,118 @@
+"""Carries out the core's commands that list, store and delete backups.
+
+They run one after the other, on a thread of their own.  The target is opened when it is first
+needed, and again after a failure to open it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable
+
+from etcdmesos.adapters.backups.catalogue import CatalogueCache, taken_at
+from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.target import Target, TargetFailed
+from etcdmesos.backups.manifest import (
+    MANIFEST,
+    SNAPSHOT,
+)
+from etcdmesos.cluster.state.commands import (
+    AbandonBackup,
+    DeleteBackup,
+    MarkSuspectLog,
+    PrepareUpload,
+    ReadCatalogue,
+    SaveDrill,
+    SaveHash,
+    VerifyBackup,
+)
+from etcdmesos.cluster.state.events import BackupVerified, CatalogueRead, UploadPrepared
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Command, CommandDone, Event
+from etcdmesos.statemachine.threads import OrderedWorker, Port, WorkerClosed
+
+
+class BackupPort(Port):
+    """A CommandPort for everything that is asked of the target."""
+
+    carries_out = (
+        ReadCatalogue,
+        PrepareUpload,
+        VerifyBackup,
+        AbandonBackup,
+        DeleteBackup,
+        SaveDrill,
+        SaveHash,
+        MarkSuspectLog,
+    )
+    harmless = (ReadCatalogue,)
+    expected = (TargetFailed,)
+    knows_secrets = True
+
+    def __init__(
+        self,
+        post: Post[Event],
+        opener: Callable[[], Target],
+        cluster: str,
+        wall_clock: Callable[[], float] = time.time,  # noqa: TID251
+        cache: CatalogueCache | None = None,
+    ) -> None:
+        """`opener` opens the folder of that cluster, and may raise TargetFailed."""
+        super().__init__(post, OrderedWorker("backups"))
+        self._opener = opener
+        self._cluster = cluster
+        self._wall_clock = wall_clock
+        self._cache = cache
+        self._opened: tuple[Target, Library] | None = None
+
+    def _carry_out(self, command: Command) -> Event:
+        target, library = self._target()
+        event = carry_out(command, target, library)
+        if isinstance(event, CatalogueRead):
+            with contextlib.suppress(WorkerClosed):
+                self._worker.do(library.save_index)  # after the answer, which a reseed may await
+        return event
+
+    def _target(self) -> tuple[Target, Library]:
+        if self._opened is None:
+            target = self._opener()
+            self._opened = (
+                target,
+                Library(target, self._cluster, self._wall_clock, cache=self._cache),
+            )
+        return self._opened
+
+
+def carry_out(command: Command, target: Target, library: Library) -> Event:
+    """Do what `command` asks of the target, and say what came of it.  Raises TargetFailed."""
+    match command:
+        case ReadCatalogue():
+            return CatalogueRead(catalogue=library.catalogue())
+        case PrepareUpload():
+            name = library.new_name(command.origin, command.generation, command.epoch)
+            way = target.way_in(name + SNAPSHOT, size=command.size, seconds=command.seconds)
+            return UploadPrepared(name=name, taken_at=taken_at(name), way=way)
+        case VerifyBackup(manifest=manifest):
+            target.finish(manifest.name + SNAPSHOT, command.way, command.tags)
+            library.count(manifest, seconds=command.seconds)
+            return BackupVerified(manifest=manifest)
+        case SaveDrill(drill=drill):
+            library.save_drill(drill)
+            return CommandDone(command=command)
+        case SaveHash():
+            library.log.write_hash(command.backup, command.agreed)
+            return CommandDone(command=command)
+        case MarkSuspectLog():
+            for backup in command.backups:
+                library.log.mark(backup, command.suspect)
+            return CommandDone(command=command)
+        case AbandonBackup(name=name):
+            # Its being counted may have been given up by then, and done all the same.
+            if name + MANIFEST not in target.files():
+                target.abandon(name + SNAPSHOT, command.way)
+            return CommandDone(command=command)
+        case _:
+            assert isinstance(command, DeleteBackup)
+            library.delete(command.name)
+            return CommandDone(command=command)

@@ -1,0 +1,35 @@
+"""The index: one file with copies of many manifests and drill results, which never change.
+
+It is only a cache.  The copies are verbatim, so they keep the fields of later versions.
+"""
+
+from __future__ import annotations
+
+import gzip
+import json
+import zlib
+from collections.abc import Mapping
+
+INDEX = "manifests.gz"
+FORMAT = 1
+LARGEST_BYTES = 128 * 1024 * 1024
+_GZIP = 16 + zlib.MAX_WBITS
+
+
+def encode(files: Mapping[str, bytes]) -> bytes:
+    """The index of `files`, which are contents by name.  gzip adds the checksum."""
+    texts = {name: content.decode("latin-1") for name, content in files.items()}
+    document = json.dumps({"format": FORMAT, "files": texts}, sort_keys=True)
+    return gzip.compress(document.encode(), compresslevel=6, mtime=0)
+
+
+def decode(data: bytes) -> dict[str, bytes]:
+    """The files in the index; none if it is damaged or has another format."""
+    stream = zlib.decompressobj(_GZIP)
+    try:
+        document = json.loads(stream.decompress(data, LARGEST_BYTES))
+        if not stream.eof or document["format"] != FORMAT:
+            return {}
+        return {name: text.encode("latin-1") for name, text in document["files"].items()}
+    except (zlib.error, ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        return {}
