@@ -20,7 +20,7 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.adapters.backups.browsing": "etcdmesos.backups.browsing",
     "etcdmesos.adapters.backups.download": "etcdmesos.adapters.restore.port",
     "etcdmesos.adapters.backups.http_put": "etcdmesos.adapters.backups.plain_http",
-    "etcdmesos.adapters.backups.port": "etcdmesos.adapters.backups.library",
+    "etcdmesos.adapters.backups.port": "etcdmesos.adapters.backups.backup_port",
     "etcdmesos.adapters.backups.rehearsal": "etcdmesos.adapters.backups.drill",
     "etcdmesos.adapters.backups.sending": "etcdmesos.adapters.backups.upload",
     "etcdmesos.adapters.backups.timeline": "etcdmesos.backups.log",
