@@ -89,16 +89,6 @@ def logged(target: Path) -> int:
     return max((extent.last for extent in extents if extent), default=0)
 
 
-def cpu_of_scheduler(admin: int) -> float:
-    """The CPU seconds that the scheduler with this admin port has used."""
-    for process in Path("/proc/self/task").glob("*/children"):
-        for pid in process.read_text().split():
-            if f"-admin-port={admin}\0" in Path(f"/proc/{pid}/cmdline").read_text():
-                fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-                return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-    raise SystemExit("bench: the scheduler has exited")
-
-
 def throughput(etcd: Path, seconds: float, *, with_log: bool) -> tuple[float, float]:
     """Writes per second, and the share of a core that the scheduler used."""
     with tempfile.TemporaryDirectory() as name, stand.block_of_ports() as block:
@@ -116,9 +106,9 @@ def throughput(etcd: Path, seconds: float, *, with_log: bool) -> tuple[float, fl
             _, warm = write(addresses, seconds / 20)
             stand.until(lambda: any(target.rglob(f"*{MANIFEST}")), "the first backup", 0.1)
             stand.until(lambda: not with_log or logged(target) >= warm, "the change log", 0.1)
-            cpu = cpu_of_scheduler(admin)
+            cpu = stand.cpu_of_scheduler(admin)
             count, last = write(addresses, seconds)
-            cpu = cpu_of_scheduler(admin) - cpu
+            cpu = stand.cpu_of_scheduler(admin) - cpu
             stand.until(lambda: not with_log or logged(target) >= last, "the log's end", 0.1)
             if len(list(target.rglob(f"*{MANIFEST}"))) > 1:
                 print("the scheduler took another backup during this run")

@@ -273,6 +273,16 @@ def proxy(
             process.wait(20)
 
 
+def cpu_of_scheduler(admin: int) -> float:
+    """The CPU seconds that the scheduler with this admin port has used."""
+    for process in Path("/proc/self/task").glob("*/children"):
+        for pid in process.read_text().split():
+            if f"-admin-port={admin}\0" in Path(f"/proc/{pid}/cmdline").read_text():
+                fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+                return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    raise SystemExit("bench: the scheduler has exited")
+
+
 def executor_of(sandbox: str) -> int:
     """The pid of the executor whose sandbox that is."""
     for entry in Path("/proc").iterdir():

@@ -18,6 +18,7 @@ SHORTEST = {
     "corruption": ["-mebibytes=8", "-seconds=4", "ETCD"],
     "heal": ["-runs=1", "ETCD"],
     "proxy": ["-only=throughput", "-only=gaps", "-only=replacement", "-runs=1", "ETCD"],
+    "repository": ["-only=48", "-idle=1", "ETCD"],
     "reseed": ["-mebibytes=0,1", "-runs=1", "ETCD"],
     "restart": ["-runs=1", "ETCD"],
     "simulated_etcd": ["-seconds=0.1"],
@@ -26,7 +27,7 @@ SHORTEST = {
     "state": ["-tasks=1000", "-runs=1"],
     "tls": ["-size=1", "-runs=1", "ETCD"],
 }
-SHARED = {"stand", "state_reading"}
+SHARED = {"memory_s3", "stand", "state_reading"}
 SHARED |= {f"proxy_{part}" for part in ("gaps", "kubernetes", "replacement", "throughput")}
 LONG = {
     "backup",
@@ -34,6 +35,7 @@ LONG = {
     "corruption",
     "heal",
     "proxy",
+    "repository",
     "reseed",
     "restart",
     "simulation",

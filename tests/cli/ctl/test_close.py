@@ -1,0 +1,28 @@
+"""What `close` tells the operator about the other site."""
+
+import json
+import subprocess
+from contextlib import closing
+
+from tests.adapters.finding.servers import Server
+from tests.admin_stand import TOKEN
+from tests.cli.ctl.operating import CTL
+
+
+def test_close_prints_the_s3_server_of_its_own_target():
+    backups = {"target": "s3://b", "s3_endpoint": "http://east", "s3_region": "eu-west-1"}
+    closure = {"stage": "closed", "failure": "", "text": "closed", "revision": 7}
+    status = {"phase": "closed", "why": "", "cluster_name": "prod", "closure": closure}
+    pages = {
+        "/stats": {"role": "leader", "why": ""},
+        "/v1/status": {**status, "backups": backups},
+        "/v1/backups": {**backups, "restore_s3_endpoint": "http://north"},
+    }
+    with closing(Server(pages)) as scheduler:
+        scheduler.on_call = lambda peer: peer.answer("200 OK", json.dumps(closure).encode())
+        environment = {"ETCD_MESOS_TOKEN": TOKEN, "ETCD_MESOS_ADMIN": scheduler.address}
+        printed = subprocess.check_output([*CTL, "close"], env=environment, text=True)
+    assert printed.endswith(
+        "-restore-from=s3://b/prod/latest -restore-s3-endpoint=http://east "
+        "-restore-s3-region=eu-west-1\n"
+    )
