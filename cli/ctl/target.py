@@ -95,9 +95,13 @@ def elsewhere(client: AdminClient, values: Values, folder: str) -> Values:
 def of_source(client: AdminClient, values: Values, text: str) -> tuple[Values, str]:
     """`values` with the place of the backup that `text` names, and its name there."""
     if "://" not in text:
-        return values, text
+        return {**values, "for_cluster": text == LATEST}, text
     folder, _, name = text.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")
-    return {**elsewhere(client, values, folder), "by_address": name == LATEST}, name
+    return {
+        **elsewhere(client, values, folder),
+        "for_cluster": name == LATEST,
+        "by_address": True,
+    }, name
 
 
 def _as_the_scheduler(told: Mapping[str, Any], values: Values) -> Values:
@@ -205,12 +209,16 @@ def open_folder(client: AdminClient, values: Values, output: Output, at: Moment 
 
 def _whose(client: AdminClient, values: Values, status: Status) -> Request:
     """The same backups as the scheduler would choose from; without one, the flags decide."""
-    if status:
-        origin = origin_of(status["framework_id"]) if status["cluster_id"] else ""
-        return Request(origin=origin, owner=status.get("framework_name", ""))
-    if values.get("by_address") and not values["framework_name"]:
-        return Request(owner=client.get("status").get("framework_name", ""), any_owner=True)
-    return Request(owner=values["framework_name"])
+    if values["backup_url"]:
+        if values["framework_name"] or not values.get("for_cluster"):
+            return Request(owner=values["framework_name"])
+        status = client.get("status")
+        own = (status.get("backups") or {}).get("target"), status["cluster_name"]
+        place = values["backup_url"].rstrip("/"), values["cluster_name"]
+        if values.get("by_address") or place != own:
+            return Request(owner=status.get("framework_name", ""), any_owner=True)
+    origin = origin_of(status["framework_id"]) if status["cluster_id"] else ""
+    return Request(origin=origin, owner=status.get("framework_name", ""))
 
 
 def at_of(values: Values, output: Output, flag: str = "at") -> Moment | None:

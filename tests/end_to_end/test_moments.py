@@ -50,7 +50,8 @@ def test_a_mistake_is_found_and_undone(tmp_path: Path) -> None:
 
         put(url, "key-1", "after the moment")
         here.ctl("backup", "verify", "-at=end")
-        flags = (*here.flags, *another(tmp_path, 2), "-restore-from=latest")
+        [folder] = (tmp_path / "backups").iterdir()
+        flags = (*here.flags, *another(tmp_path, 2), f"-restore-from=file://{folder}/latest")
         new = here.stand.scheduler(*flags, f"-restore-at={moment}", artifact_port=0)
         stats = healthy(new)
         assert keys(stats["members"][0]["clientURL"], "key-") == wanted
@@ -58,3 +59,12 @@ def test_a_mistake_is_found_and_undone(tmp_path: Path) -> None:
         new.kill()
         again = here.stand.scheduler(*flags, "-restore-at=-10m", artifact_port=0)
         assert healthy(again)["restores"] == stats["restores"]
+
+        # The second framework has the newest backup in that folder.
+        until(lambda: healthy(again)["backups"]["newest"], "its first backup")
+        here.ctl("backup", "now", "-wait")
+        put(stats["members"][0]["clientURL"], "key-1", "of the second framework")
+        again.ctl("backup", "now", "-wait")
+        put(url, "key-1", "a mistake")
+        here.ctl("restore", "-prefix=key-", "-without-backup")
+        assert keys(url, "key-") == {**wanted, "key-1": "after the moment"}

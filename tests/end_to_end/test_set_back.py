@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from itertools import pairwise
 from pathlib import Path
 
@@ -57,8 +58,8 @@ def test_deleted_keys_come_back(tmp_path: Path) -> None:
             assert keys(here.endpoints()[0], "/lock") == {}
             until(lambda: b"has been compacted" in seen.read_bytes(), "the watch is told")
         until(lambda: here.stats()["phase"] == "healthy", "the others have joined")
-        before = here.stats()["restores"][-1]["before"]
-        here.ctl("restore", before, "-over-living", "-wait")
+        [undo] = re.findall("To undo this, run `(.*?)`", result)
+        assert "at the end of the change log" in here.ctl(*undo.split(), "-wait")
         until(lambda: count(through) == COUNT // 2, "all is as it was before")
         assert keys(here.endpoints()[0], "/lock") == {"/lock": "current-secret"}
 

@@ -49,6 +49,7 @@ class History:
     url: str
     generation: int
     cluster_id: str
+    framework: str = "production"
     states: dict[int, Keys] = field(factory=lambda: {1: {}})
     revisions: list[Revision] = field(factory=list)
     snapshots: dict[int, bytes] = field(factory=dict)
@@ -79,7 +80,7 @@ class History:
     def name(self, revision: int) -> str:
         """Of the backup at that revision."""
         stamp = iso(self.time_of(revision)).replace("-", "").replace(":", "")
-        return name_of(stamp, origin_of("framework"), self.generation, 1)
+        return name_of(stamp, origin_of(self.framework), self.generation, 1)
 
 
 @contextmanager
@@ -135,6 +136,7 @@ class Stored:
         manifest = Manifest(
             name=name,
             cluster=CLUSTER,
+            framework=history.framework,
             cluster_id=history.cluster_id,
             generation=history.generation,
             member="etcd-1",

@@ -12,6 +12,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from attrs import evolve
 
 from etcdmesos.adapters.backups.target import DirectoryTarget
 from etcdmesos.backups.source import Source
@@ -126,11 +127,35 @@ def test_a_time_finds_its_cluster_where_revisions_repeat(fetch, stored, historie
     assert "cannot be restored" in refusal(fetch, f"-at={when(50)}")
 
 
-def test_the_scheduler_knows_that_the_cluster_was_idle(fetch, stored, first):
+def test_two_frameworks_in_one_folder_are_told_apart(fetch, run, stored, histories):
+    first, staging = histories[0], evolve(histories[1], framework="staging")
+    stored.add(staging, 2, (2, 4))
+    error = refusal(fetch)
+    assert f"{first.name(9)} (framework production, not ended, revision 12" in error
+    assert f"{staging.name(2)} (framework staging, not ended, revision 4" in error
+    assert fetch("-framework-name=production", "-at=3") == (3, first.states[3])
+    assert fetch(staging.name(2), "-at=end") == (4, staging.states[4])
+    assert "/orders/new" not in run("changes", "-framework-name=production")
+    timelines = json.loads(run("backup", "list", "-o=json"))["timelines"]
+    ends = {line["owner"]: line["windows"][-1]["last_revision"] for line in timelines}
+    assert ends == {"production": 12, "staging": 4}
+
+
+def test_the_log_of_a_deleted_backup_continues_the_one_before(fetch, stored, first):
+    for suffix in (".json", ".db"):
+        (stored.folder / (first.name(9) + suffix)).unlink()
+        assert fetch() == (12, first.states[12])
+
+
+def test_the_scheduler_knows_its_backups_and_that_the_cluster_was_idle(fetch, stored, histories):
+    first = histories[0]
+    stored.add(evolve(histories[1], framework="staging"), 2, (2, 4))
     window = {"cluster_id": first.cluster_id, "last_revision": 12, "until": iso(at(30))}
     log = {"windows": [window], "failure": "", "unstored_seconds": 0}
     status = {
         "cluster_name": logged.CLUSTER,
+        "framework_id": first.framework,
+        "cluster_id": first.cluster_id,
         "serving": False,
         "members": [],
         "backups": {"change_log": log},
@@ -138,6 +163,7 @@ def test_the_scheduler_knows_that_the_cluster_was_idle(fetch, stored, first):
     backups = {"target": f"file://{stored.folder.parent}"}
     with closing(Server({"/stats": LEADER, "/v1/status": status, "/v1/backups": backups})) as one:
         flags = [f"-admin={one.address}"]
+        assert fetch(flags=flags) == (12, first.states[12])
         assert fetch(f"-at={when(29)}", flags=flags) == (12, first.states[12])
         assert fetch(f"-at={when(10.7)}", flags=flags) == (10, first.states[10])
         assert f"to {when(30)}" in refusal(fetch, f"-at={when(31)}", flags=flags)

@@ -3,7 +3,6 @@ import { ownBackups } from "./actions.js";
 import { h } from "./dom.js";
 import { period, ranges, ticks } from "./period.js";
 import { pickBackup, picked, picker, pickTime, windows } from "./picker.js";
-import { polled } from "./source.js";
 import { availability, leaders } from "./spans.js";
 import { STATES, styleOf } from "./verdict.js";
 import { capital, duration, moment } from "./words.js";
