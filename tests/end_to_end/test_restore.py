@@ -115,7 +115,7 @@ def test_new_clusters_are_made_from_what_there_is(tmp_path: Path) -> None:
     with cluster_with_keys(tmp_path, size=1) as here:
         here.back_up()
         saved = saved_from(here, tmp_path)
-        for number, source in enumerate(("latest", *(f"file://{path}" for path in saved)), 2):
+        for number, source in enumerate((newest(here), *(f"file://{path}" for path in saved)), 2):
             flags = (*here.flags, *another(tmp_path, number), f"-restore-from={source}")
             scheduler = here.stand.scheduler(*flags, artifact_port=0)
             said = healthy(scheduler)
