@@ -11,9 +11,10 @@ from pyrage import x25519
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.change_log import ChangeLog
+from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.following import Following
 from etcdmesos.adapters.backups.log_clock import SETTLE, LogClock
-from etcdmesos.adapters.backups.target import DirectoryTarget, TargetFailed
+from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.backups.changes import Change, Missed, Revision, Users
 from etcdmesos.backups.manifest import Catalogue
 from etcdmesos.backups.moment import Moment
@@ -132,12 +133,13 @@ class Site:
 
     def _hear(self, event):
         etcd = self.etcd
+        ours = (backup for backup in self.backups if backup.cluster_id == etcd.cluster_id)
         situation = Situation(
             cluster_id=etcd.cluster_id,
             member=Watched(name="m", client_url="u", revision=etcd.revision) if etcd.up else None,
             serving=etcd.up and self.now >= self.serving_from,
-            backups=self.backups,
-            base=next((one for one in self.backups if one.cluster_id == etcd.cluster_id), None),
+            base=next(ours, None),
+            previous=next(ours, None),
             closed_at=self.closed_at,
         )
         told = changed(self.follower, {"situation": situation})
