@@ -64,9 +64,9 @@ FLAGS = (
         "backup-keep",
         _keep,
         "48",
-        "which backups to keep: a number of newest backups (48), a maximum age (7d), or one per "
-        "period (hourly=24, daily=7, weekly=4); a list such as 48,daily=7 keeps every backup that "
-        "matches any entry",
+        "what stays restorable: the period that a number of scheduled backups cover (48), an age "
+        "(7d), or one backup per period (hourly=24, daily=7, weekly=4, monthly=12); a list such as "
+        "48,daily=7 keeps what any entry keeps",
         needs="backup-url",
     ),
     encryption_flags.PUBLIC,

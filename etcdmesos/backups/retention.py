@@ -1,12 +1,16 @@
 """Which backups may be deleted: what `-backup-keep` says, and what stays whatever it says.
 
 A backup is kept if any one rule keeps it.  Whatever is in doubt stays.
+
+A count or an age promises a restorable period.  The log is stored with the backups, so everything
+stays from the sound snapshot that the period's first moment needs.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
+from datetime import UTC, datetime
 from itertools import accumulate
 
 from attrs import frozen
@@ -21,10 +25,10 @@ LEFTOVERS_KEPT = 86400.0
 """Seconds."""
 YOUNG = 3600.0
 """Seconds.  Nothing younger is ever deleted (kops: cleanup.go)."""
-TIERS = {"hourly": 3600, "daily": 86400, "weekly": 7 * 86400}
-"""The length of each tier's periods, in seconds."""
-_A_MONDAY = 4 * 86400
-"""Unix time of a Monday's midnight in UTC, from which periods are counted."""
+TIERS = {"hourly": "%F %H", "daily": "%F", "weekly": "%G-%V", "monthly": "%Y-%m"}
+"""For each tier, the format of strftime that names its periods."""
+_SNAPSHOT_DELAY = 60.0
+"""Seconds.  A snapshot is newer than its date, so it may lack the moments just after that."""
 
 
 @frozen(kw_only=True)
@@ -32,15 +36,17 @@ class Keep:
     """The rules of `-backup-keep`.  None: there is no such rule.  At least one is set."""
 
     count: int | None = None
-    """So many of the newest backups."""
+    """So many of the newest backups, and the period that so many scheduled backups cover."""
     seconds: float | None = None
-    """All backups up to this age."""
+    """Every moment up to this age."""
     hourly: int | None = None
     """The newest backup of each of the last so many hours that have a backup."""
     daily: int | None = None
     """The same for days, in UTC."""
     weekly: int | None = None
     """The same for weeks, which start on Monday."""
+    monthly: int | None = None
+    """The same for calendar months."""
 
     @classmethod
     def parse(cls, text: str) -> Keep:
@@ -50,7 +56,7 @@ class Keep:
         except ValueError:
             raise ValueError(
                 f"'{text}' is not a number of backups (48), an age (90m, 12h, 7d, 4w), a tier "
-                "(hourly=24, daily=7, weekly=4) or a list of these (48,daily=7)"
+                "(hourly=24, daily=7, weekly=4, monthly=12) or a list of these (48,daily=7)"
             ) from None
         given = dict(rules)
         if len(given) < len(rules):
@@ -74,17 +80,18 @@ def _rule(text: str) -> tuple[str, float]:
 
 
 def expired(
-    catalogue: Catalogue, keep: Keep, origin: str, apart: float = math.inf
+    catalogue: Catalogue, keep: Keep, origin: str, apart: float = math.inf, interval: float = 0.0
 ) -> tuple[str, ...]:
     """The names that may be deleted, of this framework's only, oldest first.
 
     `apart` is how many seconds there may be between two backups: what is more was a clock that
-    jumped, or nobody took any, and makes none of them older.
+    jumped, or nobody took any, and makes none of them older.  `interval` is the number of seconds
+    between two scheduled backups.
 
     Never the newest one that counts, nor the newest one that is not a survivor's, of the last
     generations; a backup that has failed its drill does not stand in for these.  Never the last one
-    that has passed a drill.  Nothing younger than an hour, and what was left unfinished only while
-    there is a newer one that counts.
+    that has passed a drill.  Nothing younger than an hour, and a snapshot without a manifest only
+    if it is older than the restorable period, which may need its log.
     """
     every = newest_first(m for m in catalogue.backups if origin_in(m.name) == origin)
     ours = tuple(manifest for manifest in every if not manifest.leftover)
@@ -94,6 +101,8 @@ def expired(
     usable = tuple(one for one in ours if one.name not in drills or drills[one.name].passed)
     kept = _last_of_generations(ours) | _last_of_generations(usable) | _last_passed(usable, drills)
     kept |= _in_tiers(usable, keep, catalogue.read_at)
+    period = _period(ours, catalogue, keep, apart, interval)
+    kept.update(backup.name for backup in period)
     ages = _ages(ours, catalogue.read_at, apart)
     # A backup before a restore must not push out the one that is being restored.
     newer = accumulate((not one.before_restore for one in ours), initial=0)
@@ -102,15 +111,38 @@ def expired(
         for number, manifest in zip(newer, ours, strict=False)
         if manifest.name not in kept and _unwanted(number, ages[manifest.name], keep)
     ]
+    period_start = min(backup.taken_at for backup in period)
     gone += [
         (begun_at, name)
         for name, begun_at in catalogue.unfinished
         if origin_in(name) == origin
         and catalogue.read_at - begun_at > YOUNG
-        and begun_at < ours[0].taken_at
+        and begun_at < period_start
     ]
     gone += [(one.taken_at, one.name) for one in _old_leftovers(every, catalogue.read_at)]
     return tuple(name for _, name in sorted(gone))
+
+
+def _period(
+    ours: tuple[Manifest, ...], catalogue: Catalogue, keep: Keep, apart: float, interval: float
+) -> tuple[Manifest, ...]:
+    """The backups that the restorable period needs: from the last one back to its first snapshot.
+
+    Towards a count, a backup adds only the part of an interval that lies between it and the next.
+    """
+    ours = tuple(sorted(ours, key=lambda m: (m.generation, m.revision, m.taken_at), reverse=True))
+    ages = _ages(ours, catalogue.read_at, apart)
+    counted, later_age = 0.0, -math.inf
+    for index, backup in enumerate(ours):
+        age, drill = ages[backup.name], catalogue.drills.get(backup.name)
+        if age < 0 or backup.survivor or backup.before_restore:
+            continue
+        gap, later_age = age - later_age, age
+        counted += gap / interval if gap < interval else 1
+        covers_age = keep.seconds is None or age >= keep.seconds + _SNAPSHOT_DELAY
+        if covers_age and counted >= (keep.count or 1) and (drill is None or drill.passed):
+            return ours[: index + 1]
+    return ours
 
 
 def _old_leftovers(every: tuple[Manifest, ...], read_at: float) -> Iterable[Manifest]:
@@ -150,11 +182,14 @@ def _in_tiers(ours: tuple[Manifest, ...], keep: Keep, read_at: float) -> set[str
         one for one in ours if not (one.survivor or one.before_restore) and one.taken_at <= read_at
     ]
     kept: set[str] = set()
-    for tier, length in TIERS.items():
-        newest: dict[float, str] = {}
+    for tier, period in TIERS.items():
+        newest: dict[str, str] = {}
         for manifest in eligible:
-            newest.setdefault((manifest.taken_at - _A_MONDAY) // length, manifest.name)
-        kept.update(list(newest.values())[: getattr(keep, tier) or 0])
+            if len(newest) == (getattr(keep, tier) or 0):
+                break
+            date = datetime.fromtimestamp(math.floor(manifest.taken_at), UTC)
+            newest.setdefault(date.strftime(period), manifest.name)
+        kept.update(newest.values())
     return kept
 
 

@@ -16,6 +16,7 @@ from etcdmesos.backups.retention import YOUNG, Keep, expired
 NOW = 1_795_000_000.0
 OURS, OTHERS = origin_of("ours"), origin_of("others")
 DAY = 86400.0
+INTERVAL = 1800.0
 
 
 def manifest(
@@ -55,19 +56,45 @@ def test_the_last_one_before_a_reseed_stays() -> None:
     assert expired(catalogue(*old, *new), Keep(count=1), OURS) == (old[0].name, new[0].name)
 
 
-def test_those_beyond_the_age_go() -> None:
+def test_an_age_keeps_the_backup_that_its_first_moment_needs() -> None:
     made = [manifest(DAY * (n + 1), number=n) for n in range(5)]
-    assert expired(catalogue(*made), Keep(seconds=3.5 * DAY), OURS) == (
-        made[4].name,
-        made[3].name,
-    )
+    assert left_by("84h", *made) == made[:4]
+    assert left_by("3d", *made) == made[:4]  # a snapshot is newer than its date
 
 
 def test_one_stays_as_long_as_count_or_age_wants_it() -> None:
     made = [manifest(DAY * (n + 1), number=n) for n in range(5)]
-    keep = Keep(count=1, seconds=3.5 * DAY)
-    assert expired(catalogue(*made), keep, OURS) == (made[4].name, made[3].name)
-    assert expired(catalogue(*made), Keep(count=4, seconds=DAY), OURS) == (made[4].name,)
+    assert left_by("1,60h", *made) == made[:3]
+    assert left_by("4,1d", *made) == made[:4]
+
+
+@pytest.mark.parametrize("apart", [INTERVAL, 10 * INTERVAL])
+def test_extra_backups_do_not_push_out_scheduled_ones(apart: float) -> None:
+    scheduled = [manifest(120 + n * apart, number=n) for n in range(49)]
+    extra = [manifest(n * 30, number=100 + n) for n in range(4)]
+    gone = expired(catalogue(*scheduled, *extra), Keep(count=48), OURS, interval=INTERVAL)
+    assert gone == (scheduled[48].name,)
+
+
+def test_a_count_keeps_its_period_when_extra_backups_replace_the_schedule() -> None:
+    made = [manifest(n * INTERVAL / 4, number=n) for n in range(190)]
+    gone = expired(catalogue(*made), Keep(count=48), OURS, interval=INTERVAL)
+    assert gone == (made[47 * 4 + 1].name,)
+
+
+@pytest.mark.parametrize("keep", [Keep(count=3), Keep(seconds=2.5 * DAY)])
+@pytest.mark.parametrize("fault", ["failed drill", "no snapshot", "no manifest", "no quorum"])
+def test_the_period_starts_with_a_sound_backup_and_has_no_hole(keep: Keep, fault: str) -> None:
+    made = [manifest(DAY * (n + 1), number=n) for n in range(5)]
+    bad = made.pop(2)
+    failed = Drill(backup=bad.name, at=NOW, seconds=1.0, failure="is damaged")
+    listed = {
+        "failed drill": evolve(catalogue(*made, bad), drills={bad.name: failed}),
+        "no snapshot": evolve(catalogue(*made), broken=(bad.name,)),
+        "no manifest": catalogue(*made, unfinished=((bad.name, bad.taken_at),)),
+        "no quorum": catalogue(*made, evolve(bad, survivor=True)),
+    }
+    assert expired(listed[fault], keep, OURS, interval=DAY) == (made[-1].name,)
 
 
 def test_what_was_left_unfinished_goes_once_a_newer_one_counts() -> None:
@@ -85,8 +112,7 @@ def test_the_newest_before_a_reseed_stays_beside_what_survived() -> None:
     whole = manifest(DAY * 2, number=1)
     survivors = [manifest(DAY, number=n, revision=2, survivor=True) for n in (2, 3)]
     gone = expired(catalogue(manifest(DAY * 3), whole, *survivors), Keep(count=1), OURS)
-    assert whole.name not in gone
-    assert len(gone) == 2
+    assert gone == (manifest(DAY * 3).name,)
 
 
 AGES = st.floats(min_value=-DAY, max_value=30 * DAY)
@@ -98,6 +124,7 @@ KEEPS = st.builds(
     hourly=SOME,
     daily=SOME,
     weekly=SOME,
+    monthly=SOME,
 ).filter(lambda keep: keep != Keep())
 
 
@@ -142,7 +169,7 @@ def test_a_clock_that_is_ahead_makes_nothing_old() -> None:
     made = [manifest(DAY * 400 + n * YOUNG, number=99 - n, revision=99 - n) for n in range(48)]
     assert expired(catalogue(*made), Keep(seconds=2.5 * DAY), OURS, 2 * YOUNG) == ()
     gone = expired(catalogue(*made), Keep(seconds=DAY), OURS, 2 * YOUNG)
-    assert gone == tuple(one.name for one in reversed(made[23:]))
+    assert gone == tuple(one.name for one in reversed(made[24:]))
 
 
 def taken_on(moment: str, number: int, *, survivor: bool = False) -> Manifest:
@@ -159,6 +186,13 @@ def test_a_week_ends_on_sunday_night_in_utc() -> None:
     moments = ("2026-11-07 12:00", "2026-11-08 23:59", "2026-11-09 00:00", "2026-11-10 12:00")
     _, sunday, _, tuesday = made = [taken_on(one, n + 2) for n, one in enumerate(moments)]
     assert left_by("weekly=4", *made) == [sunday, tuesday]
+
+
+def test_months_follow_the_calendar_in_utc() -> None:
+    moments = ("2025-02-10", "2026-02-01", "2026-02-28 23:59", "2026-03-01", "2026-03-31 23:59")
+    made = [taken_on(moment, n + 2) for n, moment in enumerate(moments)]
+    assert left_by("monthly=3", *made) == made[::2]
+    assert left_by("monthly=2", *made) == made[2::2]
 
 
 def test_days_without_a_backup_do_not_count() -> None:
@@ -201,13 +235,43 @@ def test_run_after_every_backup_for_weeks_it_leaves_exactly_what_the_rules_keep(
         stored.append(history[-1])
         gone = expired(Catalogue(backups=newest_first(stored), read_at=now), keep, OURS)
         stored = [one for one in stored if one.name not in gone]
+        before = [m.name for m in history if keep.seconds and now - m.taken_at >= keep.seconds + 60]
         assert {one.name for one in stored} == {
+            *(one.name for one in history if keep.seconds and one.name not in before[:-1]),
             *(one.name for one in history[-(keep.count or 1) :]),
             *(one.name for one in history if now - one.taken_at <= max(YOUNG, keep.seconds or 0)),
             *newest_of_periods(history, "%F %H", keep.hourly),
             *newest_of_periods(history, "%F", keep.daily),
             *newest_of_periods(history, "%G-%V", keep.weekly),
+            *newest_of_periods(history, "%Y-%m", keep.monthly),
         }
+
+
+KINDS = st.sampled_from(("", "", "survivor", "before_restore", "failed"))
+
+
+@given(st.lists(st.tuples(GAPS, KINDS), max_size=30), KEEPS, GAPS)
+def test_a_period_never_keeps_less_than_counting_files(
+    steps: list[tuple[float, str]], keep: Keep, interval: float
+) -> None:
+    """Earlier versions counted files, and an upgrade must not delete what they kept."""
+    age, history, drills = 0, [], {}
+    for number, (gap, kind) in enumerate(steps):
+        age += round(gap)
+        backup = manifest(age, number=number, revision=99 - number, survivor=kind == "survivor")
+        history.insert(0, evolve(backup, before_restore=kind == "before_restore"))
+        if kind == "failed":
+            drills[backup.name] = Drill(backup=backup.name, at=NOW, seconds=1.0, failure=kind)
+    counted = [backup for backup in history if not backup.before_restore]
+    sound = [backup for backup in counted if not backup.survivor and backup.name not in drills]
+    gone = expired(evolve(catalogue(*history), drills=drills), keep, OURS, interval=interval)
+    assert not set(gone) & {
+        *(backup.name for backup in counted[::-1][: keep.count or 0]),
+        *(m.name for m in history if NOW - m.taken_at <= max(YOUNG, keep.seconds or 0)),
+        *newest_of_periods(sound, "%F %H", keep.hourly),
+        *newest_of_periods(sound, "%F", keep.daily),
+        *newest_of_periods(sound, "%G-%V", keep.weekly),
+    }
 
 
 @pytest.mark.parametrize(
@@ -219,6 +283,7 @@ def test_run_after_every_backup_for_weeks_it_leaves_exactly_what_the_rules_keep(
         ("90m,3", Keep(count=3, seconds=5400.0)),
         ("4w", Keep(seconds=28 * DAY)),
         (" 48, 1 week", Keep(count=48, seconds=7 * DAY)),
+        ("monthly=12", Keep(monthly=12)),
         ("daily=7", Keep(daily=7)),
         ("48,hourly=24,daily=7,weekly=4", Keep(count=48, hourly=24, daily=7, weekly=4)),
         ("Weekly = 4, 2d, hourly=0", Keep(seconds=2 * DAY, hourly=0, weekly=4)),

@@ -127,7 +127,6 @@ def take_backup_outcome(context: Context, command: c.Command) -> Context:
             settled = evolve(
                 view,
                 tidying=view.tidying if done else reason,  # another one may have failed before
-                look_at=context.now if done else view.look_at,
                 catalogue=_less(view.catalogue, command.name) if done else view.catalogue,
             )
             return context.update(backups=settled)

@@ -28,7 +28,6 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.copies import backups
 from etcdmesos.cluster.state.commands import (
     AbandonBackup,
-    DeleteBackup,
     PrepareUpload,
     ProbeProgress,
     ReadCatalogue,
@@ -155,7 +154,7 @@ def _plan_calling_off(context: Context) -> Context:
 def _plan_beginning(context: Context, settings: BackupSettings) -> Context:
     """Begin a backup once it is due and a member can give one."""
     model, view = context.model, context.model.backups
-    if view.catalogue is None or model.under_way(DeleteBackup):
+    if view.catalogue is None:
         return context
     if model.phase == "closed" and not (view.asked or view.failures):
         return _wanted_since(context, None)  # nothing changes, and no old backup is deleted
@@ -431,8 +430,7 @@ def _call_off(context: Context, run: BackupRun) -> Context:
 
 
 FRESH = 600.0
-"""Seconds.  A removal or a rollout step needs no new backup if the newest is at most this old.
-A backup for every step would push older backups out of -backup-keep."""
+"""Seconds.  A removal or a rollout step needs no new backup if the newest is at most this old."""
 PATIENCE = 60.0
 """Seconds that a removal waits for a backup (etcd-operator: one minute)."""
 

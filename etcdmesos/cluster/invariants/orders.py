@@ -55,20 +55,22 @@ def check_backups(step: Step[Model, Record]) -> None:
 
 def _check_deletion(model: Model, name: str) -> None:
     catalogue, record = model.backups.catalogue, model.record
-    if catalogue is None or catalogue.newest is None:
+    if origin_in(name) != origin_of(record.framework_id):
+        raise InvariantBroken("another framework's backup would be deleted")
+    listed = () if catalogue is None else catalogue.backups
+    ours = [backup for backup in listed if origin_in(backup.name) == origin_in(name)]
+    newest = next((backup for backup in ours if not backup.leftover), None)
+    if newest is None:
         raise InvariantBroken("a backup would be deleted before a newer one was verified")
-    if name == catalogue.newest.name:
+    if name == newest.name:
         raise InvariantBroken("the newest backup would be deleted")
     if under_way(model) is not None or model.phase == "reseeding":
         raise InvariantBroken("a backup would be deleted during a reseed or restore")
     if any(name == restored.before for restored in record.restores):
         raise InvariantBroken("the backup that undoes a restore would be deleted")
-    doomed = next((one for one in catalogue.backups if one.name == name), None)
+    doomed = next((one for one in ours if one.name == name), None)
     if doomed is None:
         return  # it was never finished
-    if origin_in(name) != origin_of(record.framework_id):
-        raise InvariantBroken("another framework's backup would be deleted")
-    ours = [one for one in catalogue.backups if origin_in(one.name) == origin_in(name)]
     later = {one.generation for one in ours if one.generation > doomed.generation}
     rest = (one for one in ours if one != doomed and one.leftover == doomed.leftover)
     same = (one for one in rest if one.generation == doomed.generation)

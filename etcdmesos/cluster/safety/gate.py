@@ -65,12 +65,21 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import origin_of
+from etcdmesos.backups.drill import Drill
+from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
 from etcdmesos.backups.retention import expired
 from etcdmesos.cluster.closing.alarm import closing_alarm, is_closing
 from etcdmesos.cluster.connections import missing_link
 from etcdmesos.cluster.corruption.agreement import no_difference
-from etcdmesos.cluster.health.assessment import CORRUPT, assess, down, has_quorum, statuses, voters
+from etcdmesos.cluster.health.assessment import (
+    CORRUPT,
+    assess,
+    down,
+    has_quorum,
+    memoised,
+    statuses,
+    voters,
+)
 from etcdmesos.cluster.leftovers.known import ignores_hold, with_leftovers
 from etcdmesos.cluster.membership.own_data import TRIES
 from etcdmesos.cluster.reason import Code, Reason
@@ -86,6 +95,7 @@ from etcdmesos.cluster.safety.operations import Operation, blocker, closed, in_p
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.model import Context, KillAsked, Model
 from etcdmesos.cluster.state.record import LeftVolume, Member, Step
+from etcdmesos.cluster.state.settings import BackupSettings
 from etcdmesos.cluster.tasks.launch import given_now
 from etcdmesos.etcd.members import Alarm, ListedMember
 from etcdmesos.mesos.offers import Offer
@@ -299,16 +309,27 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     settings, catalogue = model.settings.backups, model.backups.catalogue
     if settings is None or catalogue is None:
         return ()
-    last = catalogue.newest
-    apart = 2 * (settings.interval + settings.limit_of(last.size if last else 0))
-    catalogue = evolve(catalogue, drills=copies.drills(model))
-    old = expired(catalogue, settings.keep, origin_of(model.record.framework_id), apart)
     needed = {restored.before for restored in model.record.restores}
     needed |= {leftover.backup for leftover in model.record.leftovers}
     if (drilled := model.under_way(c.DrillBackup)) is not None:
         needed.add(drilled.manifest.name)
     if model.settings.change_log:
         needed |= copies.log_holders(model)
+    ours = origin_of(model.record.framework_id)
+    return _expired(catalogue, settings, ours, copies.drills(model), needed)
+
+
+@memoised
+def _expired(
+    catalogue: Catalogue,
+    settings: BackupSettings,
+    ours: str,
+    drills: Mapping[str, Drill],
+    needed: set[str],
+) -> tuple[str, ...]:
+    size = next((backup.size for backup in catalogue.backups if origin_in(backup.name) == ours), 0)
+    apart = 2 * (settings.interval + settings.limit_of(size))
+    old = expired(evolve(catalogue, drills=drills), settings.keep, ours, apart, settings.interval)
     return tuple(name for name in old if name not in needed)
 
 

@@ -383,7 +383,8 @@ class AbandonBackup(Command):
 class DeleteBackup(Command):
     """Delete a backup for good.  Allowed only if `-backup-keep` does not keep it."""
 
-    first_pause = longest_pause = 600.0
+    first_pause = 600.0
+    longest_pause = 3600.0
     name: str
 
 
