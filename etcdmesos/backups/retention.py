@@ -9,8 +9,7 @@ stays from the sound snapshot that the period's first moment needs.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
-from datetime import UTC, datetime
+from collections.abc import Callable, Iterable, Mapping
 from itertools import accumulate
 
 from attrs import frozen
@@ -25,8 +24,15 @@ LEFTOVERS_KEPT = 86400.0
 """Seconds."""
 YOUNG = 3600.0
 """Seconds.  Nothing younger is ever deleted (kops: cleanup.go)."""
-TIERS = {"hourly": "%F %H", "daily": "%F", "weekly": "%G-%V", "monthly": "%Y-%m"}
-"""For each tier, the format of strftime that names its periods."""
+_A_MONDAY = 4 * 86400
+"""Unix time of a Monday's midnight in UTC."""
+TIERS: Mapping[str, Callable[[float], object]] = {
+    "hourly": lambda at: at // 3600,
+    "daily": lambda at: at // 86400,
+    "weekly": lambda at: (at - _A_MONDAY) // (7 * 86400),
+    "monthly": lambda at: units.iso(at)[: len("2026-12")],
+}
+"""For each tier, the period that a Unix time belongs to."""
 _SNAPSHOT_DELAY = 60.0
 """Seconds.  A snapshot is newer than its date, so it may lack the moments just after that."""
 
@@ -182,13 +188,12 @@ def _in_tiers(ours: tuple[Manifest, ...], keep: Keep, read_at: float) -> set[str
         one for one in ours if not (one.survivor or one.before_restore) and one.taken_at <= read_at
     ]
     kept: set[str] = set()
-    for tier, period in TIERS.items():
-        newest: dict[str, str] = {}
+    for tier, period_of in TIERS.items():
+        newest: dict[object, str] = {}
         for manifest in eligible:
             if len(newest) == (getattr(keep, tier) or 0):
                 break
-            date = datetime.fromtimestamp(math.floor(manifest.taken_at), UTC)
-            newest.setdefault(date.strftime(period), manifest.name)
+            newest.setdefault(period_of(manifest.taken_at), manifest.name)
         kept.update(newest.values())
     return kept
 
