@@ -1,0 +1,61 @@
+"""A repository that 8a2d5d6 wrote still restores.  `write_repository.py` tells its story."""
+
+from __future__ import annotations
+
+import json
+from base64 import b64decode
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.adapters.backups.age import PrivateKeys
+from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.rebuild import rebuild
+from etcdmesos.adapters.backups.target import DirectoryTarget
+from etcdmesos.adapters.etcd.database import Database
+from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.plan import Request, plan_restore
+from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.source import Source
+from etcdmesos.backups.timelines import Ending
+
+FOLDER = Path(__file__).parent / "repository-8a2d5d6"
+ANSWERS = json.loads((FOLDER / "moments.json").read_text())
+MOMENTS = [
+    *((Moment(revision=answer["header"]["revision"]), answer) for answer in ANSWERS),
+    *((Moment(time=answer["time"]), answer) for answer in ANSWERS[:-1]),
+    (None, ANSWERS[-1]),  # the log ends between the last write and the read after it
+]
+
+
+@pytest.fixture
+def library() -> Library:
+    keys = PrivateKeys(read=lambda: (FOLDER / "test-only.key").read_text().split()[-1:])
+    return Library(DirectoryTarget(FOLDER / "shop"), "shop", lambda: ANSWERS[-1]["time"], keys)
+
+
+@pytest.mark.parametrize(("moment", "answer"), MOMENTS, ids=[str(at) for at, _ in MOMENTS])
+def test_each_moment_has_what_the_client_read(library, moment, answer, tmp_path):
+    request = Request(source=Source(at=moment), owner="successor")
+    plan = plan_restore(Repository(library.catalogue(), library.log), request)
+    rebuild(library, plan, tmp_path / "restored.db", seconds=60)
+    with Database(tmp_path / "restored.db") as database:
+        assert database.facts.revision == answer["header"]["revision"]
+        assert [(e.key, e.value, e.revision, e.lease) for e in database.newest(b"")] == [
+            (b64decode(kv["key"]), b64decode(kv["value"]), kv["mod_revision"], kv.get("lease", 0))
+            for kv in answer["kvs"]
+        ]
+
+
+def test_shows_three_timelines_with_one_window_each(library):
+    repository = Repository(library.catalogue(), library.log)
+    shown = {
+        (window.first, window.last): timeline.ending
+        for timeline in repository.timelines
+        for window in repository.windows(timeline)
+    }
+    assert shown == {
+        (1, 7): Ending.REPLACED,
+        (1_000_000_007, 1_000_000_010): Ending.REPLACED,
+        (2_000_000_010, 2_000_000_012): None,
+    }
