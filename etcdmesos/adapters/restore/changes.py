@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.http.artifacts import Relay
@@ -102,6 +103,7 @@ class ChangesPort(Port):
         recent: Callable[[], Segment | None],
         keys: age.PrivateKeys = age.NO_KEYS,
         certificate: bytes = b"",
+        cache: CatalogueCache | None = None,
     ) -> None:
         """The arguments are those of RestorePort and Snapshots."""
         stored = OrderedWorker("stored-changes")
@@ -112,6 +114,7 @@ class ChangesPort(Port):
         self._cluster = cluster
         self._recent = recent
         self._keys = keys
+        self._cache = cache
         self._certificate = certificate
 
     def _carry_out(self, command: Command) -> Event:
@@ -131,4 +134,4 @@ class ChangesPort(Port):
 
     def _library(self) -> Library:
         """A new one each time: a target is used from one thread at a time."""
-        return Library(self._opener(), self._cluster, _wall_clock, self._keys)
+        return Library(self._opener(), self._cluster, _wall_clock, self._keys, self._cache)
