@@ -124,7 +124,6 @@ def take_backup_outcome(context: Context, command: c.Command) -> Context:
             settled = evolve(
                 view,
                 tidying=view.tidying if done else reason,  # another one may have failed before
-                look_at=context.now if done else view.look_at,
             )
             context = context.update(backups=settled)
             return without_backup(context, command.name) if done else context
