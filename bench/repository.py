@@ -9,6 +9,7 @@ plus that of etcd-mesos-ctl.  Commands are run three times, and the median count
 
 first start  as `start`, but the target has no index yet, as after an upgrade
 start        from the scheduler's start until a write made just before it is in a segment
+afterwards   from then until the requests pause: work that the start left to the background
 idling       -idle seconds without clients
 status       etcd-mesos-ctl status
 -at          etcd-mesos-ctl restore -at=(some seconds ago) -over-living -dry-run
@@ -163,6 +164,15 @@ class Run:
         stand.until(lambda: stats().get("phase") == "healthy", "the cluster", POLL)
         return sorted(stats()["members"], key=lambda member: member["leader"])
 
+    def await_pause(self) -> None:
+        """Wait for two seconds without a request."""
+        for _ in range(150):
+            before = len(self.bucket.requests)
+            time.sleep(2.0)
+            if len(self.bucket.requests) == before:
+                return
+        raise SystemExit("bench: the scheduler does not stop sending requests")
+
     def await_segment(self, revision: int) -> None:
         def stored() -> bool:
             extents = filter(None, map(Extent.of_file, self.bucket.written))
@@ -233,7 +243,8 @@ def measure(history: str, options: argparse.Namespace) -> tuple[int, dict[str, C
         with restarted("first start"):
             stand.until(lambda: INDEX in bucket.folders[FOLDER], "the index")
         with restarted("start"):
-            run.healthy()
+            with run.measuring("afterwards"):
+                run.await_pause()
             with run.measuring("idling"):
                 time.sleep(options.idle)
             run.commands(member)

@@ -36,7 +36,7 @@ class Received:
 
     @property
     def type(self) -> str:
-        return str(self.message["type"]) if self.body else self.method
+        return str(self.message.get("type", self.method)) if self.body else self.method
 
 
 class Peer:
