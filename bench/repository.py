@@ -8,7 +8,7 @@ thinned out by -backup-keep.  Requests are all that reach the server.  CPU is th
 plus that of etcd-mesos-ctl.  Commands are run three times, and the median counts.
 
 first start  as `start`, but the target has no index yet, as after an upgrade
-start        from the scheduler's start until a write made just before it is in a segment
+start        from the scheduler's start until it stores its first segment
 afterwards   from then until the requests pause: work that the start left to the background
 idling       -idle seconds without clients
 status       etcd-mesos-ctl status
@@ -234,16 +234,18 @@ def measure(history: str, options: argparse.Namespace) -> tuple[int, dict[str, C
 
         @contextmanager
         def restarted(step: str) -> Iterator[None]:
-            revision = put(member)
+            put(member)
+            bucket.written.clear()
             with scheduler():
                 with run.measuring(step, from_start=True):
-                    run.await_segment(revision)
+                    stand.until(lambda: any(map(Extent.of_file, bucket.written)), "a segment")
                 yield
 
         with restarted("first start"):
             stand.until(lambda: INDEX in bucket.folders[FOLDER], "the index")
         with restarted("start"):
             with run.measuring("afterwards"):
+                run.await_segment(put(member))
                 run.await_pause()
             with run.measuring("idling"):
                 time.sleep(options.idle)
