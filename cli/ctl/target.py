@@ -72,14 +72,16 @@ def located(client: AdminClient, values: Values) -> Values:
     if values["backup_url"]:
         return values
     try:
-        told = client.get("backups")
-        cluster = client.get("status")["cluster_name"]
+        status = client.get("status")
+        told = status["backups"] or {"target": None}
+        if status["backups"] and "s3_endpoint" not in told:  # an earlier scheduler
+            told = client.get("backups")
     except NoAnswer as error:
         instead = "without a scheduler, set -backup-url and -cluster-name"
         raise NoAnswer(f"{error}; {instead}") from None
     if told["target"] is None:
         raise NoBackup(NO_TARGET)
-    place = {"backup_url": told["target"], "cluster_name": cluster}
+    place = {"backup_url": told["target"], "cluster_name": status["cluster_name"]}
     return {**_as_the_scheduler(told, values), **place}
 
 
@@ -96,15 +98,25 @@ def elsewhere(client: AdminClient, values: Values, folder: str) -> Values:
 
 
 def of_source(client: AdminClient, values: Values, text: str) -> tuple[Values, str]:
-    """`values` with the place of the backup that `text` names, and its name there."""
-    if "://" not in text:
-        return {**values, "for_cluster": text == LATEST}, text
-    folder, _, name = text.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")
-    return {
-        **elsewhere(client, values, folder),
-        "for_cluster": name == LATEST,
-        "by_address": True,
-    }, name
+    """`values` with the place of the backup that `text` names for the scheduler's cluster, and its
+    name there.  For `latest`, `values["request"]` says whose backups are meant."""
+    folder, name = "", text
+    if "://" in text:
+        folder, _, name = text.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")
+        values = elsewhere(client, values, folder)
+    if name == LATEST and values["backup_url"] and not values["framework_name"]:
+        status = client.get("status")
+        request, own = _of_the_scheduler(status), (status["backups"] or {}).get("target")
+        place = values["backup_url"].rstrip("/"), values["cluster_name"]
+        if folder or place != (own, status["cluster_name"]):
+            request = Request(owner=request.owner, any_owner=True)
+        values = {**values, "request": request}
+    return values, name
+
+
+def _of_the_scheduler(status: Status) -> Request:
+    origin = origin_of(status["framework_id"]) if status["cluster_id"] else ""
+    return Request(origin=origin, owner=status.get("framework_name", ""))
 
 
 def _as_the_scheduler(answer: Mapping[str, Any], values: Values, prefix: str = "") -> Values:
@@ -195,8 +207,10 @@ def open_folder(client: AdminClient, values: Values, output: Output, at: Moment 
     """
     place, now = located(client, values), time.time()  # noqa: TID251
     status: Status = {}
+    request = values.get("request") or Request(owner=values["framework_name"])
     if not values["backup_url"]:
         status = client.get("status") if at is None else await_log(client, at, output)
+        request = _of_the_scheduler(status)
     library = opened(place)
     repository = Repository(library.catalogue(), library.log)
     if not (repository.catalogue.backups or repository.catalogue.broken):
@@ -210,22 +224,7 @@ def open_folder(client: AdminClient, values: Values, output: Output, at: Moment 
             why = f": {log['failure']}" if log["failure"] else ""
             seconds = log["unstored_seconds"]
             output.note(f"warning: the last {seconds:.0f} s of writes are not stored yet{why}")
-    request = _whose(client, values, status)
     return Folder(library=library, repository=repository, request=request, behind=behind)
-
-
-def _whose(client: AdminClient, values: Values, status: Status) -> Request:
-    """The same backups as the scheduler would choose from; without one, the flags decide."""
-    if values["backup_url"]:
-        if values["framework_name"] or not values.get("for_cluster"):
-            return Request(owner=values["framework_name"])
-        status = client.get("status")
-        own = (status.get("backups") or {}).get("target"), status["cluster_name"]
-        place = values["backup_url"].rstrip("/"), values["cluster_name"]
-        if values.get("by_address") or place != own:
-            return Request(owner=status.get("framework_name", ""), any_owner=True)
-    origin = origin_of(status["framework_id"]) if status["cluster_id"] else ""
-    return Request(origin=origin, owner=status.get("framework_name", ""))
 
 
 def at_of(values: Values, output: Output, flag: str = "at") -> Moment | None:

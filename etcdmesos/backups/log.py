@@ -311,5 +311,4 @@ def _end(filed: Filed) -> Mark:
 
 
 def _windows(backups: Sequence[Manifest], segments: Iterable[Filed]) -> tuple[Window, ...]:
-    runs = history.merged(extent for extent, _ in segments)
-    return history.windows(backups, {backup.name: runs for backup in backups[:1]})
+    return tuple(history.Coverage(backups, (extent for extent, _ in segments)).windows())

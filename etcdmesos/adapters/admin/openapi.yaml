@@ -551,6 +551,9 @@ components:
             - type: object
               properties:
                 target: {type: string}
+                s3_endpoint: {type: string, description: As in /v1/backups}
+                s3_region: {type: string, description: As in /v1/backups}
+                s3_addressing: {type: string, description: As in /v1/backups}
                 newest:
                   anyOf: [{type: "null"}, {$ref: "#/components/schemas/Backup"}]
                 last_drill: {$ref: "#/components/schemas/Drill"}

@@ -104,7 +104,7 @@ def carry_out(command: Command, target: Target, library: Library) -> Event:
             library.log.write_hash(command.backup, command.agreed)
             return CommandDone(command=command)
         case MarkSuspectLog():
-            for backup in command.backups:
+            for backup in library.log.with_later(command.backups):
                 library.log.mark(backup, command.suspect)
             return CommandDone(command=command)
         case AbandonBackup(name=name):

@@ -12,12 +12,18 @@ import logging
 import time
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
 from attrs import define, field
 
-from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed, Withheld
+from etcdmesos.adapters.backups.target import (
+    SHORT,
+    NotThere,
+    Target,
+    TargetFailed,
+    Withheld,
+    read_each,
+)
 from etcdmesos.backups import drill as drills
 from etcdmesos.backups import index, uninstalled
 from etcdmesos.backups.drill import DRILL, Drill
@@ -40,8 +46,7 @@ STAMP = "%Y%m%dT%H%M%SZ"
 NEWEST = 2
 """So many manifests of each framework are never taken from a cache."""
 FEW = 4
-"""The index may lack so many files.  So many are read without threads."""
-_READERS = 16
+"""The index may lack so many files."""
 _MANIFEST_BYTES = 64 * 1024
 
 Unreadable = BadManifest | NotThere | Withheld
@@ -158,11 +163,7 @@ class CatalogueReader:
         return found
 
     def _from_target(self, files: Sequence[str]) -> dict[str, _File | Unreadable]:
-        """The result does not depend on the order in which the threads run."""
-        if len(files) <= FEW:
-            return {file: self._fetch(file) for file in files}
-        with ThreadPoolExecutor(_READERS, "manifests") as readers:
-            return dict(zip(files, readers.map(self._fetch, files), strict=True))
+        return dict(zip(files, read_each(files, self._fetch), strict=True))
 
     def _fetch(self, file: str) -> _File | Unreadable:
         try:

@@ -7,10 +7,10 @@ import re
 from collections.abc import Sequence
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed
+from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed, read_each
 from etcdmesos.backups.changes import LARGEST_BYTES, BadSegment, Extent, Segment, decode, encode
 from etcdmesos.backups.log import path_of
-from etcdmesos.backups.manifest import LOG, stem
+from etcdmesos.backups.manifest import LOG, generation_in, origin_in, sequence_of, stem
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.etcd.hashes import DataHash
 
@@ -34,13 +34,25 @@ class ChangeLog:
 
     def listings(self, folders: Sequence[str]) -> list[tuple[Extent, ...]]:
         """The `extents` of each of these backups."""
-        return [self.extents(folder) for folder in folders]
+        return read_each(folders, self.extents)
 
     def extents(self, backup: str) -> tuple[Extent, ...]:
         """The segments in that backup's folder, oldest first, except those marked as suspect."""
         files = set(self._target.below(backup + LOG).files())
         trusted = (file for file in files if file + SUSPECT not in files)
         return tuple(sorted(filter(None, map(Extent.of_file, trusted))))
+
+    def with_later(self, backups: Sequence[str]) -> list[str]:
+        """These backups of one timeline, and its later folders, whose backups may be gone."""
+        later = {
+            folder
+            for first in backups[:1]
+            for folder in self.folders()
+            if (origin_in(folder), generation_in(folder))
+            == (origin_in(first), generation_in(first))
+            and sequence_of(folder) > sequence_of(first)
+        }
+        return [*backups, *sorted(later.difference(backups), key=sequence_of)]
 
     def mark(self, backup: str, suspect: SuspectLog) -> None:
         """Mark the oldest segment first, so that no restore gets past it."""

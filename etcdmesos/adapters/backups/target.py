@@ -6,7 +6,7 @@ import os
 import re
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import Future, wait
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import AbstractContextManager
 from functools import partial
 from typing import Protocol, TypeVar
@@ -23,6 +23,8 @@ IDLE_SECONDS = 30.0
 """How long nothing of a snapshot may come when it is read back."""
 ANY_SIZE = 1 << 62
 _DELETERS = 8
+_READERS = 16
+_READ_IN_TURN = 4
 
 
 class TargetFailed(EtcdMesosError):
@@ -136,3 +138,11 @@ def on_a_thread(do: Callable[[], T]) -> Future[T]:
 
     threading.Thread(target=run, name="backups-folder", daemon=True).start()
     return outcome
+
+
+def read_each(names: Sequence[str], read: Callable[[str], T]) -> list[T]:
+    """The results of `read`, in order.  More than a few are read by several threads."""
+    if len(names) <= _READ_IN_TURN:
+        return [read(name) for name in names]
+    with ThreadPoolExecutor(_READERS, "backup-readers") as readers:
+        return list(readers.map(read, names))

@@ -65,15 +65,23 @@ def listed(model: Model) -> dict[str, Any]:
     lines, windows = timelines(view.catalogue) if view.catalogue else (), restorable(model)
     return {
         "target": settings.target if settings else None,
-        "s3_endpoint": settings.s3_endpoint if settings else "",
-        "s3_region": settings.s3_region if settings else "",
-        "s3_addressing": settings.s3_addressing if settings else "",
+        **s3_server(model),
         "restore_s3_endpoint": model.settings.restore.s3_endpoint,
         "restore_s3_region": model.settings.restore.s3_region,
         "restore_s3_addressing": model.settings.restore.s3_addressing,
         "backups": [_described(model, manifest) for manifest in backups],
         "timelines": [timeline.described(windows) for timeline in lines],
         "trouble": str(trouble(model) or ""),
+    }
+
+
+def s3_server(model: Model) -> dict[str, str]:
+    """What else a client needs to find the target."""
+    settings = model.settings.backups
+    return {
+        "s3_endpoint": settings.s3_endpoint if settings else "",
+        "s3_region": settings.s3_region if settings else "",
+        "s3_addressing": settings.s3_addressing if settings else "",
     }
 
 

@@ -19,7 +19,7 @@ from etcdmesos.cluster.reason import sentence
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Step, encode
 from etcdmesos.cluster.status import report
-from etcdmesos.cluster.status.backups import listed
+from etcdmesos.cluster.status.backups import listed, s3_server
 from etcdmesos.cluster.status.forecast import forecast_stats
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.units import iso
@@ -144,7 +144,8 @@ def _backups(model: Model, told: Mapping[str, Any] | None) -> dict[str, Any] | N
         return None
     rest = {name: value for name, value in told.items() if name != "next_in_seconds"}
     newest = told["newest"] and _backup(told["newest"])
-    return {**rest, "newest": newest, "next_at": _moment(model, model.backups.due_at)}
+    next_at = _moment(model, model.backups.due_at)
+    return {**rest, **s3_server(model), "newest": newest, "next_at": next_at}
 
 
 def _backup(told: Mapping[str, Any]) -> dict[str, Any]:

@@ -11,11 +11,15 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.backups.backup_port import BackupPort
+from etcdmesos.adapters.backups.change_log import ChangeLog
 from etcdmesos.adapters.backups.target import Target, TargetFailed
+from etcdmesos.backups.changes import Extent, Segment
 from etcdmesos.backups.manifest import Catalogue, Manifest, origin_of
+from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.cluster.state.commands import (
     AbandonBackup,
     DeleteBackup,
+    MarkSuspectLog,
     PrepareUpload,
     ReadCatalogue,
     VerifyBackup,
@@ -136,6 +140,19 @@ def test_what_was_truncated_never_counts_and_the_next_one_does(
     assert scheduler.catalogue().backups == (good,)
     newer = scheduler.backed_up()
     assert scheduler.catalogue().backups == (newer, good)
+
+
+def test_suspect_segments_are_marked_although_their_backup_is_damaged(scheduler):
+    first = scheduler.backed_up()
+    scheduler.now += 60
+    damaged = scheduler.opened()
+    log = ChangeLog(target_of(scheduler.place))
+    extent = Extent(after=5, last=5, since=1.0, until=2.0)
+    log.write(damaged.name, Segment(cluster_id=first.cluster_id, extent=extent))
+    assert log.extents(damaged.name) == (extent,)
+    suspect = SuspectLog(cluster_id=first.cluster_id, after=4, since=0.0)
+    scheduler.asks(MarkSuspectLog(suspect=suspect, backups=(first.name,)))
+    assert log.extents(damaged.name) == ()
 
 
 def test_nothing_was_sent(scheduler: Scheduler) -> None:

@@ -237,6 +237,9 @@ def test_keys_are_put_back_as_they_were_at_a_moment(run, stored, first, tmp_path
         status = {
             **LEADER,
             "cluster_name": logged.CLUSTER,
+            "framework_id": first.framework,
+            "cluster_id": first.cluster_id,
+            "backups": None,
             "members": [{"client_url": url, "serving": True}],
         }
         with closing(Server({"/stats": LEADER, "/v1/status": status})) as leader:
@@ -270,6 +273,9 @@ def test_what_the_log_has_recovered_is_no_lost_write(run, first, tmp_path):
         status = {
             **LEADER,
             "cluster_name": logged.CLUSTER,
+            "framework_id": first.framework,
+            "cluster_id": first.cluster_id,
+            "backups": None,
             "members": members,
             "leftovers": [leftover],
         }
