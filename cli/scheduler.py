@@ -479,7 +479,13 @@ def _attach_backups(
     following = Following(start_watch, target, recipients=recipients) if target else None
     if target is not None and following is not None:
         runtime.attach(DrillPort(runtime.post, target, cluster, tools, keys, cache=cache))
-        runtime.attach(CheckPort(runtime.post, lambda: Checker(target())))
+        checker = partial(
+            Checker,
+            recipients=recipients,
+            keys=keys,
+            lists_deleted=access is not None and access.url.scheme in ("http", "https"),
+        )
+        runtime.attach(CheckPort(runtime.post, lambda: checker(target(), cluster, cache)))
         runtime.attach(ChangeLogPort(runtime.post, following))
         runtime.attach(
             ChangesPort(

@@ -60,6 +60,7 @@ events:
   command_unknown: The outcome of a command is unknown.
   stop_asked: This scheduler was asked to exit.
   uninstall_asked: The operator asks to uninstall the cluster.
+  restorable_checked: The backup target was checked for all that a restore of the newest moment needs.
   logs_listed: The log folders of older backups were listed.
   catalogue_read: The list of backups was read.
   upload_prepared: The backup target is ready for an upload.
@@ -120,6 +121,7 @@ transitions:
   - {trigger: last_words_read, source: '*', before: take_last_words, why: the output may explain why the task stopped}
   - {trigger: agent_lost, source: '*', before: drop_offers_of_agent, why: Mesos reports each of the agent's tasks separately}
   - {trigger: executor_said, source: '*', before: [take_message, take_leftover_report, take_backup_report, take_certificate_request], why: executors report their state in messages}
+  - {trigger: restorable_checked, source: '*', before: take_restorable, why: a backup that cannot be restored is replaced at once}
   - {trigger: logs_listed, source: '*', before: take_logs, why: the restorable windows reach further back}
   - {trigger: catalogue_read, source: '*', before: take_catalogue, why: the list determines when the next backup is due and which old backups to delete}
   - {trigger: upload_prepared, source: '*', before: take_upload_target, why: an executor can now start the upload}
@@ -222,10 +224,10 @@ reconcile:
   # The actions that may send commands in each phase.
   - {source: recovering, actions: [stop_watching, stop_timers, plan_putting_aside, plan_rebuild, note_existing_cluster, keep_links, plan_restarts, plan_probes, plan_offers, plan_change_log], why: "make no changes except restarting stopped members with their data, because a new master takes minutes to report missing agents"}
   - {source: bootstrapping, actions: [note_existing_cluster, keep_links, plan_volumes, restore_if_new, adopt_if_new, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
-  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, plan_closing, hold_leftovers, release_leftovers, plan_volumes, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_comparison, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_change_log, plan_backups, plan_survey, plan_drills, plan_backup_retention, plan_defrag, relieve_slow_leader], why: "monitor the members, replace lost ones, and kill stray tasks"}
+  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, plan_closing, hold_leftovers, release_leftovers, plan_volumes, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_comparison, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_change_log, plan_backups, plan_checks, plan_survey, plan_drills, plan_backup_retention, plan_defrag, relieve_slow_leader], why: "monitor the members, replace lost ones, and kill stray tasks"}
   - {source: reseeding, actions: [keep_links, hold_leftovers, restart_seed, plan_reseed, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups], why: only the reseed may change members}
-  - {source: paused, actions: [keep_links, hold_leftovers, stop_watching, watch_pause, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_backups, plan_survey, plan_drills, plan_backup_retention], why: "make no changes except killing stray tasks, which could form a second cluster"}
-  - {source: closed, actions: [keep_links, hold_leftovers, stop_watching, plan_restarts, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_closing, plan_backups, plan_survey], why: keep the data unchanged (a member that restarts with its data keeps the alarm)}
+  - {source: paused, actions: [keep_links, hold_leftovers, stop_watching, watch_pause, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_backups, plan_checks, plan_survey, plan_drills, plan_backup_retention], why: "make no changes except killing stray tasks, which could form a second cluster"}
+  - {source: closed, actions: [keep_links, hold_leftovers, stop_watching, plan_restarts, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_closing, plan_backups, plan_checks, plan_survey], why: keep the data unchanged (a member that restarts with its data keeps the alarm)}
   - {source: lost, actions: [keep_links, hold_leftovers, watch, plan_restarts, plan_descriptions, plan_kills, plan_volumes, plan_offers, look_at_backups, plan_change_log, restore_if_lost], why: "restart members with their data, restore a backup, and kill stray tasks"}
   - {source: restoring, actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, look_at_backups, plan_change_log, restart_seed, plan_restore, plan_descriptions, plan_kills, plan_probes, plan_offers], why: create the first member from the backup}
   - {source: uninstalling, actions: [keep_links, plan_uninstall, plan_kills, plan_volumes, plan_offers], why: "kill the tasks, remove the framework, and delete the record"}

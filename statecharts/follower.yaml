@@ -50,6 +50,7 @@ automatic:
   - {source: discarding, dest: waiting, conditions: emptied, why: the changes are read again from an intact member}
   - {source: finishing, dest: waiting, conditions: finished, why: nothing more can be stored}
   - {source: [following, interrupted], dest: opening, conditions: newer_backup, why: segments are deleted together with their backup}
+  - {source: [following, interrupted], dest: opening, conditions: backup_gone, why: segments cannot be restored without a backup}
   - {source: opening, dest: following, conditions: opened, why: segments can be stored}
   - {source: following, dest: interrupted, conditions: needs_backup, why: a restore would not be exact}
   - {source: interrupted, dest: following, conditions: needs_no_backup, why: the missing revisions have now been read}

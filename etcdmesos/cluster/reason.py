@@ -436,6 +436,8 @@ class Code(enum.Enum):
         "quota-backend-bytes, and set {limit} to at least four times the quota"
     )
     BACKUP_FAILED = "{failures:the last backup|the last # backups} failed: {said}"
+    BACKUP_CHECK_FAILED = "the newest backup failed its check: {said}"
+    BACKUPS_NOT_CHECKED = "the backups cannot be checked: {said}"
     DRILL_FAILED = "backup {backup} {said}[; the last one that passed a drill is {passed}]"
     DRILL_NOT_RUN = (
         "backups are not tested, because the restore drill cannot be run ({said}): fix the cause, "

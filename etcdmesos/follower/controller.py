@@ -132,6 +132,11 @@ def newer_backup(context: Context) -> bool:
     return model.situation.base not in (None, model.base)
 
 
+def backup_gone(context: Context) -> bool:
+    """The target has lost the backup whose folder was open."""
+    return context.model.base is None
+
+
 def opened(context: Context) -> bool:
     """The newest backup's folder is open."""
     return context.model.base is not None and not newer_backup(context)

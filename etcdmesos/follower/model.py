@@ -5,10 +5,10 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Mapping
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from etcdmesos.backups.changes import Extent, Users
-from etcdmesos.backups.history import run_from
+from etcdmesos.backups.history import merged, run_from
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.statemachine.context import Stateful, changed
@@ -267,6 +267,19 @@ class Follower(Stateful):
         """Without the listings of these backups' folders."""
         older = {name: runs for name, runs in self.older.items() if name not in backups}
         return changed(self, {"older": older}) if backups else self
+
+    def without_base(self) -> Follower:
+        """The backup whose folder is open is gone."""
+        return changed(self, {"base": None, "runs": (), "complete_until": 0.0})
+
+    def with_remains(self, stored: Extent, remains: tuple[Extent, ...]) -> Follower:
+        """Only `remains` are left of the run `stored`.  What was stored since then still counts."""
+        since = [
+            run if run.after > stored.last else evolve(run, after=stored.last, since=stored.until)
+            for run in self.runs
+            if (run.last, run.until) > (stored.last, stored.until)
+        ]
+        return changed(self, {"runs": merged((*remains, *since)), "complete_until": 0.0})
 
     @property
     def run(self) -> Extent | None:

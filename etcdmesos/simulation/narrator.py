@@ -29,8 +29,9 @@ QUIET_EVENTS = (
     e.CommandDone,
     e.ChangesRead,
     e.SegmentStored,
+    e.RestorableChecked,
 )
-QUIET_COMMANDS = (c.ProbeMember, c.ProbeProgress, c.ReadMaintenance, ReadChanges)
+QUIET_COMMANDS = (c.ProbeMember, c.ProbeProgress, c.ReadMaintenance, c.CheckRestorable, ReadChanges)
 
 
 class Narrator:

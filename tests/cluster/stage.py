@@ -125,6 +125,7 @@ class Stage(
             *RECURRING,
             c.ReadMaintenance,
             c.ListLogs,
+            c.CheckRestorable,
             *((ReadChanges, OpenLog) if self.logged else ()),
         )
         shown = [short.command(x) for x in step.commands if not isinstance(x, silent)]

@@ -72,6 +72,7 @@ class ClosingDirectives:
     folder: Path | None = None
     stored_backups: tuple[Manifest, ...] = ()
     target = "up"
+    recipients: tuple[str, ...] = ()
 
     def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
@@ -100,7 +101,9 @@ class ClosingDirectives:
             return _Watch(self, after, take)
 
         clock = LogClock(self.unix_time, self.unix_time)
-        self.following = self.following or Following(watch, self._target, clock)
+        self.following = self.following or Following(
+            watch, self._target, clock, recipients=self.recipients
+        )
         if not isinstance(command, StoreSegment) or self.target == "up":
             return self.following.carry_out(command)
         if self.target == "mute":

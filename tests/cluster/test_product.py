@@ -217,6 +217,7 @@ def commands_of(model: Model) -> Iterator[Command]:
     yield c.StopWrites(member=member.name, client_url="", alarm=closing_alarm("c1"))
     yield c.AllowWrites(member=member.name, client_url="", alarm=closing_alarm("c1"))
     yield c.ReadCatalogue()
+    yield c.CheckRestorable(origin=backed_up.ORIGIN)
     yield c.ListLogs(backups=(BACKUP,))
     yield c.PrepareUpload(origin="0a0b0c0d", generation=1, epoch=1, size=1, seconds=1)
     for name in (BACKUP, backed_up.name_at(1)):
@@ -372,6 +373,7 @@ def events_of(model: Model) -> Iterator[Event]:
         yield e.ChangesFound(cluster_id="c1", found=rest)
     yield e.ChangesPublished(after=1, last=9, url="http://planted")
     yield e.LogsListed(logs={BACKUP: ()})
+    yield e.RestorableChecked(catalogue=backed_up.catalogue())
     yield e.LogOpened(cluster_id="former", backup=BACKUP, logs={}, segments=0)
     extent = Extent(after=1, last=9, since=1.0, until=2.0)
     yield e.SegmentStored(cluster_id="former", backup=BACKUP, extent=extent, tail=tail)

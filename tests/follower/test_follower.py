@@ -403,6 +403,19 @@ def test_segments_are_encrypted_for_the_public_keys(tmp_path):
         site.restorable()
 
 
+def test_segments_for_other_keys_are_not_copied_to_a_new_backup(site):
+    first, second = site.backups[0], site.back_up()
+    site.backups = (first,)
+    site.run(20, writes_per_tick=1)
+    key = x25519.Identity.generate()
+    site.backups, site.options = (second, first), {"recipients": [str(key.to_public())]}
+    site.start_scheduler()
+    site.run(10)
+    shutil.rmtree(site.folder / f"{first.name}.log")
+    assert all(path.read_bytes().startswith(age.MAGIC) for path in site.segments())
+    assert site.restorable(keys=age.PrivateKeys(read=lambda: [str(key)])) == site.etcd.revision
+
+
 def test_a_moment_in_an_outage_shows_the_earlier_time_that_it_restores(site):
     site.run(10, writes_per_tick=1)
     site.etcd.up, seen, cut_at = False, site.etcd.revision, site.unix_time()

@@ -30,7 +30,7 @@ from etcdmesos.backups.manifest import (
     decode,
     newest_first,
     origin_in,
-    parts_of,
+    sequence_of,
     stem,
 )
 
@@ -50,6 +50,14 @@ Unreadable = BadManifest | NotThere | Withheld
 class _File(NamedTuple):
     content: bytes
     decoded: Manifest | Drill
+
+
+class Recheck(NamedTuple):
+    """Read only these backups' files again, instead of all newest and all unreadable ones."""
+
+    manifests: Collection[str]
+    snapshots: Collection[str]
+    """These are only opened."""
 
 
 @define
@@ -73,19 +81,21 @@ class CatalogueReader:
         self.listed: frozenset[str] = frozenset()
         """The files of the last listing."""
 
-    def read(self, now: float) -> Catalogue:
+    def read(self, now: float, only: Recheck | None = None) -> Catalogue:
         """Raises TargetFailed.  A single unreadable manifest makes its backup broken.  If the
         target withholds all of them, the credentials are at fault."""
         self.listed = listed = frozenset(self._target.files())
         manifests, snapshots = _backups_with(MANIFEST, listed), _backups_with(SNAPSHOT, listed)
-        files, unreadable = self._load(manifests)
+        files, unreadable = self._load(manifests, only)
+        unreadable |= self._unreadable_snapshots(only)
+        snapshots -= _backups_with(SNAPSHOT, unreadable) & manifests
         # The listing of an HTTP target may name deleted files.
         manifests -= {stem(f, MANIFEST) for f, e in unreadable.items() if isinstance(e, NotThere)}
         decoded = [file.decoded for file in files.values()]
         readable = [found for found in decoded if isinstance(found, Manifest)]
         withheld = [error for error in unreadable.values() if isinstance(error, Withheld)]
         if withheld and not readable:
-            raise withheld[0]
+            raise Withheld(str(withheld[0]))
         self._remember(files, unreadable)
         counted = {manifest.name: manifest for manifest in readable if manifest.name in snapshots}
         return Catalogue(
@@ -114,12 +124,18 @@ class CatalogueReader:
             except TargetFailed as error:
                 log.info("the index of backups was not written", extra={"reason": str(error)})
 
-    def _load(self, backups: Collection[str]) -> tuple[dict[str, _File], dict[str, Unreadable]]:
+    def _load(
+        self, backups: Collection[str], only: Recheck | None
+    ) -> tuple[dict[str, _File], dict[str, Unreadable]]:
         """The manifests and drill results of these backups, and those that cannot be read."""
         in_order = _in_order(backups)
         wanted = list(self._files_of(in_order))
-        known: dict[str, _File | Unreadable] = {**self._cache.files}
-        again = {*self._files_of(_newest(in_order)), *self._cache.unreadable}
+        known: dict[str, _File | Unreadable] = {**self._cache.files, **self._cache.unreadable}
+        again = self._retried(only)
+        if only is None:
+            again.update(self._files_of(_newest(in_order)))
+        else:
+            again.update(name + MANIFEST for name in only.manifests)
         known |= self._from_index([file for file in wanted if not (file in known or file in again)])
         known |= self._from_target([file for file in wanted if file in again or file not in known])
         found = [(file, known[file]) for file in wanted]
@@ -127,6 +143,29 @@ class CatalogueReader:
             {file: result for file, result in found if isinstance(result, _File)},
             {file: result for file, result in found if not isinstance(result, _File)},
         )
+
+    def _retried(self, only: Recheck | None) -> set[str]:
+        """The unreadable files that are tried again."""
+        files = sorted(self._cache.unreadable)
+        return set(files if only is None else files[-NEWEST:])
+
+    def _unreadable_snapshots(self, only: Recheck | None) -> dict[str, Unreadable]:
+        """Those that are listed, but cannot be opened."""
+        known = self._cache.unreadable
+        again = self._retried(only) | {name + SNAPSHOT for name in (only.snapshots if only else ())}
+        found = {}
+        for name in sorted(_backups_with(SNAPSHOT, self.listed & {*known, *again})):
+            file = name + SNAPSHOT
+            if error := self._open(file) if file in again else known[file]:
+                found[file] = error
+        return found
+
+    def _open(self, file: str) -> Unreadable | None:
+        try:
+            self._content(file, 0)
+        except (NotThere, Withheld) as error:
+            return error
+        return None
 
     def _remember(self, files: Mapping[str, _File], unreadable: Mapping[str, Unreadable]) -> None:
         ignored = [
@@ -168,7 +207,7 @@ class CatalogueReader:
         try:
             return self._decode(file, self._content(file, _MANIFEST_BYTES))
         except (BadManifest, NotThere, Withheld) as error:
-            return type(error)(str(error))  # without the frames, as it is kept
+            return error
 
     def _decode(self, file: str, content: bytes) -> _File:
         """Raises BadManifest."""
@@ -197,7 +236,7 @@ def _backups_with(suffix: str, files: Collection[str]) -> set[str]:
 
 def _in_order(backups: Collection[str]) -> list[str]:
     """Newest first, as far as the names tell."""
-    return sorted(backups, key=lambda n: (parts_of(n).generation, parts_of(n).epoch, n))[::-1]
+    return sorted(backups, key=lambda name: (sequence_of(name), name), reverse=True)
 
 
 def _newest(in_order: Sequence[str]) -> list[str]:

@@ -2,34 +2,161 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Collection, Sequence
+from functools import cache
+from itertools import chain, islice
 
+from attrs import evolve
+
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.catalogue import CatalogueCache, CatalogueReader, Recheck
 from etcdmesos.adapters.backups.change_log import ChangeLog
-from etcdmesos.adapters.backups.target import Target
+from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, Withheld
+from etcdmesos.backups.changes import BadSegment, Extent, Segment
 from etcdmesos.backups.history import merged
-from etcdmesos.cluster.state.commands import ListLogs
-from etcdmesos.cluster.state.events import LogsListed
+from etcdmesos.backups.log import path_of
+from etcdmesos.backups.manifest import LOG, Catalogue, NoKey
+from etcdmesos.backups.plan import Plan, Request, plan_restore
+from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.restorable import Fault, in_turn, key_fault, log_fault
+from etcdmesos.backups.source import NoSuchBackup, Unsound
+from etcdmesos.cluster.state.commands import CheckRestorable, ListLogs
+from etcdmesos.cluster.state.events import LogsListed, RestorableChecked
+from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
+
+OPENED = 16
+"""So many segments of a folder are opened in a check, if its listing may name deleted files."""
+
+
+class _Names:
+    """Segments, for one check.  It lists each folder once, and reads nothing."""
+
+    def __init__(self, log: ChangeLog, unusable: Collection[str]) -> None:
+        self.listed = cache(log.extents)
+        self._unusable = unusable
+
+    def usable(self, folder: str) -> Sequence[Extent]:
+        listed, unusable = self.listed(folder), self._unusable
+        return [e for e in listed if path_of(folder, e) not in unusable] if unusable else listed
+
+    def runs(self, folders: Collection[str]) -> dict[str, tuple[Extent, ...]]:
+        return {folder: merged(self.usable(folder)) for folder in folders}
+
+    def folders(self) -> Collection[str]:
+        return ()
+
+    def listings(self, folders: Sequence[str]) -> list[Sequence[Extent]]:
+        return [self.usable(folder) for folder in folders]
+
+    def read(self, *_: object) -> Segment:
+        raise BadSegment("was not read")
 
 
 class Checker:
     """May be used from one thread at a time."""
 
-    def __init__(self, target: Target) -> None:
-        self._log = ChangeLog(target)
+    def __init__(
+        self,
+        target: Target,
+        cluster: str,
+        cache: CatalogueCache,
+        wall_clock: Callable[[], float] = time.time,  # noqa: TID251
+        *,
+        recipients: Sequence[str] = (),
+        keys: age.PrivateKeys = age.NO_KEYS,
+        lists_deleted: bool = False,
+    ) -> None:
+        """New backups are encrypted for `recipients`.  `lists_deleted` is true if the target's
+        listings may name deleted files."""
+        self._target = target
+        self._reader = CatalogueReader(target, cluster, cache)
+        self._log = ChangeLog(target, keys)
+        self._wall_clock = wall_clock
+        self._recipients = recipients
+        self._keys = keys
+        self._lists_deleted = lists_deleted
+        self._unusable: set[str] = set()
+        """The paths of segments that are listed, but missing or damaged."""
+        self._round = 0
 
     def carry_out(self, command: Command) -> Event:
         """Raises TargetFailed."""
-        assert isinstance(command, ListLogs)
-        return LogsListed(logs={name: merged(self._log.extents(name)) for name in command.backups})
+        names = _Names(self._log, self._unusable)
+        if isinstance(command, ListLogs):
+            return LogsListed(logs=names.runs(command.backups))
+        assert isinstance(command, CheckRestorable)
+        newest = (command.newest,) if command.newest else ()
+        backups = (*newest, *command.older)
+        recheck = Recheck(manifests=backups, snapshots=backups if self._lists_deleted else newest)
+        catalogue = self._reader.read(self._wall_clock(), recheck)
+        folders = backups if command.with_log else ()
+        for folder in folders if self._lists_deleted else ():
+            for extent in in_turn(names.listed(folder), self._round, OPENED):
+                self._open(folder, extent)
+        fault = self._fault(command, catalogue, names)
+        self._round += 1
+        return RestorableChecked(catalogue=catalogue, logs=names.runs(folders), fault=fault)
+
+    def _fault(self, command: CheckRestorable, catalogue: Catalogue, names: _Names) -> Fault | None:
+        catalogue = evolve(catalogue, drills={})  # a failed drill has its own finding and backup
+        try:
+            plan = plan_restore(Repository(catalogue, names), Request(origin=command.origin))
+        except (NoSuchBackup, Unsound) as refusal:
+            return Fault(str(refusal))
+        base, own_keys = plan.base, self._own_keys()
+        stored = command.stored if base.name == command.newest else None
+        of_keys = key_fault(base, self._recipients, own_keys)
+        of_segments = self._read_some(plan, names, stored, has_key=bool(own_keys) and not of_keys)
+        of_log = log_fault(plan, names.usable(base.name), stored)
+        return of_log or of_keys or of_segments
+
+    def _own_keys(self) -> list[str] | None:
+        """The public keys for this scheduler's private ones; None if it is not given any."""
+        try:
+            return [age.public_key_of(private) for private in self._keys.read()] or None
+        except BadUsage:
+            return []
+
+    def _read_some(
+        self, plan: Plan, names: _Names, stored: Extent | None, *, has_key: bool
+    ) -> Fault | None:
+        """Read the last segment and another one, and note whether they are usable.  Those after
+        `stored` may still be uploading."""
+        folder, fault = plan.base.name, None
+        listed = [e for e in names.listed(folder) if stored is None or e.until <= stored.until]
+        for extent in dict.fromkeys([*listed[-1:], *in_turn(listed, self._round, 1)]):
+            path = path_of(folder, extent)
+            self._unusable.discard(path)
+            try:
+                self._log.read(folder, plan.base.cluster_id, extent)
+                if self._recipients and self._open(folder, extent) != age.MAGIC:
+                    fault = Fault(f"{path} is not encrypted")
+            except (BadSegment, Withheld):
+                self._unusable.add(path)
+            except NoKey:
+                if has_key or not self._recipients:
+                    fault = Fault(f"{path} is encrypted for other keys")
+        return fault
+
+    def _open(self, folder: str, extent: Extent) -> bytes:
+        """The segment's first bytes.  Notes if it is missing."""
+        below = self._target.below(folder + LOG)
+        try:
+            with below.read(extent.file, seconds=SHORT.total) as blocks:
+                return bytes(islice(chain.from_iterable(blocks), len(age.MAGIC)))
+        except (NotThere, Withheld):
+            self._unusable.add(path_of(folder, extent))
+            return b""
 
 
 class CheckPort(Port):
     """A CommandPort that only reads the target, on a thread of its own."""
 
-    carries_out = (ListLogs,)
+    carries_out = (ListLogs, CheckRestorable)
     harmless = carries_out
     knows_secrets = True
     close_seconds = 0.0

@@ -13,9 +13,10 @@ from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.backups.tail import TAIL_BYTES, Tail
 from etcdmesos.adapters.backups.target import NotThere, Target
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
-from etcdmesos.backups.changes import Missed, Revision, Segment, Users
+from etcdmesos.backups.changes import Extent, Missed, Revision, Segment, Users
 from etcdmesos.backups.history import merged, reach
 from etcdmesos.backups.manifest import Manifest
+from etcdmesos.backups.restorable import key_fault
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.follower.model import (
     ChangesDiscarded,
@@ -72,6 +73,8 @@ class Following:
         """With the member's URL."""
         self._log: ChangeLog | None = None
         self._opened: Manifest | None = None
+        self._written: set[Extent] = set()
+        """The segments that this scheduler has put into the open folder."""
         self._newest = 0
         """The newest revision in the backup whose folder is open, or in its log."""
 
@@ -143,12 +146,14 @@ class Following:
             theirs = log.extents(previous.name)
             logs[previous.name] = merged(theirs)
             reached, have = reach(own, base.revision), set(own)
-            for extent in theirs:
+            # Segments for other keys are not copied: the follower reads their revisions again.
+            same_keys = key_fault(previous, self._recipients, None) is None
+            for extent in theirs if same_keys else sorted(self._written.intersection(theirs)):
                 if extent.last > reached and extent not in have:
                     with contextlib.suppress(NotThere):
                         log.copy(extent, previous.name, base.name)
                         own.append(extent)
-        self._opened = base
+        self._opened, self._written = base, set()
         self._newest = max([base.revision, *(extent.last for extent in own)])
         logs[base.name] = merged(own)
         return LogOpened(
@@ -164,6 +169,7 @@ class Following:
             segment = evolve(segment, extent=evolve(segment.extent, resumed=True))
         log.write(command.backup, segment, self._recipients)
         tail.mark_stored(segment)
+        self._written.add(segment.extent)
         self._newest = max(self._newest, segment.extent.last)
         return SegmentStored(
             cluster_id=command.cluster_id,

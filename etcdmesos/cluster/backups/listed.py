@@ -16,10 +16,14 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
     drill = drill if drill and drill.backup in names else None
     if drill is not None:
         catalogue = evolve(catalogue, drills={**catalogue.drills, drill.backup: drill})
+    follower = model.follower.without_older(model.follower.older.keys() - names)
+    if follower.base is not None and follower.base.name not in names:
+        follower = follower.without_base()
     return context.update(
         backups=evolve(model.backups, catalogue=catalogue, last=last),
         drills=evolve(model.drills, last=drill),
-        follower=model.follower.without_older(model.follower.older.keys() - names),
+        follower=follower,
+        follower_wakes_at=model.follower_wakes_at if follower is model.follower else context.now,
         checks=evolve(model.checks, outdated=True),
     )
 

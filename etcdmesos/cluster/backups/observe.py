@@ -6,7 +6,8 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, origin_of
 from etcdmesos.backups.purpose import MANUAL
-from etcdmesos.cluster.backups.listed import with_backup, with_catalogue, without_backup
+from etcdmesos.cluster.backups.checks import note_catalogue, note_new_backup
+from etcdmesos.cluster.backups.listed import with_backup, without_backup
 from etcdmesos.cluster.backups.schedule import fail, with_run
 from etcdmesos.cluster.leftovers.upload import note_upload
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
@@ -32,8 +33,8 @@ def take_catalogue(context: Context) -> Context:
     if settings is None:
         return context
     catalogue, view = event_of(context, e.CatalogueRead).catalogue, context.model.backups
-    context, due_at = with_catalogue(context, catalogue), view.due_at
-    if not view.failures and view.run is None:
+    context, due_at = note_catalogue(context, catalogue), view.due_at
+    if not view.failures and view.run is None and not context.model.checks.lost:
         due_at = _next(context, settings, catalogue)
         if view.catalogue is not None:
             due_at = min(due_at, view.due_at)  # a backup dated in the future delays nothing
@@ -99,6 +100,8 @@ def take_verified(context: Context) -> Context:
     due_at = context.now + settings.interval if settings else view.due_at
     if manifest.survivor:
         due_at = context.now  # the new cluster has no backup of its own yet
+    else:
+        context = note_new_backup(context)
     return context.update(backups=evolve(counted, due_at=due_at))
 
 

@@ -6,11 +6,10 @@ from collections.abc import Mapping
 
 from attrs import evolve
 
-from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.installation import Installation
 from etcdmesos.cluster.health.assessment import assess, memoised
 from etcdmesos.cluster.safety.copies import installation
-from etcdmesos.cluster.state.commands import Command, ListLogs
+from etcdmesos.cluster.state.commands import CheckRestorable, Command, ListLogs
 from etcdmesos.cluster.state.events import LogsListed
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.statemachine.context import event_of
@@ -38,7 +37,7 @@ def plan_survey(context: Context) -> Context:
         return context
     if follower.base != follower.situation.base or model.record.suspect_logs:
         return context
-    if model.under_way(ListLogs) or not assess(model, context.now).serving:
+    if model.under_way(ListLogs, CheckRestorable) or not assess(model, context.now).serving:
         return context
     if context.now < model.checks.list_at:
         return context.wake_by(model.checks.list_at)
@@ -49,15 +48,11 @@ def plan_survey(context: Context) -> Context:
 def take_logs(context: Context) -> Context:
     """Note what the folders have."""
     if not context.model.checks.outdated:
-        context = with_logs(context, event_of(context, LogsListed).logs)
+        logs = event_of(context, LogsListed).logs
+        context = context.update(follower=context.model.follower.with_older(logs))
     return context.update(checks=evolve(context.model.checks, list_at=context.now + PAUSE))
 
 
 def take_survey_failure(context: Context, _command: Command) -> Context:
     """Try again later."""
     return context.update(checks=evolve(context.model.checks, list_at=context.now + RETRY))
-
-
-def with_logs(context: Context, logs: Mapping[str, tuple[Extent, ...]]) -> Context:
-    """Replace what is known about these older folders."""
-    return context.update(follower=context.model.follower.with_older(logs))

@@ -14,6 +14,7 @@ from etcdmesos.cluster.membership.restart_terms import image_for, to_go_on
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
 from etcdmesos.cluster.placement.places import Place
+from etcdmesos.cluster.safety.copies import backup_of
 from etcdmesos.cluster.state.commands import Launch, Reconcile
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.model import Context, Model, without
@@ -69,7 +70,7 @@ def take_leftover_status(context: Context) -> Context:
 
 def needs_task(model: Model, leftover: Leftover) -> bool:
     """Whether no task keeps its data, and the backup target does not have it either."""
-    over = leftover.backup or leftover.member.data_gone or leftover.launches >= LAUNCHES
+    over = backup_of(model, leftover) or leftover.member.data_gone or leftover.launches >= LAUNCHES
     return not (over or leftover.released or runs(model, leftover))
 
 

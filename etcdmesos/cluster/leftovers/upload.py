@@ -11,18 +11,23 @@ from etcdmesos.cluster.leftovers.known import (
     with_leftovers,
     with_view,
 )
+from etcdmesos.cluster.safety.copies import backup_of
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.state.views import Survivor
 from etcdmesos.protocol.orders import Kept
 from etcdmesos.statemachine.asking import doubling
 
+RESEND_AFTER = 60.0
+
 
 def ask_for_upload(context: Context, leftover: Leftover) -> Context:
     """Queue its snapshot once no other backup is being taken."""
     model, backups = context.model, context.model.backups
     snapshot, report = snapshot_of(model, leftover), held(model, leftover)
-    if model.settings.backups is None or leftover.backup or snapshot is None or report is None:
+    if model.settings.backups is None or snapshot is None or report is None:
+        return context
+    if backup_of(model, leftover):
         return context
     if context.now < (upload_at := view_of(model, leftover).upload_at):
         return context.wake_by(upload_at)
@@ -46,6 +51,8 @@ def note_upload(context: Context, member: str, name: str) -> Context:
     """Save that the snapshot of that former member was verified at the target."""
     for leftover in context.model.record.leftovers:
         if leftover.name == member and context.model.in_charge:
+            # If the target loses it, it is sent again, but not at once.
+            context = with_view(context, leftover, upload_at=context.now + RESEND_AFTER)
             return with_leftovers(context, evolve(leftover, backup=name))
     return context
 

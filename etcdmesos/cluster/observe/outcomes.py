@@ -7,6 +7,7 @@ from collections.abc import Callable
 from attrs import evolve
 
 from etcdmesos.cluster.backups.change_log import take_hash_outcome, tell_follower
+from etcdmesos.cluster.backups.checks import take_check_failure
 from etcdmesos.cluster.backups.drills import take_drill_outcome
 from etcdmesos.cluster.backups.observe import take_backup_outcome
 from etcdmesos.cluster.backups.survey import take_survey_failure
@@ -304,6 +305,7 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
         take_backup_outcome,
     ),
     **dict.fromkeys((ReadChanges, DiscardChanges, OpenLog, StoreSegment), tell_follower),
+    c.CheckRestorable: take_check_failure,
     c.ListLogs: take_survey_failure,
     c.DrillBackup: take_drill_outcome,
     c.SaveDrill: take_drill_outcome,

@@ -19,7 +19,7 @@ from etcdmesos.backups.manifest import Catalogue, Manifest, origin_of
 from etcdmesos.cluster.health.assessment import last_report, memoised
 from etcdmesos.cluster.reseed.members import seed_of
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import NOWHERE, Member, Record, number_of
+from etcdmesos.cluster.state.record import NOWHERE, Leftover, Member, Record, number_of
 from etcdmesos.protocol.orders import CopyReport
 
 
@@ -94,6 +94,12 @@ def present_backups(model: Model) -> tuple[Manifest, ...]:
 def bases(model: Model) -> Iterator[Manifest]:
     """Those of the present cluster that were taken with a quorum.  The change log follows them."""
     return (backup for backup in present_backups(model) if not backup.survivor)
+
+
+def backup_of(model: Model, leftover: Leftover) -> str:
+    """The backup with that former member's data; "" if it has none, or the target has lost it."""
+    lost = model.backups.catalogue and leftover.backup not in installation(model).by_name
+    return "" if lost else leftover.backup
 
 
 def drills(model: Model) -> Mapping[str, Drill]:

@@ -19,7 +19,8 @@ def expires(leftover: Leftover) -> bool:
 def may_evict(model: Model, act: EvictLeftover, now: float) -> Verdict:
     """A new member needs the room, and the backup target has the snapshot."""
     leftover = act.leftover
-    if leftover.backup and no_room(model, now) and leftover.name in taking_room(model, now):
+    listed = leftover.backup in copies.installation(model).by_name
+    if listed and no_room(model, now) and leftover.name in taking_room(model, now):
         return Granted()
     return Wait(Reason(Code.LEFTOVER_KEPT, member=leftover.name))
 

@@ -12,6 +12,7 @@ import math
 
 from attrs import field, frozen
 
+from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.plan import Request
@@ -332,6 +333,21 @@ class SignCertificate(Command):
 
 
 # Backups
+
+
+@frozen(kw_only=True)
+class CheckRestorable(Paced):
+    """Check that the newest moment of the framework `origin` can be restored.  Ends in
+    RestorableChecked or a failure."""
+
+    origin: str
+    newest: str = ""
+    """The newest backup that the scheduler knows of."""
+    older: tuple[str, ...] = ()
+    """Other backups whose files are checked."""
+    with_log: bool = False
+    stored: Extent | None = None
+    """The run of segments that was stored after `newest`."""
 
 
 @frozen(kw_only=True)

@@ -14,6 +14,7 @@ from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Catalogue, Manifest
 from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.restorable import Fault
 from etcdmesos.backups.source import LATEST, Source
 from etcdmesos.cluster.restore.record import Point
 from etcdmesos.cluster.state import commands as c
@@ -289,6 +290,17 @@ class CertificateSigned(Event):
 
 
 # Backups
+
+
+@frozen(kw_only=True)
+class RestorableChecked(Event):
+    """The target was checked for all that a restore of the newest moment needs."""
+
+    ends = c.CheckRestorable
+    catalogue: Catalogue
+    logs: Mapping[str, tuple[Extent, ...]] = {}
+    """For the backups in the command: the runs of their usable segments."""
+    fault: Fault | None = None
 
 
 @frozen(kw_only=True)

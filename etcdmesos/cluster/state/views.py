@@ -143,6 +143,18 @@ class CheckView:
     """Whether the target has changed since the command in progress began."""
     list_at: float = 0.0
     """When more log folders may be listed."""
+    due_at: float = 0.0
+    turn: int = 0
+    """Chooses the older backup that is checked, too."""
+    fault: str = ""
+    """Why the newest moment cannot be restored as configured; "" if it can."""
+    lost: str = ""
+    """The newest backup, if the target has lost it."""
+    repairs: int = 0
+    """How many backups in a row were taken after a fault."""
+    failures: int = 0
+    """How many checks in a row could not be run."""
+    failure: str = ""
 
 
 @frozen(kw_only=True)

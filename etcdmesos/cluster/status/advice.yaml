@@ -209,7 +209,7 @@ findings:
       `-sandbox-mem-limit`
     do: Raise `-sandbox-mem-limit` and start a rollout.  Until then, every new member gets the lower limit
   backup:
-    means: The last backup failed, or old ones cannot be deleted
+    means: The last backup failed, the newest one failed its [check](backups.md#checks), or old ones cannot be deleted
     do: The message includes the backup target's error; see [stores](backups.md#stores)
   drill:
     means: The last restore drill has failed, or drills cannot be run on the scheduler's machine

@@ -10,6 +10,7 @@ from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.purpose import purpose
 from etcdmesos.backups.timelines import timelines
 from etcdmesos.cluster.backups.change_log import restorable
+from etcdmesos.cluster.backups.checks import check_trouble
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.reason import Code, Reason
@@ -73,7 +74,7 @@ def listed(model: Model) -> dict[str, Any]:
         "restore_s3_addressing": model.settings.restore.s3_addressing,
         "backups": [_described(model, manifest) for manifest in backups],
         "timelines": [timeline.described(windows) for timeline in lines],
-        "trouble": str(trouble(model) or ""),
+        "trouble": str(check_trouble(model) or trouble(model) or ""),
     }
 
 
@@ -112,6 +113,8 @@ def backup_news(before: Model, after: Model) -> Iterator[tuple[str, bool]]:
     """What a step changed, and whether somebody should look."""
     if after.follower is not before.follower:
         yield from log_news(before, after)
+    if after.checks.fault not in ("", before.checks.fault):
+        yield str(check_trouble(after)), True
     drill = after.drills.last
     if drill is not None and drill is not before.drills.last:
         yield f"{drill.backup} {drill.result}", not drill.flawless

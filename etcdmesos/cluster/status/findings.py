@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from attrs import Factory, field, frozen
 
+from etcdmesos.cluster.backups.checks import check_trouble
 from etcdmesos.cluster.backups.drills import drill_trouble
 from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.closing.alarm import is_closing
@@ -309,6 +310,8 @@ def _of_the_term(model: Model, now: float) -> Iterator[Finding]:
 
 
 def _of_backups(model: Model, now: float) -> Iterator[Finding]:
+    if (reason := check_trouble(model)) is not None:
+        yield _finding(FindingKind.BACKUP, reason)
     if (reason := trouble(model)) is not None:
         yield _finding(FindingKind.BACKUP, reason)
     if (reason := drill_trouble(model)) is not None:

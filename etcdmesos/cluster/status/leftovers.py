@@ -10,6 +10,7 @@ from etcdmesos.cluster.leftovers.known import runs, snapshot_of, view_of
 from etcdmesos.cluster.leftovers.release import objection_to_release
 from etcdmesos.cluster.leftovers.room import taking_room, with_kept_data
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety.copies import backup_of
 from etcdmesos.cluster.safety.leftovers import expires
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover, Record
@@ -28,7 +29,7 @@ def described(model: Model) -> list[dict[str, Any]]:
             "revision": one.revision or None,
             "writes": _writes(one),
             "until": _until(one),
-            "backup": one.backup,
+            "backup": backup_of(model, one),
             "failure": one.failure or _upload_failure(model, one),
             "text": str(_reason(model, one)),
         }
@@ -57,7 +58,7 @@ def _writes(leftover: Leftover) -> int | None:
 
 
 def _upload_failure(model: Model, leftover: Leftover) -> str:
-    return "" if leftover.backup else view_of(model, leftover).upload_failure
+    return "" if backup_of(model, leftover) else view_of(model, leftover).upload_failure
 
 
 def _reason(model: Model, leftover: Leftover) -> Reason:
@@ -111,7 +112,7 @@ def _why_dropped(model: Model, leftover: Leftover) -> str:
     snapshot = snapshot_of(model, leftover)
     if snapshot is not None and snapshot.revision <= leftover.base:
         return ": it has no writes that this cluster lacks"
-    return f": backup {leftover.backup} has its data" if leftover.backup else ""
+    return f": backup {leftover.backup} has its data" if backup_of(model, leftover) else ""
 
 
 def _entry(text: str, reason: str = "", *, warning: bool = False) -> HistoryEntry:
@@ -132,7 +133,7 @@ def _leaves_soon(model: Model, name: str) -> bool:
     if one is None or one.removed_as_corrupt or model.backups.catalogue is None:
         return False
     has_task = runs(model, one) or (one.launches > 0 and not one.task.ended)
-    uploads = bool(one.backup) or (has_task and model.phase != "restoring")
+    uploads = bool(backup_of(model, one)) or (has_task and model.phase != "restoring")
     return uploads and not (one.failure or _upload_failure(model, one))
 
 
@@ -167,7 +168,7 @@ def _deletion(model: Model, name: str, now: float) -> Iterator[str]:
         yield f"{_kept(model, name, now)}, and would be deleted now"
     if leftover is not None and leftover.removed_as_corrupt:
         yield f"{name} was removed as corrupt, and has no writes that the cluster lacks"
-    elif leftover is not None and leftover.backup:
+    elif leftover is not None and backup_of(model, leftover):
         yield f"backup {leftover.backup} would stay, but lost-writes would no longer list {name}"
     elif leftover is not None and (writes := _writes(leftover)):
         yield f"writes that only {name} has would be lost: {writes}"

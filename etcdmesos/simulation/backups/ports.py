@@ -185,7 +185,9 @@ class CheckPort(_TargetPort):
 
     def __init__(self, process: Process) -> None:
         super().__init__(process)
-        self._checker = Checker(self._target)
+        self._checker = Checker(
+            self._target, CLUSTER, process.cache, lambda: self._storage.unix_time
+        )
 
     def _seconds(self, least: float, most: float) -> float:
         """Slow, so that other commands overtake these."""

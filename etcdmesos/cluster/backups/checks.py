@@ -1,0 +1,150 @@
+"""Checks once a minute that the newest moment can be restored, and requests a backup if not."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from attrs import evolve
+
+from etcdmesos.backups.manifest import Catalogue, is_newer, origin_of
+from etcdmesos.backups.purpose import AFTER_FAILED_CHECK
+from etcdmesos.backups.restorable import Fault, in_turn, lacks
+from etcdmesos.backups.source import NO_WHOLE
+from etcdmesos.cluster.backups.listed import with_catalogue
+from etcdmesos.cluster.backups.schedule import ask_for_backup, chosen, size_of
+from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.membership.newcomers import backup_unfit
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety.copies import bases, installation
+from etcdmesos.cluster.state.commands import (
+    CheckRestorable,
+    Command,
+    DeleteBackup,
+    ListLogs,
+    ReadCatalogue,
+)
+from etcdmesos.cluster.state.events import RestorableChecked
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.follower.model import OpenLog
+from etcdmesos.statemachine.context import event_of
+
+EVERY, RETRY = 60.0, 15.0
+"""Seconds until the next check, and the same if the target has failed."""
+REPORTED_FAILURES = 3
+REPAIRS = 2
+"""If so many backups in a row have not helped, no more are requested."""
+
+
+def plan_checks(context: Context) -> Context:
+    """Begin the check that is due."""
+    model, follower = context.model, context.model.follower
+    if model.backups.catalogue is None:
+        return context
+    if context.now < model.checks.due_at:
+        return context.wake_by(model.checks.due_at)
+    newest = next(bases(model), None)
+    if newest is None and model.phase != "closed" and not model.checks.lost:
+        return context  # the first backup is due anyway
+    if _must_wait(model, context.now):
+        return context
+    check = CheckRestorable(
+        origin=origin_of(model.record.framework_id),
+        newest=newest.name if newest else "",
+        older=tuple(in_turn(installation(model).with_logs[1:], model.checks.turn, 1)),
+        with_log=bool(model.settings.change_log),
+        stored=follower.run if follower.base == newest else None,
+    )
+    return _note(context, outdated=False).ask(check)
+
+
+def _must_wait(model: Model, now: float) -> bool:
+    busy = model.under_way(CheckRestorable, ListLogs, ReadCatalogue, DeleteBackup)
+    opening = model.follower.under_way(OpenLog)
+    return bool(busy or opening or model.record.suspect_logs) or not assess(model, now).serving
+
+
+def take_restorable(context: Context) -> Context:
+    """Believe the target, unless this scheduler has changed it meanwhile."""
+    event, check, model = event_of(context, RestorableChecked), context.ended, context.model
+    known = model.backups.catalogue
+    if not isinstance(check, CheckRestorable) or known is None or model.checks.outdated:
+        return context
+    context = _with_logs(context, check, event)
+    if evolve(event.catalogue, read_at=known.read_at) != known:
+        context = note_catalogue(context, event.catalogue)
+    context = _note(context, due_at=context.now + EVERY, turn=model.checks.turn + 1, failures=0)
+    if context.model.checks.lost:
+        return context
+    fault = event.fault or _unfit(context.model, context.now)
+    return _report(context, fault) if fault else _note(context, fault="", repairs=0)
+
+
+def _with_logs(context: Context, check: CheckRestorable, event: RestorableChecked) -> Context:
+    follower, base = context.model.follower, context.model.follower.base
+    if any(follower.older.get(name, runs) != runs for name, runs in event.logs.items()):
+        follower = follower.without_older(follower.older)  # other folders may have changed, too
+    follower, remains = follower.with_older(event.logs), event.logs.get(check.newest, ())
+    if base and base.name == check.newest and check.stored and lacks(remains, base, check.stored):
+        follower = follower.with_remains(check.stored, remains)
+    return context.update(follower=follower, follower_wakes_at=context.now)
+
+
+def note_catalogue(context: Context, catalogue: Catalogue) -> Context:
+    """Use a list that was read from the target, and report if it lacks the newest backup."""
+    newest = next(bases(context.model), None)
+    expected = context.model.checks.lost or (newest.name if newest else "")
+    context = with_catalogue(context, catalogue)
+    found = next(bases(context.model), None)
+    superseded = found is not None and is_newer(found.name, expected)
+    if not expected or superseded or expected in installation(context.model).by_name:
+        return _note(context, lost="")
+    what = NO_WHOLE if expected in catalogue.broken else "is missing at the backup target"
+    return _report(_note(context, lost=expected), Fault(f"{expected} {what}"))
+
+
+def _unfit(model: Model, now: float) -> Fault | None:
+    """Whether new members could not start from the newest backup."""
+    newest = next(bases(model), None)
+    reason = newest and backup_unfit(model, newest.name, newest.size, newest.etcd_version)
+    if reason is None:
+        return None
+    member = chosen(model, assess(model, now), now)
+    helps = member and not backup_unfit(model, "", size_of(model, member), member.etcd_version)
+    return Fault(str(reason), backup_helps=bool(helps))
+
+
+def _report(context: Context, fault: Fault) -> Context:
+    context = _note(context, fault=fault.text)
+    if not fault.backup_helps:
+        return _note(context, repairs=0)
+    hopeless = context.model.checks.repairs >= REPAIRS
+    return context if hopeless else ask_for_backup(context, AFTER_FAILED_CHECK)
+
+
+def note_new_backup(context: Context) -> Context:
+    """If it replaces one with a fault, check both at once."""
+    view = context.model.checks
+    if not view.fault:
+        return context
+    return _note(context, fault="", lost="", repairs=view.repairs + 1, due_at=context.now, turn=0)
+
+
+def take_check_failure(context: Context, _command: Command) -> Context:
+    """A target that fails has not shown that anything is missing."""
+    failures, failure = context.model.checks.failures + 1, getattr(context.event, "reason", "")
+    return _note(context, due_at=context.now + RETRY, failures=failures, failure=failure)
+
+
+def check_trouble(model: Model) -> Reason | None:
+    """That the last check has found a fault, or that checks cannot be run; None if all is well."""
+    view = model.checks
+    if view.fault:
+        return Reason(Code.BACKUP_CHECK_FAILED, said=view.fault)
+    reported = model.backups.failures or model.follower.store_failure
+    if view.failures >= REPORTED_FAILURES and not reported:
+        return Reason(Code.BACKUPS_NOT_CHECKED, said=view.failure)
+    return None
+
+
+def _note(context: Context, **changes: Any) -> Context:
+    return context.update(checks=evolve(context.model.checks, **changes))

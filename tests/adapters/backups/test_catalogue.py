@@ -1,0 +1,106 @@
+"""The index makes a long list of backups cheap, and never changes it."""
+
+import gzip
+
+import pytest
+
+from etcdmesos.adapters.backups.catalogue import CatalogueCache
+from etcdmesos.adapters.backups.directory import DirectoryTarget
+from etcdmesos.adapters.backups.library import Library
+from etcdmesos.backups import drill, manifest
+from etcdmesos.backups.index import INDEX
+from tests.cluster import backed_up
+
+
+class Folder(DirectoryTarget):
+    """Has 40 drilled backups and their index, and notes what is read."""
+
+    def __init__(self, path):
+        super().__init__(path)
+        self.path, self.reads = path, []
+        self.names = [self.add(age) for age in range(100, 140)]
+        self.as_scheduler()
+
+    def read(self, file, *, seconds):
+        self.reads.append(file)
+        return super().read(file, seconds=seconds)
+
+    def add(self, age):
+        name = backed_up.name_at(age)
+        result = drill.Drill(backup=name, at=1.0, seconds=1.0)
+        (self.path / f"{name}.db").touch()
+        (self.path / f"{name}.json").write_bytes(manifest.encode(backed_up.manifest(name, age)))
+        (self.path / f"{name}.drill").write_bytes(drill.encode(result))
+        return name
+
+    def as_scheduler(self, cache=None):
+        library = Library(self, "c", float, cache=cache)
+        library.catalogue()
+        library.save_index()
+
+    def catalogue(self, cache=None):
+        self.reads.clear()
+        return Library(self, "c", float, cache=cache).catalogue()
+
+    def without_index(self):
+        (self.path / INDEX).unlink()
+        return self.catalogue()
+
+
+@pytest.fixture
+def folder(tmp_path):
+    return Folder(tmp_path)
+
+
+def test_only_the_index_and_the_newest_two_backups_are_read(folder):
+    found = folder.catalogue()
+    assert (len(found.backups), len(found.drills), len(folder.reads)) == (40, 40, 5)
+    assert found == folder.without_index()
+    assert INDEX not in folder.files()
+
+
+def test_a_stale_index_changes_no_answer(folder):
+    for name, suffix in zip(folder.names[5:], (".db", ".json", ".drill"), strict=False):
+        folder.delete(name + suffix)
+    for age in range(10):
+        folder.add(age)
+    assert folder.catalogue() == folder.without_index()
+
+
+def test_a_backup_that_has_become_the_newest_is_not_taken_from_the_index(folder):
+    for name in folder.names[:5]:
+        folder.delete(f"{name}.json")
+    folder.write(f"{folder.names[5]}.json", b"{")
+    assert folder.catalogue().broken == (folder.names[5],)
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        lambda _: b"",
+        lambda data: data[:-4],
+        lambda data: gzip.compress(gzip.decompress(data).replace(b": 9", b": 8"))[:-8] + data[-8:],
+        lambda _: gzip.compress(b'{"format": 1, "files": []}'),
+    ],
+)
+def test_a_damaged_index_is_ignored_and_replaced(folder, damage):
+    expected, intact = folder.catalogue(), (folder.path / INDEX).read_bytes()
+    folder.write(INDEX, damage(intact))
+    assert folder.catalogue() == expected
+    folder.as_scheduler()
+    assert (folder.path / INDEX).read_bytes() == intact
+
+
+def test_one_more_backup_does_not_rewrite_the_index(folder):
+    before = (folder.path / INDEX).read_bytes()
+    folder.add(0)
+    folder.as_scheduler()
+    assert (folder.path / INDEX).read_bytes() == before
+
+
+def test_a_scheduler_reads_old_manifests_once_if_the_index_cannot_be_written(folder):
+    expected, cache = folder.without_index(), CatalogueCache()
+    (folder.path / INDEX).mkdir()
+    folder.as_scheduler(cache)
+    assert folder.catalogue(cache) == expected
+    assert len(folder.reads) == 4

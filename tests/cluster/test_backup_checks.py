@@ -1,0 +1,304 @@
+"""The scheduler's checks of its backups, with the real adapters and targets, in virtual time."""
+
+import os
+import shutil
+import sys
+
+import pytest
+from attrs import evolve
+from pyrage import x25519
+
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.catalogue import CatalogueCache
+from etcdmesos.adapters.backups.checking import Checker
+from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.target import TargetFailed
+from etcdmesos.backups import manifest as manifests
+from etcdmesos.backups.changes import Extent
+from etcdmesos.backups.drill import Drill
+from etcdmesos.backups.plan import Request, plan_restore
+from etcdmesos.backups.repository import Repository
+from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.status.backups import backup_news, backup_stats
+from etcdmesos.cluster.status.findings import findings
+from etcdmesos.units import iso
+from tests.adapters.backups.places import PLACES, target_of
+from tests.cluster import backed_up
+from tests.cluster.stage import Stage
+
+OLD_KEY, NEW_KEY = x25519.Identity.generate(), x25519.Identity.generate()
+
+
+class Site(Stage):
+    """A stage whose backups are really stored, listed and checked."""
+
+    def __init__(self, folder, place):
+        super().__init__()
+        self.root, self.place, self.warnings = folder, place, []
+        self.private_keys, self.revision, self.logged = [], 9, True
+        self._open()
+
+    def _open(self):
+        cache, keys = CatalogueCache(), age.PrivateKeys(read=lambda: self.private_keys)
+        self.library = Library(
+            self._target(), self.settings.cluster_name, self.unix_time, keys, cache
+        )
+        self.checker = Checker(
+            self._target(),
+            self.settings.cluster_name,
+            cache,
+            self.unix_time,
+            recipients=self.recipients,
+            keys=keys,
+            lists_deleted=self.place.url.scheme == "http",
+        )
+
+    def _target(self):
+        return target_of(self.place)
+
+    def begin(self, change_log=10):
+        options = f"backups=yes keep=30d change_log={change_log} wall_clock={backed_up.READ_AT}"
+        self.play(f"given healthy {options}\netcd etcd-1 etcd-2 etcd-3 revision=9")
+        self.play("tick 3\nlisted\nbacked-up")
+        self.run(2)
+
+    def restart(self, *keys):
+        self.recipients = tuple(str(key.to_public()) for key in keys)
+        self._open()
+        self.play("failover")
+
+    def put(self, manifest):
+        self._target().write(f"{manifest.name}.db", b"abc")
+        self._target().write(f"{manifest.name}.json", manifests.encode(manifest))
+
+    def feed(self, event, said="", quiet=False):
+        if isinstance(event, e.BackupVerified):
+            if self.recipients:
+                how = manifests.Encryption(recipients=self.recipients, size=3, sha256="")
+                event = evolve(event, manifest=manifests.encrypted(event.manifest, how))
+            self.put(event.manifest)
+        before = self.model
+        super().feed(event, said, quiet)
+        self.warnings += [text for text, warning in backup_news(before, self.model) if warning]
+
+    def do_listed(self):
+        self.feed(e.CatalogueRead(catalogue=self.library.catalogue()))
+
+    def run(self, seconds):
+        for _ in range(seconds):
+            self.do_tick("1")
+            if command := self.model.under_way(c.CheckRestorable, c.ListLogs):
+                try:
+                    self.feed(self.checker.carry_out(command))
+                except TargetFailed as error:
+                    self.feed(e.CommandFailed(command=command, reason=str(error)))
+
+    def write(self, segments):
+        for _ in range(segments):
+            self.revision += 1
+            self.play(f"etcd etcd-1 etcd-2 etcd-3 revision={self.revision}")
+            self.run(9)
+
+    def back_up(self):
+        self.play("backup-now\nlisted\ntick 2\nbacked-up")
+        self.run(2)
+
+    def files(self, pattern):
+        found = (path for path in self.root.rglob(pattern) if path.is_file())
+        return sorted(found, key=lambda path: path.stat().st_mtime_ns)
+
+    @property
+    def stats(self):
+        return backup_stats(self.model, self.now)
+
+    @property
+    def windows(self):
+        windows = self.stats["change_log"]["windows"]
+        return [(window["first_revision"], window["last_revision"]) for window in windows]
+
+    @property
+    def finding(self):
+        found = findings(self.model, assess(self.model, self.now), self.now)
+        return "; ".join(str(item.reason) for item in found if item.kind.value == "backup")
+
+    def repairs(self, why):
+        """The fault is reported, and exactly one backup ends it."""
+        assert why in self.finding
+        assert any(why in text for text in self.warnings)
+        self.play("backed-up")
+        self.run(5)
+        assert self.stats["newest"]["reason"] == "after failed check"
+        assert (self.finding, self.stats["under_way"]) == ("", None)
+        plan = plan_restore(Repository(self.library.catalogue(), self.library.log), Request())
+        assert plan.base.revision == self.revision
+        return plan
+
+
+@pytest.fixture
+def site(request, tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "fsync", lambda _: None)
+    with PLACES[getattr(request, "param", "file")](tmp_path) as place:
+        yield Site(tmp_path, place)
+
+
+both_listings = pytest.mark.parametrize("site", ["file", "http"], indirect=True)
+
+
+@both_listings
+def test_an_intact_target_causes_no_backup(site):
+    site.begin()
+    site.write(14)
+    assert (site.warnings, site.stats["under_way"], site.windows) == ([], None, [(9, 23)])
+
+
+@both_listings
+@pytest.mark.parametrize("pattern", ["*", "*.db", "*-e1.json"])
+def test_a_deleted_backup_is_no_longer_shown_and_is_replaced(site, pattern):
+    site.begin()
+    name = site.stats["newest"]["name"]
+    site.feed(e.BackupDrilled(drill=Drill(backup=name, at=site.unix_time(), seconds=1.0)))
+    site.write(2)
+    for path in site.files(pattern):
+        path.unlink()
+    site.write(6)
+    assert (site.stats["newest"], site.stats["last_drill"], site.windows) == (None, None, [])
+    site.repairs(name)
+    assert site.windows == [(17, 17)]
+
+
+def test_a_damaged_manifest_is_found_without_the_change_log(site):
+    site.begin(change_log=0)
+    site.back_up()
+    site.files("*.json")[-1].write_text("{")
+    site.run(65)
+    site.repairs("its manifest is unreadable")
+
+
+@both_listings
+@pytest.mark.parametrize(("number", "left"), [(2, 10), (-1, 11)])
+def test_a_deleted_segment_ends_the_window(site, number, left):
+    site.begin()
+    site.write(3)
+    site.files("*.seg")[number].unlink()
+    site.play("target down")  # or the follower would store it again
+    site.run(40)
+    assert site.windows == [(9, left)]
+    site.play("target up")
+    site.repairs(f"missing or damaged after revision {left}")
+
+
+def test_a_truncated_last_segment_is_found(site):
+    site.begin()
+    site.write(1)
+    site.files("*.seg")[-1].write_bytes(b"{")
+    site.run(60)
+    site.repairs("missing or damaged after revision 9")
+
+
+def test_each_change_of_keys_leads_to_one_backup(site):
+    site.begin()
+    for keys, why in (([OLD_KEY], "not encrypted"), ([NEW_KEY], "other keys"), ([], "other keys")):
+        site.restart(*keys)
+        site.write(1)
+        site.repairs(why)
+
+
+def test_a_wrong_private_key_is_reported_without_a_backup(site):
+    site.begin()
+    site.restart(NEW_KEY)
+    site.run(9)
+    site.repairs("not encrypted")
+    site.private_keys = [str(OLD_KEY)]
+    site.run(65)
+    assert f"add the private key for {NEW_KEY.to_public()}" in site.finding
+    site.private_keys.append(str(NEW_KEY))
+    site.run(60)
+    assert (site.finding, site.stats["under_way"]) == ("", None)
+
+
+@pytest.mark.parametrize("new_url", [False, True])
+def test_a_closed_cluster_is_stored_again(site, new_url):
+    site.begin()
+    site.play("close\nstopped\ntick 5")
+    shutil.rmtree(site.root / "backups")
+    if new_url:
+        site.restart()
+    site.run(65)
+    assert site.repairs("there is no backup" if new_url else "is missing").closed
+
+
+def test_backups_that_do_not_help_are_not_repeated(site):
+    site.begin()
+    for _ in range(5):
+        for path in site.files("*.db"):
+            path.unlink()
+        site.run(65)
+        if site.stats["under_way"]:
+            site.play("backed-up")
+    assert site.stats["taken"] == 3
+    assert "snapshot is missing" in site.finding
+
+
+def test_a_failing_target_is_reported_and_nothing_is_forgotten(site):
+    site.begin(change_log=0)
+    shutil.rmtree(site.root / "backups")
+    (site.root / "backups").write_text("not a directory")
+    site.run(100)
+    assert "cannot be checked" in site.finding
+    assert (site.stats["count"], site.stats["under_way"]) == (1, None)
+
+
+def test_older_windows_follow_the_target_and_failed_drills(site):
+    site.begin()
+    for _ in range(2):
+        site.write(1)
+        site.back_up()
+    _, second, first = site.library.catalogue().backups
+    assert site.windows == [(9, 11)]
+    shutil.rmtree(next(site.root.rglob(f"{first.name}.log")))
+    site.run(125)
+    assert site.windows == [(10, 11)]
+    site.library.save_drill(Drill(backup=second.name, at=1.0, seconds=1.0, failure="is damaged"))
+    site.run(60)
+    assert (site.windows, site.stats["under_way"]) == ([(11, 11)], None)
+
+
+def test_another_frameworks_backups_are_not_counted(site):
+    site.begin()
+    [ours] = site.library.catalogue().backups
+    name = backed_up.name_at(-60, "0a0b0c0d")
+    site.put(evolve(ours, name=name, taken_at=ours.taken_at + 60, revision=99))
+    site.play("listed")
+    assert (site.stats["newest"]["name"], site.stats["count"]) == (ours.name, 1)
+
+
+def calls_while_idle(site):
+    """How many functions a few seconds with a status each call."""
+    calls = []
+    sys.setprofile(lambda *_: calls.append(None))
+    try:
+        for _ in range(8):
+            site.do_tick("1")
+            assert site.windows
+    finally:
+        sys.setprofile(None)
+    return len(calls)
+
+
+def test_a_long_history_delays_no_segment_and_costs_nothing_while_idle(site):
+    site.begin()
+    young, [first] = calls_while_idle(site), site.library.catalogue().backups
+    for seconds in range(1800, 300 * 1800, 1800):
+        name, at = backed_up.name_at(seconds), backed_up.READ_AT - seconds
+        site.put(evolve(first, name=name, taken_at=at))
+        extent = Extent(after=9, last=9, since=at, until=at + 1800)
+        site._target().below(f"{name}.log").write(extent.file, b"")
+    site.restart()
+    site.play("etcd etcd-1 etcd-2 etcd-3 revision=10\ntick 10")
+    assert site.windows == [(9, 10)]
+    assert len(site.model.follower.logs) == 2
+    site.run(25)
+    assert site.stats["change_log"]["windows"][0]["since"] == iso(at)
+    assert calls_while_idle(site) < 1.2 * young
