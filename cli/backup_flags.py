@@ -15,6 +15,7 @@ from attrs import evolve
 
 from etcdmesos.adapters import moments
 from etcdmesos.adapters.backups.choose import Access, TargetUrl
+from etcdmesos.backups.manifest import is_name
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source, shown
 from etcdmesos.cluster.state.settings import BackupSettings, RestoreSettings
@@ -36,6 +37,13 @@ RESTORE_CREDENTIALS = "restore-credentials-file"
 def _keep(text: str) -> str:
     """`text`, if it says how many backups are kept.  Raises ValueError."""
     Keep.parse(text)
+    return text
+
+
+def _backup_names(text: str) -> str:
+    """`text`, if it is a list of backups.  Raises ValueError."""
+    if text and not all(map(is_name, text.split(","))):
+        raise ValueError("must name backups: copy the value from etcd-mesos-ctl status")
     return text
 
 
@@ -89,6 +97,9 @@ RESTORE_FLAGS = (
            "(manual)"),
     f.Flag("restore-older", f.boolean, False, "if the newest backup is damaged, restore the "
            "previous one"),
+    f.Flag("start-empty", _backup_names, "", "give up an earlier cluster that was never "
+           "uninstalled, so that an empty one can start.  Name its newest backup, as the status "
+           "shows it; separate several with commas.  No data or backup is deleted", takes="BACKUP"),
 )  # fmt: skip
 
 

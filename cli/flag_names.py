@@ -139,6 +139,7 @@ OF_ANY_PROGRAM = (
     "single-instance-per-slave",
     "skip-leased",
     "snapshot",
+    "start-empty",
     "sweep",
     "timeout",
     "tls",

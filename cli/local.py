@@ -26,9 +26,14 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos import apache_mesos, embedded
+from etcdmesos.adapters.backups.choose import opener
+from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.http.server import listen
 from etcdmesos.apache_mesos.control import VERSION, LocalMesos
+from etcdmesos.backups.timelines import never_ended
 from etcdmesos.cli import (
+    backup_flags,
     flags,
     master_flags,
     programs,
@@ -134,6 +139,7 @@ def run(arguments: list[str]) -> int:
     if values["tls"]:
         _make_authority(values, work_dir / "tls")
     try:
+        values["start_empty"] = values["start_empty"] or _earlier_runs(values)
         scheduler = None if values["mesos_only"] else _scheduler_command(values)
         master_flags.read_zookeeper_urls(values, "zk-framework-persist")
         log_to(PROGRAM, str(work_dir / "log"), values["log_format"], on_stderr=False)
@@ -231,6 +237,25 @@ def _prepare(given: str) -> Path:
     except OSError as error:
         raise BadUsage(f"-work-dir={given}: {error.strerror}") from None
     return path
+
+
+def _earlier_runs(values: Mapping[str, Any]) -> str:
+    """The value of -start-empty that gives up the clusters of earlier runs, which ended with their
+    Mesos.  Raises BadUsage."""
+    starts_empty = not (values["mesos_only"] or values["restore_from"] or values["adopt"])
+    if not starts_empty or (access := backup_flags.access(values)) is None:
+        return ""
+    named = dict(values)
+    master_flags.read_names(named)
+    cluster = named["cluster_name"]
+    try:
+        catalogue = Library(opener(access, cluster)(), cluster, time.time).catalogue()  # noqa: TID251
+    except TargetFailed:
+        return ""  # the scheduler reports it
+    timelines = never_ended(catalogue, named["framework_name"])
+    if names := ",".join(timeline.backups[0].name for timeline in timelines):
+        say(f"starting empty; the earlier cluster's backups are kept, up to {names}")
+    return names
 
 
 def _scheduler_command(values: Mapping[str, Any]) -> list[str]:

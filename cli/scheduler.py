@@ -53,6 +53,7 @@ from etcdmesos.adapters.mesos.scheduler import MasterStateReader, MesosScheduler
 from etcdmesos.adapters.restore.changes import ChangesPort
 from etcdmesos.adapters.restore.port import RestorePort, Tools
 from etcdmesos.adapters.restore.snapshots import Snapshots
+from etcdmesos.adapters.stores import endings
 from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.memory import (
     FileHistory,
@@ -71,7 +72,7 @@ from etcdmesos.cluster.state.settings import Artifacts, RunMode
 from etcdmesos.errors import BadChart, BadUsage, EtcdMesosError, Unavailable
 from etcdmesos.etcd.members import bracketed
 from etcdmesos.etcd.versions import dotted
-from etcdmesos.statemachine.ports import Post, RecordStore
+from etcdmesos.statemachine.ports import ErasableStore, Post
 from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Event as StepEvent
 from etcdmesos.statemachine.step import Step
@@ -234,7 +235,9 @@ def _run_controller(
     events = EventLog()
     identity = _serving(authority, addresses) if authority and values["admin_tls"] else None
     store = _store(values, sessions)
-    history = _history(values, sessions)
+    if notes := _beside_record(values, sessions, endings.FOLDER):
+        store = endings.StoreWithEndings(store, notes, settings, lambda event: runtime.post(event))
+    history = _beside_record(values, sessions, "history")
     keeper, say = EventKeeper(events, history) if history else None, step_log(events)
 
     def note(event: StepEvent, before: Model, step: Step[Model, Record]) -> None:
@@ -297,12 +300,22 @@ def _run_controller(
         status = runtime.run(TimerFired())
     if moved.why:
         return 1, moved.why
-    if settings.run_mode is RunMode.UNINSTALL and status == 0:
-        if keeper is not None:
-            keeper.dissolve()
-        if election is not None:
-            election.dissolve()
+    _clean_up(store, runtime.model, status, (keeper, election))
     return status, runtime.exit_reason
+
+
+def _clean_up(
+    store: ErasableStore[Record],
+    model: Model,
+    status: int,
+    others: Iterable[EventKeeper | Election | None],
+) -> None:
+    """Delete what is no longer needed beside the record."""
+    if isinstance(store, endings.StoreWithEndings):
+        store.drop_notes(model.endings.marked)
+    if model.settings.run_mode is RunMode.UNINSTALL and status == 0:
+        for other in filter(None, others):
+            other.dissolve()
 
 
 def _tell_of_the_start(values: dict[str, Any], admin: str) -> None:
@@ -542,7 +555,7 @@ def _programs(values: dict[str, Any]) -> dict[str, Path]:
     }
 
 
-def _store(values: dict[str, Any], sessions: ZooKeeperSessions) -> RecordStore[Record]:
+def _store(values: dict[str, Any], sessions: ZooKeeperSessions) -> ErasableStore[Record]:
     place, url = values["zk_framework_persist"], values["zk_framework_persist_zookeeper"]
     if not place:
         return MemoryStore()
@@ -556,12 +569,14 @@ def _store(values: dict[str, Any], sessions: ZooKeeperSessions) -> RecordStore[R
     return store
 
 
-def _history(values: dict[str, Any], sessions: ZooKeeperSessions) -> HistoryStore | None:
-    """Where events are kept: beside the record, if that outlives this process."""
+def _beside_record(
+    values: dict[str, Any], sessions: ZooKeeperSessions, folder: str
+) -> HistoryStore | None:
+    """A folder beside the record, if that outlives this process."""
     place, url = values["zk_framework_persist"], values["zk_framework_persist_zookeeper"]
     if url is not None:
-        return ZooKeeperHistory(sessions.of(url), url.path, values["framework_name"])
-    return FileHistory(directory_of(place), values["framework_name"]) if place else None
+        return ZooKeeperHistory(sessions.of(url), url.path, values["framework_name"], folder)
+    return FileHistory(directory_of(place), values["framework_name"], folder) if place else None
 
 
 def _addresses(values: dict[str, Any], detector: MasterDetector) -> tuple[str, str]:

@@ -75,6 +75,7 @@ def settings(values: Mapping[str, Any], artifacts: Artifacts) -> Settings:
         cluster_size_given=values["cluster_size_given"],
         adopt=adoption.client_urls(values),
         adopt_accept=adoption.accepted(values),
+        start_empty=tuple(filter(None, values["start_empty"].split(","))),
         artifacts=artifacts,
         run_mode=run_mode(values),
         elected=values["zk_framework_persist_zookeeper"] is not None,

@@ -32,6 +32,7 @@ events:
   leadership_suspended: ZooKeeper is unreachable, so this scheduler might no longer be the active one.
   leadership_lost: Another scheduler may have become active.
   leader_seen: Another scheduler is active.
+  endings_read: The record store lists earlier frameworks that were uninstalled or forgotten.
   record_exposed: The scheduler has checked whether other ZooKeeper clients can change the record.
   subscribed: The Mesos master accepted the subscription.
   disconnected: The subscription to the Mesos master was lost.
@@ -119,7 +120,7 @@ transitions:
   - {trigger: last_words_read, source: '*', before: take_last_words, why: the output may explain why the task stopped}
   - {trigger: agent_lost, source: '*', before: drop_offers_of_agent, why: Mesos reports each of the agent's tasks separately}
   - {trigger: executor_said, source: '*', before: [take_message, take_leftover_report, take_backup_report, take_certificate_request], why: executors report their state in messages}
-  - {trigger: catalogue_read, source: '*', before: take_catalogue, why: the list determines when the next backup is due and which old backups to delete}
+  - {trigger: catalogue_read, source: '*', before: [take_catalogue, note_timelines], why: the list determines when the next backup is due and which old backups to delete}
   - {trigger: upload_prepared, source: '*', before: take_upload_target, why: an executor can now start the upload}
   - {trigger: backup_verified, source: '*', before: take_verified, why: old backups may be deleted now}
   - {trigger: backup_drilled, source: '*', before: take_drill, why: the result is stored next to the backup}
@@ -131,6 +132,7 @@ transitions:
   - {trigger: changes_published, source: '*', before: take_changes_published, why: the scheduler can now tell the executor where to fetch the revisions}
   - {trigger: master_state_read, source: '*', before: take_master_state, why: a bootstrap must take other frameworks and the agents into account}
   - {trigger: member_probed, source: '*', before: take_health, why: health is tracked in every phase}
+  - {trigger: endings_read, source: '*', before: note_endings, why: their backups do not block a new cluster}
   - {trigger: record_exposed, source: '*', before: note_exposure, why: the operator must be warned if the record is unprotected}
   - {trigger: certificate_signed, source: '*', before: take_signed, why: the member's executor is waiting for the certificate}
   - {trigger: outsiders_found, source: '*', before: take_found, why: the cluster is adopted as soon as all preconditions are met}
@@ -219,13 +221,13 @@ automatic:
 reconcile:
   # The actions that may send commands in each phase.
   - {source: recovering, actions: [stop_watching, stop_timers, plan_putting_aside, plan_rebuild, note_existing_cluster, keep_links, plan_restarts, plan_probes, plan_offers, plan_change_log], why: "make no changes except restarting stopped members with their data, because a new master takes minutes to report missing agents"}
-  - {source: bootstrapping, actions: [note_existing_cluster, keep_links, plan_volumes, restore_if_new, adopt_if_new, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
-  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, plan_closing, hold_leftovers, release_leftovers, plan_volumes, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_comparison, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_change_log, plan_backups, plan_drills, plan_backup_retention, plan_defrag, relieve_slow_leader], why: "monitor the members, replace lost ones, and kill stray tasks"}
+  - {source: bootstrapping, actions: [note_existing_cluster, keep_links, plan_volumes, restore_if_new, adopt_if_new, look_for_timelines, plan_endings, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
+  - {source: [healthy, degraded, reconfiguring], actions: [keep_links, plan_closing, hold_leftovers, release_leftovers, plan_volumes, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_comparison, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_setting_back, plan_change_log, plan_backups, plan_drills, plan_backup_retention, plan_endings, plan_defrag, relieve_slow_leader], why: "monitor the members, replace lost ones, and kill stray tasks"}
   - {source: reseeding, actions: [keep_links, hold_leftovers, restart_seed, plan_reseed, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups], why: only the reseed may change members}
   - {source: paused, actions: [keep_links, hold_leftovers, stop_watching, watch_pause, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_backups, plan_drills, plan_backup_retention], why: "make no changes except killing stray tasks, which could form a second cluster"}
   - {source: closed, actions: [keep_links, hold_leftovers, stop_watching, plan_restarts, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_closing, plan_backups], why: keep the data unchanged (a member that restarts with its data keeps the alarm)}
   - {source: lost, actions: [keep_links, hold_leftovers, watch, plan_restarts, plan_descriptions, plan_kills, plan_volumes, plan_offers, look_at_backups, plan_change_log, restore_if_lost], why: "restart members with their data, restore a backup, and kill stray tasks"}
-  - {source: restoring, actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, look_at_backups, plan_change_log, restart_seed, plan_restore, plan_descriptions, plan_kills, plan_probes, plan_offers], why: create the first member from the backup}
+  - {source: restoring, actions: [keep_links, hold_leftovers, release_leftovers, plan_volumes, look_at_backups, plan_endings, plan_change_log, restart_seed, plan_restore, plan_descriptions, plan_kills, plan_probes, plan_offers], why: create the first member from the backup}
   - {source: uninstalling, actions: [keep_links, plan_uninstall, plan_kills, plan_volumes, plan_offers], why: "kill the tasks, remove the framework, and delete the record"}
 
 ignored:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from attrs import evolve
 
 from etcdmesos.cluster import certificates, connections, data_loss, operator_tasks, volumes
-from etcdmesos.cluster.backups import change_log, drills, schedule
+from etcdmesos.cluster.backups import change_log, drills, endings, schedule
 from etcdmesos.cluster.backups import observe as backups
 from etcdmesos.cluster.backups import retention as backup_retention
 from etcdmesos.cluster.closing import requests as closing_requests
@@ -187,7 +187,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(adoption, moving),
     *(closing, closing_requests),
     *(assessment, backups, bootstrap, certificates, connections, defrag, etcd, stopping),
-    *(backup_retention, change_log, copies, drills, origin, retention),
+    *(backup_retention, change_log, copies, drills, endings, origin, retention),
     *(maintenance, mesos, newcomers, offers, operator, operator_tasks, outcomes),
     *(newer, reconcile, relaunch, reseeding, restoring, rollout, safety, schedule, setting_back),
     *(leftover_orders, leftover_tasks, leftovers, release),

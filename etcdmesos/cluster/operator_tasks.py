@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from attrs import evolve, frozen
 
+from etcdmesos.cluster.backups.endings import end_own_timeline
 from etcdmesos.cluster.connections import read_state
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.moving.decisions import named
@@ -67,8 +68,9 @@ def plan_uninstall(context: Context) -> Context:
     if isinstance(context.event, UninstallAsked):
         # Nothing is killed before the request is on record: kills that were decided on go on.
         return context.wake_by(context.now + SOON)
+    context, marking = end_own_timeline(context)
     if model.framework_is_over:
-        if model.settings.run_mode is not RunMode.UNINSTALL:
+        if marking or model.settings.run_mode is not RunMode.UNINSTALL:
             return context
         return gate.tear_down(context)
     left = tasks_left(model)
@@ -84,7 +86,7 @@ def plan_uninstall(context: Context) -> Context:
     if volumes and context.now < patience:
         # A task that is back with its agent would keep its volume.
         return _stop(context, left.values()).wake_by(patience)
-    return gate.tear_down(context)
+    return context if marking else gate.tear_down(context)
 
 
 def _stop(context: Context, tasks: Iterable[StopTask]) -> Context:
@@ -126,7 +128,8 @@ def plan_putting_aside(context: Context) -> Context:
     told = model.settings.run_mode is RunMode.FORGET or model.operator_task.forgetting
     if not (model.store.unreadable or (forgotten and told)):
         return context
-    return context.ask(PutRecordAside())
+    context, marking = end_own_timeline(context) if forgotten else (context, False)
+    return context if marking else context.ask(PutRecordAside())
 
 
 # Rebuilds a lost record while its cluster runs, if the scheduler is started with -rebuild-record.

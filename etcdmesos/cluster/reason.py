@@ -67,6 +67,24 @@ class Code(enum.Enum):
         "{flag} on this scheduler too; to start empty, first delete the record with "
         "-uninstall={cluster}"
     )
+    EARLIER_CLUSTER_HAS_BACKUPS = (
+        "not starting an empty cluster, because an earlier cluster of this name has backups and "
+        "was never uninstalled: restart the schedulers with[ {flag} and] -restore-from=latest to "
+        "restore it, or with -start-empty={backups} to give it up"
+    )
+    CHECKING_FOR_BACKUPS = (
+        "it is unknown whether an earlier cluster has backups: waiting up to {seconds:g} s for the "
+        "backup target before starting an empty cluster[ ({said})]"
+    )
+    TARGET_NOT_CHECKED = (
+        "starting an empty cluster without knowing whether an earlier cluster has backups, because "
+        "the backup target cannot be read[: {said}]"
+    )
+    BESIDE_EARLIER_CLUSTER = (
+        "another cluster of this name has backups and was never uninstalled: run etcd-mesos-ctl "
+        "restore {backup} -at=end -over-living to replace this cluster's data with it, or restart "
+        "the schedulers with -start-empty={backup} to give it up and keep this cluster's data"
+    )
 
     # What the gate also waits for
     NOT_DECIDED = "the scheduler has not decided on this step yet"

@@ -82,7 +82,8 @@ class Invariant(enum.Enum):
         "9",
         """An empty cluster never replaces a cluster that has served, or one that a scheduler was
         waiting for. Before a bootstrap, the scheduler reads the master's state and waits until the
-        master expects no more agents to register again.""",
+        master expects no more agents to register again. Without a record, it also waits while it
+        sees backups of a cluster with its name that was never uninstalled or replaced.""",
     )
     WRITES = ("10", "A write that etcd acknowledged survives the loss of any minority.")
     STRAYS = (

@@ -43,6 +43,8 @@ def record(saved: Record) -> str:
         parts.append(f"served as {saved.cluster_id}")
     if saved.starts_from is not Origin.EMPTY:
         parts.append(f"origin {saved.starts_from.value}")
+    if saved.unended_backups:
+        parts.append(f"blocked by {' '.join(saved.unended_backups)}")
     parts.append(" ".join(map(member, saved.members)) or "no members")
     if saved.change is not None:
         parts.append(change(saved.change))
@@ -200,6 +202,7 @@ _WORDS: dict[type[Command], Callable[[Any], str]] = {
     c.SaveHash: lambda a: f"store the hash of revision {a.agreed.revision}",
     c.MarkSuspectLog: lambda a: f"mark the log after {a.suspect.after} as suspect",
     DiscardChanges: lambda _: "discard the changes in memory",
+    c.MarkUninstalled: lambda a: f"mark {a.origin} as uninstalled",
     c.SaveDrill: lambda a: f"store the result of {a.drill.backup}",
     c.AbandonBackup: lambda _: "abandon the backup",
     c.DeleteBackup: lambda a: f"delete backup {a.name}",

@@ -25,6 +25,7 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RollingUpdate, RunMode, Settings, VolumeSettings
+from etcdmesos.cluster.state.views import BackupView
 from etcdmesos.cluster.status.dry_runs import dry_run_of_reseed
 from etcdmesos.cluster.status.findings import findings
 from etcdmesos.cluster.status.leftovers import dry_run_of_release
@@ -208,15 +209,20 @@ class Stage(
         self.feed(e.TimerFired())
 
     def do_given(self, what: str, *options: str) -> None:
-        """Shortcut, unseen: connected, launched, started, or healthy; `given healthy size=5`."""
+        """Shortcut, unseen: connected, launched, started, or healthy; `given healthy size=5`.
+        `looking` is connected, before the backup target has answered."""
         self.muted = True
         self.do_start(*options)
         size = self.settings.cluster_size
         names = [f"etcd-{n}" for n in range(1, size + 1)]
         for line in ("record none", "subscribed fw-1", "state"):
             self.play(line)
-        if what != "connected":
+        if self.model.endings.looking_since is not None and what != "looking":
+            self.play("catalogue")
+        if what not in ("looking", "connected"):
             self.play("offers " + " ".join("abcdefg"[:size]))
+            # The script says what the target has once the cluster serves.
+            self.model = evolve(self.model, backups=BackupView())
         if what in ("started", "healthy"):
             self.play("starting " + " ".join(names))
         if what == "healthy":

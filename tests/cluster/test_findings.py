@@ -171,4 +171,5 @@ def test_the_names_never_change() -> None:
         *("no_quorum", "role", "memory", "mixed_versions", "data_loss"),
         *("near_quota", "slow_disk", "drill", "change_log", "not_compared"),
         "reseed_space",
+        "earlier_cluster",
     }

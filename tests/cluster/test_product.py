@@ -217,6 +217,7 @@ def commands_of(model: Model) -> Iterator[Command]:
     yield c.StopWrites(member=member.name, client_url="", alarm=closing_alarm("c1"))
     yield c.AllowWrites(member=member.name, client_url="", alarm=closing_alarm("c1"))
     yield c.ReadCatalogue()
+    yield c.MarkUninstalled(origin="0123abcd")
     yield c.PrepareUpload(origin="0a0b0c0d", generation=1, epoch=1, size=1, seconds=1)
     for name in (BACKUP, backed_up.name_at(1)):
         manifest = backed_up.manifest(name)
@@ -346,6 +347,7 @@ def events_of(model: Model) -> Iterator[Event]:
         yield e.ResizeAsked(number=1, size=size)
     for reason in ("", "/x: no"):
         yield e.RecordExposed(reason=reason)
+    yield e.EndingsRead(origins=frozenset({"0123abcd"}))
     for task in ("etcd-1-1", "etcd-77-1"):
         yield e.CertificateSigned(task_id=task, certificate="c", authorities="a", until=9e9)
     for name in ("etcd-1", "etcd-77"):

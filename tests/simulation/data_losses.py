@@ -68,6 +68,20 @@ def the_power_fails_after_a_rebuild(cores: Cores | None = None) -> World:
     return world
 
 
+def the_site_is_lost(cores: Cores | None = None) -> World:
+    """Only the backups are left, and the scheduler starts with its usual flags."""
+    world = _written_to(cores, agents=3, backup_interval=1800.0)
+    lose_data(world, 3)
+    reach(world, lambda: phase(world) == "lost")
+    world.run(20.0)
+    world.records.restore(None)
+    world.restart_schedulers()
+    world.run(400.0)
+    assert not durable(world).members
+    world.operator.restore_when_asked()
+    return world
+
+
 def the_survivor_is_older_than_the_backup(cores: Cores | None = None, **options: Any) -> World:
     """The others are unreachable for longer than the reseed waits."""
     world = _written_to(cores, agents=3, keeps_sandboxes=True, backup_interval=1800.0, **options)
@@ -210,6 +224,7 @@ ALL = (
     an_old_record_returns,
     the_master_is_away_while_a_seed_serves,
     the_power_fails_after_a_rebuild,
+    the_site_is_lost,
     the_survivor_is_older_than_the_backup,
     empty_volumes_fill_the_agents,
 )

@@ -179,6 +179,7 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "clears_away_what_was_set_aside": a_seed_finds_no_room,
     "discards_a_seed_that_serves": data_losses.the_master_is_away_while_a_seed_serves,
     "leftovers_keep_serving": a_partition_heals,
+    "bootstraps_beside_its_backups": data_losses.the_site_is_lost,
     "forgets_what_it_waited_for": data_losses.a_successor_lacks_the_flag,
     "forgets_where_the_data_is": data_losses.the_power_fails_after_a_rebuild,
     "keeps_empty_volumes": data_losses.empty_volumes_fill_the_agents,

@@ -37,6 +37,7 @@ from etcdmesos.cluster.state.commands import (
     AbandonBackup,
     DeleteBackup,
     MarkSuspectLog,
+    MarkUninstalled,
     PrepareUpload,
     ReadCatalogue,
     SaveDrill,
@@ -306,6 +307,7 @@ class BackupPort(Port):
         SaveDrill,
         SaveHash,
         MarkSuspectLog,
+        MarkUninstalled,
     )
     harmless = (ReadCatalogue,)
     expected = (TargetFailed,)
@@ -351,6 +353,9 @@ def carry_out(command: Command, target: Target, library: Library) -> Event:
             return BackupVerified(manifest=manifest)
         case SaveDrill(drill=drill):
             library.save_drill(drill)
+            return CommandDone(command=command)
+        case MarkUninstalled(origin=origin):
+            library.mark_uninstalled(origin)
             return CommandDone(command=command)
         case SaveHash():
             library.log.write_hash(command.backup, command.agreed)

@@ -139,9 +139,9 @@ class HistoryStore(Protocol):
 class FileHistory:
     """As files; the folder is made with the first one."""
 
-    def __init__(self, directory: Path, framework_name: str) -> None:
+    def __init__(self, directory: Path, framework_name: str, folder: str = "history") -> None:
         """The arguments are as in FileStore."""
-        self._folder = directory / framework_name / "history"
+        self._folder = directory / framework_name / folder
 
     def names(self) -> list[str]:
         try:
@@ -192,10 +192,12 @@ def _no_file(path: Path, error: OSError) -> StoreUnavailable:
 class ZooKeeperHistory:
     """As znodes, with the access control of the record."""
 
-    def __init__(self, session: ZooKeeperSession, path: str, framework_name: str) -> None:
+    def __init__(
+        self, session: ZooKeeperSession, path: str, framework_name: str, folder: str = "history"
+    ) -> None:
         """The arguments are as in ZooKeeperStore."""
         self._session = session
-        self._folder = f"{path}/{framework_name}/history"
+        self._folder = f"{path}/{framework_name}/{folder}"
 
     def names(self) -> list[str]:
         found = self._ask(lambda client: client.get_children_async(self._folder))

@@ -244,7 +244,7 @@ def _unavailable(what: str, error: Exception) -> StoreUnavailable:
 LOOK_EVERY = 600.0
 """Seconds: somebody may have set it by hand, one way or the other."""
 HISTORY = "history"
-"""The only znode there that has others below it for long."""
+"""The only znode there that has data below it for long."""
 AGAIN = 5.0
 """Seconds after which it is tried again where there was no answer."""
 _CLOSE_SECONDS = 2.0

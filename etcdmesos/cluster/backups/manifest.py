@@ -36,7 +36,7 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
         leftover=run.of_leftover,
         before_restore=model.backups.before_restore and run.survivor is None,
         reason="" if run.survivor or model.backups.before_restore else _reason(model),
-        restored_from=_ancestor(record),
+        restored_from=ancestor(record),
         branch=_branch(record, cluster.generation),
         unchanged_from=0 if run.survivor else _unchanged_from(record, report.revision),
         data_hash=run.data_hash,
@@ -76,7 +76,7 @@ def _branch(record: Record, generation: int) -> Branch | None:
     return None
 
 
-def _ancestor(record: Record) -> str:
+def ancestor(record: Record) -> str:
     """The backup of another framework that this cluster was restored from; "" for none."""
     own = origin_of(record.framework_id)
     names = map(_backup_of, reversed(record.restores))

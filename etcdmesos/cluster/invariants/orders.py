@@ -119,7 +119,8 @@ def _check_launch(record: Record, member: Member, spec: MemberSpec) -> None:
             raise InvariantBroken(
                 "a cluster that has served would be bootstrapped again without data"
             )
-        if member.initial_state == "new" and record.starts_from is not Origin.EMPTY:
+        expected = record.starts_from is not Origin.EMPTY or record.unended_backups
+        if member.initial_state == "new" and expected:
             raise InvariantBroken("an empty cluster would replace the expected cluster")
         return
     if restore.stage is not RestoreStage.FETCHING or len(record.members) != 1:

@@ -26,7 +26,7 @@ from etcdmesos.cluster.restore.permission import unable
 from etcdmesos.cluster.restore.record import RestoreStage
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BootstrapEmpty
-from etcdmesos.cluster.safety.origin import awaits
+from etcdmesos.cluster.safety.origin import awaits, wait_for_target
 from etcdmesos.cluster.state.commands import Command, Launch
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Member, Origin, Step
@@ -75,6 +75,8 @@ def gathering(model: Model, now: float) -> bool:
             return bool(record.lost_members) and not record.restore.by_operator
         launching = record.restore.stage is RestoreStage.LAUNCHING and not unable(model)
         return launching and now >= model.restoring.again_at
+    if record.unended_backups or (model.backups.failures and wait_for_target(model, now)):
+        return False
     return awaits(record, Origin.EMPTY) and now >= model.retry_at
 
 

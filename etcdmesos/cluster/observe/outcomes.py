@@ -8,6 +8,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.backups.change_log import take_hash_outcome, tell_follower
 from etcdmesos.cluster.backups.drills import take_drill_outcome
+from etcdmesos.cluster.backups.endings import take_mark_outcome
 from etcdmesos.cluster.backups.observe import take_backup_outcome
 from etcdmesos.cluster.closing.stages import take_alarm_outcome
 from etcdmesos.cluster.corruption.comparing import take_comparison_outcome
@@ -304,6 +305,7 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
     ),
     **dict.fromkeys((ReadChanges, DiscardChanges, OpenLog, StoreSegment), tell_follower),
     c.DrillBackup: take_drill_outcome,
+    c.MarkUninstalled: take_mark_outcome,
     c.SaveDrill: take_drill_outcome,
     c.SaveHash: take_hash_outcome,
     c.MarkSuspectLog: take_marks_outcome,

@@ -52,7 +52,8 @@ def objection_to_restore(model: Model) -> str:
     """Why the operator can't have a backup restored now; "" when he can."""
     if refused := refused_in(model.phase, RestoreAsked):
         return refused
-    if model.phase == "bootstrapping" and model.record.origin is not Origin.BACKUP:
+    expected = model.record.origin is Origin.BACKUP or model.record.unended_backups
+    if model.phase == "bootstrapping" and not expected:
         return (
             "not now: a new cluster is being started; to start it from a backup, use -restore-from"
         )

@@ -313,7 +313,7 @@ def expired_backups(model: Model) -> tuple[str, ...]:
 
 
 _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
-    acts.BootstrapEmpty: lambda model, *_: origin.may_bootstrap_empty(model),
+    acts.BootstrapEmpty: lambda model, _, now: origin.may_bootstrap_empty(model, now),
     acts.StopTask: _stop_task,
     acts.RemoveFromCluster: _remove,
     acts.DefragmentMember: _defragment,

@@ -7,6 +7,9 @@
    lacks the flag, or no longer sees those tasks, keeps waiting.  -uninstall deletes the record.
 3. The master's state shows that no cluster of this name can be running: the master hides no
    frameworks, expects no agent to register again, and has no such framework with tasks.
+4. The backup target has no timeline of this framework name that never ended, except those that the
+   operator has given up.  The record lists them, so a scheduler that cannot see them waits too.
+   A target that cannot be read delays the bootstrap only for a limited time.
 
 The third also holds for a new cluster that is restored or adopted.
 """
@@ -15,21 +18,64 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.backups.manifest import origin_in
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin, Record
 from etcdmesos.cluster.state.settings import RunMode, Settings
 
+FAILING_TARGET, SLOW_TARGET = 60.0, 300.0
+"""Seconds that a bootstrap waits for the list of backups: if reading it has failed, and if the
+first reading is still in progress."""
 
-def may_bootstrap_empty(model: Model) -> Verdict:
+
+def may_bootstrap_empty(model: Model, now: float) -> Verdict:
     """The gate's rule for `BootstrapEmpty`."""
     record = model.record
     if (reason := obstacle(model)) is not None:
         return Wait(reason)
-    if is_new(record) and record.origin is Origin.EMPTY:
-        return Granted()
-    return Wait(_never_empty(record))
+    if not awaits(record, Origin.EMPTY):
+        return Wait(_never_empty(record))
+    if (reason := blocking_timelines(model)) is not None:
+        return Wait(reason)
+    return wait_for_target(model, now) or Granted()
+
+
+def blocking_timelines(model: Model) -> Reason | None:
+    """That an earlier cluster's backups block the bootstrap; None if there are none."""
+    if not (names := unended_backups(model)):
+        return None
+    missing = "-backup-url" if model.settings.backups is None else ""
+    return Reason(Code.EARLIER_CLUSTER_HAS_BACKUPS, backups=",".join(names), flag=missing)
+
+
+def unended_backups(model: Model) -> tuple[str, ...]:
+    """The newest backup of each timeline that blocks the bootstrap.  A timeline that has vanished
+    still does: its folder may not be mounted."""
+    if not awaits(model.record, Origin.EMPTY):
+        return ()
+    catalogue = model.backups.catalogue
+    listed = {origin_in(backup.name) for backup in catalogue.backups} if catalogue else set()
+    names = {name for name in model.record.unended_backups if origin_in(name) not in listed}
+    names.update(backup.name for backup in model.endings.unended)
+    return tuple(sorted(name for name in names if not given_up(model, name)))
+
+
+def given_up(model: Model, backup: str) -> bool:
+    """Whether an operator has ended the timeline whose newest backup this is."""
+    return backup in model.settings.start_empty or origin_in(backup) in model.endings.noted
+
+
+def wait_for_target(model: Model, now: float) -> Wait | None:
+    """The wait for the first list of backups; None once it is over."""
+    view, since = model.backups, model.endings.looking_since
+    if model.settings.backups is None or view.catalogue is not None:
+        return None
+    seconds = FAILING_TARGET if view.failures else SLOW_TARGET
+    until = (now if since is None else since) + seconds
+    reason = Reason(Code.CHECKING_FOR_BACKUPS, seconds=seconds, said=view.failure)
+    return Wait(reason, until) if now < until else None
 
 
 def is_new(record: Record) -> bool:

@@ -405,6 +405,13 @@ class SaveDrill(Command):
 
 
 @frozen(kw_only=True)
+class MarkUninstalled(Command):
+    """Store at the target that an operator has ended the timelines of that framework."""
+
+    origin: str
+
+
+@frozen(kw_only=True)
 class SaveHash(Command):
     """Store a majority's hash in that backup's change log, for drills."""
 

@@ -71,6 +71,13 @@ class LeaderSeen(Event):
 
 
 @frozen(kw_only=True)
+class EndingsRead(Event):
+    """The record store has notes that these frameworks were uninstalled or forgotten."""
+
+    origins: frozenset[str]
+
+
+@frozen(kw_only=True)
 class RecordExposed(Event):
     """Other users of ZooKeeper can change the record, and `reason` is why that could not be ended;
     "" once it is protected."""

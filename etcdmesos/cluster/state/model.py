@@ -27,6 +27,7 @@ from etcdmesos.cluster.state.views import (
     ComparisonView,
     DefragRun,
     DrillView,
+    EndingsView,
     LeftoverView,
     LogSearch,
     RestoreView,
@@ -427,6 +428,7 @@ class Model(Stateful):
     adoption: AdoptionView = field(factory=AdoptionView)
     backups: BackupView = field(factory=BackupView)
     drills: DrillView = field(factory=DrillView)
+    endings: EndingsView = field(factory=EndingsView)
     follower: Follower = field(factory=Follower)
     follower_wakes_at: float | None = None
     closing: ClosingView = field(factory=ClosingView)

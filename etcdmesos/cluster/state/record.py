@@ -401,6 +401,8 @@ class Record:
     """Whether a member of this generation was ever seen serving, so that its data may matter."""
     starts_from: Origin = Origin.EMPTY
     """The origin while there is neither a cluster nor a restore to tell it."""
+    unended_backups: tuple[str, ...] = ()
+    """While earlier clusters block the bootstrap: the newest backup of each."""
     highest_revision: int = 0
     members: tuple[Member, ...] = ()
     """The members of the present cluster or attempt, by number."""
@@ -712,6 +714,7 @@ _converter.register_unstructure_hook(
         move=_later,
         left_outside=_later,
         starts_from=_later,
+        unended_backups=_later,
         leftovers=_later,
         corrupt_removed=_later,
         suspect_logs=_later,

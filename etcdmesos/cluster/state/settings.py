@@ -220,6 +220,8 @@ class Settings:
     """Client URLs of a living cluster that is to be taken in; (): the cluster begins here."""
     adopt_accept: tuple[str, ...] = ()
     """Blockers of the adoption that the operator accepts: some of `moving.losses.ACCEPTABLE`."""
+    start_empty: tuple[str, ...] = ()
+    """The newest backup of each earlier cluster that the operator gives up."""
     run_mode: RunMode = RunMode.RUN
     etcd_options: tuple[str, ...] = ()
     """Options for etcd, each as `--name=value`."""

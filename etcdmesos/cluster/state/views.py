@@ -135,6 +135,22 @@ class BackupView:
 
 
 @frozen(kw_only=True)
+class EndingsView:
+    """Which timelines of this framework name have ended."""
+
+    unended: tuple[Manifest, ...] = ()
+    """The newest backup of each timeline that never ended, in the last list of backups."""
+    noted: frozenset[str] = frozenset()
+    """The origins that were uninstalled or forgotten, according to the record store."""
+    marked: frozenset[str] = frozenset()
+    """The origins that this scheduler has marked at the target."""
+    looking_since: float | None = None
+    """When this scheduler began to read the target for a bootstrap; None if it never did."""
+    mark_by: float | None = None
+    """Until when the end of this cluster waits for its marker."""
+
+
+@frozen(kw_only=True)
 class DrillView:
     """This scheduler's restore drills."""
 

@@ -26,6 +26,10 @@ reasons:
   cluster_existed, origin_flag_missing: >-
     The scheduler [never starts an empty cluster](reliability.md#the-newest-copy-is-kept) when it expects existing
     data.  The message lists your options
+  earlier_cluster_has_backups, beside_earlier_cluster: >-
+    [Restore that cluster, or give it up](#an-earlier-cluster-has-backups).  Neither deletes its backups
+  checking_for_backups, target_not_checked: >-
+    Repair the backup target.  If you expect existing data, restart the schedulers with `-restore-from=latest`
   data_needs_room, disks_full: >-
     No data is lost yet, so the scheduler does not reseed.  Free resources or disk space on these agents.  `etcd-mesos-ctl
     reseed` accepts the loss instead
@@ -214,6 +218,9 @@ findings:
   drill:
     means: The last restore drill has failed, or drills cannot be run on the scheduler's machine
     do: The message gives the cause; see [restore drills](corruption.md#restore-drills)
+  earlier_cluster:
+    means: The backup target has backups of another cluster with the same framework name, which was never uninstalled
+    do: "[Restore that cluster, or give it up](#an-earlier-cluster-has-backups)"
   change_log:
     means: Recent writes are not in the change log, so a restore would lack them
     do: The message gives the cause; see [the change log](change-log.md#gaps-in-the-log)

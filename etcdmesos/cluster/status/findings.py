@@ -43,6 +43,7 @@ from etcdmesos.cluster.status.progress import remedy
 from etcdmesos.cluster.status.recovery import of_the_loss
 from etcdmesos.cluster.status.space import nearly_full, no_room_to_reseed
 from etcdmesos.cluster.status.starts import is_held_up, more_memory, not_started
+from etcdmesos.cluster.status.timelines import earlier_clusters
 from etcdmesos.etcd.errors import distrusts
 from etcdmesos.etcd.members import UNKNOWN
 from etcdmesos.mesos.tasks import TaskState
@@ -76,6 +77,7 @@ class FindingKind(enum.Enum):
     NOT_COMPARED = "not_compared"
     NO_ACCESS = "no_access"
     BACKUP = "backup"
+    EARLIER_CLUSTER = "earlier_cluster"
     DRILL = "drill"
     CHANGE_LOG = "change_log"
     PRINCIPAL = "principal"
@@ -129,6 +131,7 @@ def findings(model: Model, state: Assessment, now: float) -> list[Finding]:
         *_of_the_list(model),
         *_of_the_term(model, now),
         *_of_backups(model, now),
+        *(_finding(FindingKind.EARLIER_CLUSTER, reason) for reason in earlier_clusters(model)),
         *_of_the_principal(model),
         *_of_the_role(model),
         *_of_newcomers(model, now),

@@ -46,6 +46,7 @@ from etcdmesos.cluster.status.ignored_flags import flag_news
 from etcdmesos.cluster.status.leftovers import leftover_news
 from etcdmesos.cluster.status.progress import defrag_news, planned_work
 from etcdmesos.cluster.status.recovery import reseed_news, restore_news
+from etcdmesos.cluster.status.timelines import timeline_news
 from etcdmesos.cluster.status.verdict import verdict_news
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.cluster.volumes import gone_with_agents
@@ -87,6 +88,7 @@ def history_of(
         *_of_volumes(known, step.model),
         *_asked(step),
         *_backed_up(before, step.model),
+        *timeline_news(before, step.model),
         *flag_news(event, before, step.model),
         *restore_news(known, step.model),
         *closure_news(before, step.model, now),

@@ -8,6 +8,7 @@ import json
 from collections import Counter
 from collections.abc import Iterator
 
+from etcdmesos.backups.manifest import origin_in
 from etcdmesos.cluster.health.assessment import has_quorum, quorum
 from etcdmesos.cluster.moving.record import MoveStage
 from etcdmesos.cluster.reseed.record import ReseedStage
@@ -257,6 +258,22 @@ def looks_around_before_a_bootstrap(books: Books, fact: Stepped) -> Iterator[str
     for framework in state.frameworks:
         if framework.tasks and framework.id != ours:
             yield f"a bootstrap starts although framework {framework.id} has tasks"
+
+
+@oracle(Invariant.BOOTSTRAP, Stepped)
+def no_bootstrap_beside_backups(books: Books, fact: Stepped) -> Iterator[str]:
+    """No empty cluster is launched after the target has shown a backup of this framework name,
+    unless its cluster was uninstalled, restored from, or given up by the operator."""
+    record, catalogue = fact.step.model.record, books.to(fact.process).catalogue
+    if catalogue is None or record.served or record.restore or fact.before.record.members:
+        return
+    if not any(isinstance(command, Launch) for command in fact.step.commands):
+        return
+    ours = [backup for backup in catalogue.backups if backup.framework == record.framework_name]
+    named = (*fact.before.settings.start_empty, *(backup.restored_from for backup in ours))
+    for backup in ours:
+        if origin_in(backup.name) not in {*catalogue.uninstalled, *map(origin_in, named)}:
+            yield f"an empty cluster is bootstrapped beside backup {backup.name}"
 
 
 @oracle(Invariant.BOOTSTRAP, Stepped)

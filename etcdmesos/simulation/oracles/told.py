@@ -10,6 +10,7 @@ from typing import Any
 
 from attrs import define, field, frozen
 
+from etcdmesos.backups.manifest import Catalogue
 from etcdmesos.cluster.health.assessment import has_quorum
 from etcdmesos.cluster.membership.departure import ends_of
 from etcdmesos.cluster.state import commands as c
@@ -59,6 +60,8 @@ class Told:
     """That it is the one that may act; without an election it always is."""
     failed_over: bool = False
     """That another scheduler of its framework has subscribed."""
+    catalogue: Catalogue | None = None
+    """The last list of backups."""
     words: dict[str, Seen] = field(factory=dict)
     """The last answer of each member whose last probe was answered."""
     refuse: set[str] = field(factory=set)
@@ -237,6 +240,10 @@ def _state_read(told: Told, event: e.MasterStateRead) -> None:
         told.state = event.state
 
 
+def _catalogue_read(told: Told, event: e.CatalogueRead) -> None:
+    told.catalogue = event.catalogue
+
+
 def _schedule_read(told: Told, event: e.MaintenanceRead) -> None:
     told.machines = event.machines
 
@@ -379,6 +386,7 @@ _HEARD: dict[type[Event], Callable[[Told, Any], None]] = {
     e.Subscribed: _subscribed,
     e.Disconnected: _disconnected,
     e.MasterStateRead: _state_read,
+    e.CatalogueRead: _catalogue_read,
     e.MaintenanceRead: _schedule_read,
     e.OffersReceived: _offered,
     e.OfferRescinded: _rescinded,

@@ -37,6 +37,7 @@ OTHERS = (
     corruption.damaged_members_leave,
     corruption.alarms_outlast_the_damage,
     data.volumes_of_members_stay,
+    members.no_bootstrap_beside_backups,
     members.removed_members_stay_away,
     reconfiguration.members_join_as_learners,
     reconfiguration.one_change_is_under_way,

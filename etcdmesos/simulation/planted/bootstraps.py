@@ -71,6 +71,12 @@ def does_not_note_that_it_serves() -> Cores:
     return scheduler_with(actions={"take_health": take})
 
 
+@planted("no_bootstrap_beside_backups")
+def bootstraps_beside_its_backups() -> Cores:
+    """A scheduler without a record ignores the backups of the cluster that was lost."""
+    return scheduler_with(actions={"note_timelines": lambda context: context})
+
+
 @planted("looks_around_before_a_bootstrap")
 def bootstraps_beside_a_namesake() -> Cores:
     """The scheduler ignores the tasks of another framework with the same name."""

@@ -1,0 +1,113 @@
+"""Notes beside the record, which tell the next cluster that an operator has ended the last one.
+
+    <framework name>/endings/<origin>-open     this framework takes backups
+    <framework name>/endings/<origin>-ended    it was uninstalled or forgotten
+
+They matter when the scheduler that ends a cluster cannot mark that at the backup target.  A cluster
+without backups leaves none.  If a note is lost, the next scheduler waits for the operator.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from collections.abc import Collection, Iterator
+
+from etcdmesos.adapters.stores.memory import HistoryStore
+from etcdmesos.backups.manifest import origin_of
+from etcdmesos.cluster.state.events import EndingsRead
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.settings import RunMode, Settings
+from etcdmesos.errors import StoreUnavailable
+from etcdmesos.statemachine.ports import ErasableStore, Post
+from etcdmesos.statemachine.step import Event
+
+log = logging.getLogger(__name__)
+
+FOLDER = "endings"
+_OPEN, _ENDED = "-open", "-ended"
+
+
+class StoreWithEndings:
+    """An ErasableStore that also keeps the notes, and posts EndingsRead."""
+
+    def __init__(
+        self,
+        store: ErasableStore[Record],
+        notes: HistoryStore,
+        settings: Settings,
+        post: Post[Event],
+    ) -> None:
+        self._store = store
+        self._notes = notes
+        self._settings = settings
+        self._post = post
+        self._origin = ""
+        """Of the record that was last loaded or saved; "" if there was none."""
+        self._opened = False
+        self._posted: frozenset[str] = frozenset()
+
+    def load(self) -> Record | None:
+        record = self._store.load()
+        self._origin = "" if record is None else origin_of(record.framework_id)
+        if self._settings.backups is not None:
+            with _failure_logged():
+                if (ended := self._origins(_ENDED)) != self._posted:
+                    self._posted = ended
+                    self._post(EndingsRead(origins=ended))
+        return record
+
+    def save(self, record: Record, /) -> None:
+        self._store.save(record)
+        self._origin = origin_of(record.framework_id)
+        with _failure_logged():
+            if record.served and self._settings.backups is not None and not self._opened:
+                self._replace(self._origin, _ENDED, _OPEN)
+                self._opened = True
+            if record.uninstalling:
+                self._end()
+
+    def delete(self) -> None:
+        self._store.delete()
+
+    def put_aside(self) -> str:
+        name = self._store.put_aside()
+        # -rebuild-record also archives an unreadable record, but its cluster goes on.
+        if self._origin or self._settings.run_mode is RunMode.FORGET:
+            with _failure_logged():
+                self._end()
+        return name
+
+    def close(self) -> None:
+        self._store.close()
+
+    def drop_notes(self, marked: Collection[str]) -> None:
+        """Delete the notes of the origins that are marked at the backup target."""
+        with _failure_logged():
+            for origin in marked:
+                self._notes.remove(origin + _OPEN)
+                self._notes.remove(origin + _ENDED)
+            if marked and not self._notes.names():
+                self._notes.dissolve()
+
+    def _end(self) -> None:
+        """An unreadable record may be that of any open framework."""
+        for origin in self._origins(_OPEN):
+            if self._origin in ("", origin):
+                self._replace(origin, _OPEN, _ENDED)
+
+    def _replace(self, origin: str, old: str, new: str) -> None:
+        self._notes.write(origin + new, b"")
+        self._notes.remove(origin + old)
+
+    def _origins(self, suffix: str) -> frozenset[str]:
+        names = self._notes.names()
+        return frozenset(name.removesuffix(suffix) for name in names if name.endswith(suffix))
+
+
+@contextlib.contextmanager
+def _failure_logged() -> Iterator[None]:
+    try:
+        yield
+    except StoreUnavailable as error:
+        log.warning("cannot access the notes of uninstalled clusters", extra={"reason": str(error)})
