@@ -314,8 +314,9 @@ def _clean_up(
     if isinstance(store, endings.StoreWithEndings):
         store.drop_notes(model.endings.marked)
     if model.settings.run_mode is RunMode.UNINSTALL and status == 0:
-        for other in filter(None, others):
-            other.dissolve()
+        for other in others:
+            if other is not None:
+                other.dissolve()
 
 
 def _tell_of_the_start(values: dict[str, Any], admin: str) -> None:

@@ -186,7 +186,9 @@ class SchedulerHost(Supervised[Model, Record]):
             Election(self._client, clock, world.election_path, name, core.post).start()
 
     def _framework_id(self) -> str:
-        return self._core.model.record.framework_id if self._core is not None else ""
+        """Empty until the cluster has served."""
+        record = self._core.model.record if self._core is not None else None
+        return record.framework_id if record is not None and record.served else ""
 
     def stop(self) -> None:
         """SIGTERM."""

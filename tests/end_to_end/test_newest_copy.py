@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+import shlex
+import shutil
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -84,3 +87,48 @@ def test_no_empty_cluster_follows_one_that_was_waited_for(tmp_path: Path) -> Non
         here.scheduler.kill()
         assert here.stand.scheduler("-uninstall=mycluster").ended() == 0
         healthy(here.stand.scheduler(*here.flags))
+
+
+def _lose_the_site(here: Cluster) -> None:
+    here.ctl("backup", "now", "-wait")
+    here.scheduler.kill()
+    shutil.rmtree(here.stand.file.parent)
+    [framework] = here.stand.frameworks()
+    urlopen(f"http://{here.stand.master}/teardown", f"frameworkId={framework}".encode()).close()
+
+
+def _advice(here: Cluster, code: str, pattern: str) -> list[str]:
+    """The words that the status tells the operator to use."""
+    until(lambda: code in here.scheduler.reasons(), code)
+    return shlex.split(re.findall(pattern, here.stats()["why"])[0])
+
+
+def test_no_empty_cluster_starts_beside_backups_that_never_ended(tmp_path: Path) -> None:
+    """Each way on works as it is printed, and no flag is needed after -uninstall."""
+    target, waits = f"-backup-url=file://{tmp_path}/backups", "earlier_cluster_has_backups"
+    with cluster(tmp_path, "-cluster-size=1", target) as here:
+        write_orders(here.endpoints()[0])
+        _lose_the_site(here)
+        here.restart_scheduler()
+        here.start(*_advice(here, waits, r"-restore-from=\S+"))
+        assert orders_in(here) == ORDERS
+
+        _lose_the_site(here)
+        here.start("-backup-url=").start()
+        here.ctl(*_advice(here, "beside_earlier_cluster", "ctl (.* -over-living)"), "-wait")
+        assert "beside_earlier_cluster" not in here.scheduler.reasons()
+        assert orders_in(here) == ORDERS
+
+        _lose_the_site(here)
+        here.restart_scheduler()
+        here.start(*_advice(here, waits, r"-start-empty=\S+"))
+        assert orders_in(here) == {}
+
+        here.ctl("backup", "now", "-wait")
+        here.restart_scheduler("-uninstall=mycluster", "-backup-url=")
+        assert here.scheduler.ended() == 0
+        here.start().ctl("backup", "now", "-wait")
+        here.ctl("uninstall", "mycluster", "-wait")
+        here.scheduler.kill()
+        shutil.rmtree(here.stand.file.parent)
+        here.start()

@@ -133,7 +133,9 @@ class _TargetPort:
             self._clock.call_after(_LOOKS_EVERY, self._carry_out, waited + _LOOKS_EVERY)
             return
         command = self._waiting[0]
-        self._storage.begin(origin_of(self._process.framework_id()))
+        # Backups that pose as the cluster's own past would block its bootstrap.
+        if (framework_id := self._process.framework_id()) or self._storage.inherited:
+            self._storage.begin(origin_of(framework_id))
         try:
             if self._storage.stalled:
                 raise TargetFailed("does not answer")

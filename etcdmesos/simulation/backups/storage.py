@@ -178,6 +178,7 @@ class Storage:
         manifest = Manifest(
             name=name,
             cluster=CLUSTER,
+            framework="another" if origin == FOREIGN and not self.inherited else "",
             cluster_id="before",
             generation=0,
             member="etcd-1",

@@ -1,0 +1,130 @@
+"""A scheduler without a record, beside the backups of an earlier cluster."""
+
+from __future__ import annotations
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.backups.manifest import Branch
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
+from tests.cluster import backed_up, make
+from tests.cluster.stage import Stage
+
+EARLIER = "0123abcd"
+NAME = backed_up.name_at(600, EARLIER)
+OURS = make.settings().framework_name
+WAITS = "why: earlier_cluster_has_backups"
+RECONNECT = "record stored\nsubscribed fw-1\nstate"
+
+
+def staged(script: str = "given looking backups=yes") -> Stage:
+    stage = Stage()
+    stage.play(script)
+    return stage
+
+
+def show(stage: Stage, owner: str = OURS, name: str = NAME, uninstalled=(), **fields) -> Stage:
+    backup = evolve(backed_up.manifest(name, 600), framework=owner, cluster_id="old", **fields)
+    found = evolve(backed_up.catalogue(), backups=(backup,), uninstalled=frozenset(uninstalled))
+    stage.feed(e.CatalogueRead(catalogue=found))
+    return stage
+
+
+def launches(stage: Stage) -> bool:
+    stage.play("offers a b c")
+    return bool(stage.stored.members)
+
+
+def marked(stage: Stage) -> set[str]:
+    return {asked.origin for asked in stage.asked if isinstance(asked, c.MarkUninstalled)}
+
+
+@pytest.mark.parametrize("owner", [OURS, ""])
+def test_no_timer_ends_the_wait(owner):
+    stage = show(staged(), owner)
+    assert WAITS in stage.play("tick 1000")
+    assert "finding earlier_cluster" in stage.play("findings")
+    assert not launches(stage)
+
+
+def test_other_frameworks_and_uninstalled_ones_do_not_block():
+    assert launches(show(staged(), "staging"))
+    assert launches(show(show(staged()), uninstalled=[EARLIER]))
+
+
+@pytest.mark.parametrize(
+    ("flags", "then"),
+    [("size=3", "tick 1"), ("backups=yes", "catalogue"), ("backups=yes", "outcome failed backed")],
+)
+def test_a_successor_that_cannot_see_the_backups_waits_too(flags, then):
+    stage = show(staged())
+    assert WAITS in stage.play(f"start {flags}\n{RECONNECT}\n{then}\ntick 1000")
+    assert not launches(stage)
+
+
+def test_the_operator_can_restore_without_a_restart():
+    stage = show(staged())
+    assert "answer accepted" in stage.play("restore\ntick 1")
+    assert not stage.stored.unended_backups
+
+
+@pytest.mark.parametrize("newest", [NAME, backed_up.name_at(1, EARLIER), backed_up.name_at(1)])
+def test_start_empty_gives_up_only_what_it_names(newest):
+    stage = show(staged())
+    stage.play(f"start backups=yes 'start_empty=[\"{NAME}\"]'\n{RECONNECT}")
+    assert launches(show(stage, name=newest)) == (newest == NAME)
+    assert marked(stage) == ({EARLIER} if newest == NAME else set())
+
+
+def test_a_failing_target_delays_the_bootstrap_for_a_minute():
+    stage = staged()
+    assert "checking_for_backups" in stage.play("outcome failed backed\ntick 59")
+    assert not launches(stage)
+    stage.play("tick 1")
+    assert launches(stage)
+
+
+def test_backups_that_appear_later_are_a_finding_unless_they_are_a_rehearsal():
+    stage = staged("given healthy backups=yes")
+    assert "beside_earlier_cluster" in show(stage).play("findings")
+    assert "earlier_cluster" not in show(stage, restored_from=backed_up.name_at(900)).play(
+        "findings"
+    )
+
+
+def test_uninstalling_a_waiting_scheduler_does_not_end_the_earlier_cluster():
+    stage = show(staged())
+    assert "tear the framework down" in stage.play("operator uninstall\ntick 1\noutcome done mark")
+    assert EARLIER not in marked(stage)
+
+
+@pytest.mark.parametrize("answer", ["outcome done mark", "outcome failed mark", "tick 15"])
+@pytest.mark.parametrize(
+    ("mode", "end"), [("uninstall", "delete the record"), ("forget", "put the record aside")]
+)
+def test_the_end_of_a_cluster_waits_briefly_for_its_marker(mode, end, answer):
+    stage = staged(f"given healthy\nstart backups=yes run_mode={mode}\nrecord stored")
+    assert end not in stage.play("framework-refused Framework has been removed")
+    assert marked(stage) == {backed_up.ORIGIN}
+    assert end in stage.play(answer)
+
+
+@pytest.mark.parametrize(
+    ("source", "name"),
+    [(NAME, NAME), (f"/backups/c/{NAME}.db", NAME), (f"s3://b/c/{NAME}", NAME), ("/x/my.db", "")],
+)
+def test_a_manifest_names_its_owner_and_the_restored_backup(source, name):
+    stage = staged(
+        "given connected backups=yes restore-from=latest\ntick 1\nchecked 100\ntick 0.1\noffers a\n"
+        "starting etcd-1 healthy=false\nlent\nfetched etcd-1\ntick 0.1\nrunning etcd-1\n"
+        "restored etcd-1\nreport etcd-1 seeded\ntick 1"
+    )
+    restored = evolve(stage.model.record.restores[0], source=source)
+    stage.model = evolve(stage.model, record=evolve(stage.model.record, restores=(restored,)))
+    stage.play(f"catalogue\ntick 1\nbackup opened\nbackup sent revision={2**40}\nbackup counted")
+    manifest = stage.model.backups.last
+    assert (manifest.framework, manifest.restored_from) == (OURS, name)
+    assert manifest.branch == Branch(
+        backup=name, revision=9, first_revision=9 + restored.bump, at=restored.at
+    )
