@@ -85,24 +85,35 @@ def located(client: AdminClient, values: Values) -> Values:
 
 def elsewhere(client: AdminClient, values: Values, folder: str) -> Values:
     """`values` with the place of the backups in `folder`, the address of any cluster's.  S3 is
-    where the scheduler has it, which finds the same address there."""
+    where the scheduler would look for that address, unless flags say otherwise."""
     target, _, cluster = folder.rpartition("/")
     if target.startswith("s3://"):
-        values = _as_the_scheduler(client.get("backups"), values)
+        values = _as_the_scheduler(client.get("backups"), values, "restore_")
+    for name in (*backup_flags.S3_SETTINGS, "credentials_file"):
+        if given := values.get(f"restore_{name}"):
+            values = {**values, f"backup_{name}": given}
     return {**values, "backup_url": target, "cluster_name": unquote(cluster)}
 
 
 def of_source(client: AdminClient, values: Values, text: str) -> tuple[Values, str]:
     """`values` with the place of the backup that `text` names, and its name there."""
     if "://" not in text:
-        return values, text
+        return {**values, "for_cluster": text == LATEST}, text
     folder, _, name = text.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")
-    return {**elsewhere(client, values, folder), "by_address": name == LATEST}, name
+    return {
+        **elsewhere(client, values, folder),
+        "for_cluster": name == LATEST,
+        "by_address": True,
+    }, name
 
 
-def _as_the_scheduler(told: Mapping[str, Any], values: Values) -> Values:
-    names = {f"backup_{name}": told.get(name, "") for name in ("s3_endpoint", "s3_region")}
-    return {**values, **{name: values[name] or theirs for name, theirs in names.items()}}
+def _as_the_scheduler(answer: Mapping[str, Any], values: Values, prefix: str = "") -> Values:
+    """`values` with the scheduler's S3 settings as defaults.  Older ones know no `prefix`."""
+    defaults = {
+        f"backup_{name}": answer.get(prefix + name) or answer.get(name, "")
+        for name in backup_flags.S3_SETTINGS
+    }
+    return {**values, **{name: values.get(name) or value for name, value in defaults.items()}}
 
 
 def opened(values: Values) -> Library:
@@ -205,12 +216,16 @@ def open_folder(client: AdminClient, values: Values, output: Output, at: Moment 
 
 def _whose(client: AdminClient, values: Values, status: Status) -> Request:
     """The same backups as the scheduler would choose from; without one, the flags decide."""
-    if status:
-        origin = origin_of(status["framework_id"]) if status["cluster_id"] else ""
-        return Request(origin=origin, owner=status.get("framework_name", ""))
-    if values.get("by_address") and not values["framework_name"]:
-        return Request(owner=client.get("status").get("framework_name", ""), any_owner=True)
-    return Request(owner=values["framework_name"])
+    if values["backup_url"]:
+        if values["framework_name"] or not values.get("for_cluster"):
+            return Request(owner=values["framework_name"])
+        status = client.get("status")
+        own = (status.get("backups") or {}).get("target"), status["cluster_name"]
+        place = values["backup_url"].rstrip("/"), values["cluster_name"]
+        if values.get("by_address") or place != own:
+            return Request(owner=status.get("framework_name", ""), any_owner=True)
+    origin = origin_of(status["framework_id"]) if status["cluster_id"] else ""
+    return Request(origin=origin, owner=status.get("framework_name", ""))
 
 
 def at_of(values: Values, output: Output, flag: str = "at") -> Moment | None:

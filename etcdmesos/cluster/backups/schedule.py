@@ -25,10 +25,11 @@ from etcdmesos.cluster.health.assessment import (
 )
 from etcdmesos.cluster.leftovers.upload import note_failed_upload
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.copies import backups
+from etcdmesos.cluster.safety.copies import (
+    present_backups,
+)
 from etcdmesos.cluster.state.commands import (
     AbandonBackup,
-    DeleteBackup,
     PrepareUpload,
     ProbeProgress,
     ReadCatalogue,
@@ -155,7 +156,7 @@ def _plan_calling_off(context: Context) -> Context:
 def _plan_beginning(context: Context, settings: BackupSettings) -> Context:
     """Begin a backup once it is due and a member can give one."""
     model, view = context.model, context.model.backups
-    if view.catalogue is None or model.under_way(DeleteBackup):
+    if view.catalogue is None:
         return context
     if model.phase == "closed" and not (view.asked or view.failures):
         return _wanted_since(context, None)  # nothing changes, and no old backup is deleted
@@ -384,8 +385,7 @@ def _call_off(context: Context, run: BackupRun) -> Context:
 
 
 FRESH = 600.0
-"""Seconds.  A removal or a rollout step needs no new backup if the newest is at most this old.
-A backup for every step would push older backups out of -backup-keep."""
+"""Seconds.  A removal or a rollout step needs no new backup if the newest is at most this old."""
 PATIENCE = 60.0
 """Seconds that a removal waits for a backup (etcd-operator: one minute)."""
 
@@ -454,13 +454,9 @@ def _is_fresh(model: Model, now: float) -> bool:
     begun = view.last_begun
     if view.last is not None and view.last.cluster_id == cluster_id and begun is not None:
         return now - begun <= FRESH
-    made = next(iter(backups(model)), None)
+    made = next(iter(present_backups(model)), None)
     # Its time is from another host's clock: one far in the future is not trusted.
-    return (
-        made is not None
-        and made.cluster_id == cluster_id
-        and abs(model.unix_time(now) - made.taken_at) <= FRESH
-    )
+    return made is not None and abs(model.unix_time(now) - made.taken_at) <= FRESH
 
 
 def send_survivor(context: Context, member: Member, taken: SavedSnapshot, term: int) -> Context:

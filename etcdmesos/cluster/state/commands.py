@@ -335,6 +335,13 @@ class SignCertificate(Command):
 
 
 @frozen(kw_only=True)
+class ListLogs(Paced):
+    """List the log folders of these backups.  Ends in LogsListed or a failure."""
+
+    backups: tuple[str, ...]
+
+
+@frozen(kw_only=True)
 class ReadCatalogue(Paced):
     """Read the list of backups at the target.  Ends in CatalogueRead or a failure."""
 
@@ -384,7 +391,8 @@ class AbandonBackup(Command):
 class DeleteBackup(Command):
     """Delete a backup for good.  Allowed only if `-backup-keep` does not keep it."""
 
-    first_pause = longest_pause = 600.0
+    first_pause = 600.0
+    longest_pause = 3600.0
     name: str
 
 

@@ -23,6 +23,7 @@ from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.views import (
     AdoptionView,
     BackupView,
+    CheckView,
     ClosingView,
     ComparisonView,
     DefragRun,
@@ -429,6 +430,7 @@ class Model(Stateful):
     backups: BackupView = field(factory=BackupView)
     drills: DrillView = field(factory=DrillView)
     endings: EndingsView = field(factory=EndingsView)
+    checks: CheckView = field(factory=CheckView)
     follower: Follower = field(factory=Follower)
     follower_wakes_at: float | None = None
     closing: ClosingView = field(factory=ClosingView)
