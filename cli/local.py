@@ -245,14 +245,12 @@ def _earlier_runs(values: Mapping[str, Any]) -> str:
     starts_empty = not (values["mesos_only"] or values["restore_from"] or values["adopt"])
     if not starts_empty or (access := backup_flags.access(values)) is None:
         return ""
-    named = dict(values)
-    master_flags.read_names(named)
-    cluster = named["cluster_name"]
+    cluster, owner = values["cluster_name"], master_flags.framework_name(values)
     try:
         catalogue = Library(opener(access, cluster)(), cluster, time.time).catalogue()  # noqa: TID251
     except TargetFailed:
         return ""  # the scheduler reports it
-    timelines = never_ended(catalogue, named["framework_name"])
+    timelines = never_ended(catalogue, owner)
     if names := ",".join(timeline.backups[0].name for timeline in timelines):
         say(f"starting empty; the earlier cluster's backups are kept, up to {names}")
     return names

@@ -79,9 +79,15 @@ def read_names(values: dict[str, Any]) -> None:
             values["master"] = str(evolve(address, secure=secure))
         except BadUsage as error:
             raise BadUsage(f"-master: {error}") from None
+    values["framework_name"] = framework_name(values)
+
+
+def framework_name(values: Mapping[str, Any]) -> str:
+    """The given or the default name.  Raises BadUsage, also for a bad cluster name."""
     _check_name("cluster-name", values["cluster_name"])
-    values["framework_name"] = values["framework_name"] or f"etcd-{values['cluster_name']}"
-    _check_name("framework-name", values["framework_name"])
+    name: str = values["framework_name"] or f"etcd-{values['cluster_name']}"
+    _check_name("framework-name", name)
+    return name
 
 
 def _check_name(flag: str, name: str) -> None:

@@ -151,7 +151,6 @@ RESTORE_WAITED_FOR = {
     Code.RESTORE_FAILED_BEFORE,
     Code.LOST_AGAIN,
     Code.RESTORE_GIVEN_UP,
-    Code.EARLIER_CLUSTER_HAS_BACKUPS,
 }
 REBUILD_WAITED_FOR = {Code.FRAMEWORK_NAME_TAKEN, Code.RECORD_OUTDATED, Code.CLUSTER_EXISTED}
 REOPEN_ATTEMPTS = 10
@@ -263,7 +262,8 @@ class Operator:
         self._world.scheduler.post(e.DefragAsked(number=self._asked))
 
     def rebuild_when_asked(self) -> None:
-        """From now on, restart the schedulers with -rebuild-record when the status asks for it."""
+        """From now on, restart the schedulers with -rebuild-record when the status asks for it, or
+        restore if only backups are left."""
         looks, self._rebuilds = self._rebuilds, True
         if not looks:
             self._see_to_record()
@@ -277,6 +277,8 @@ class Operator:
         size = world.settings.cluster_size
         if waits & REBUILD_WAITED_FOR and model.settings.run_mode is not RunMode.REBUILD:
             world.restart_schedulers(run_mode=RunMode.REBUILD)
+        elif Code.EARLIER_CLUSTER_HAS_BACKUPS in waits:
+            self.restore(older=True)
         elif Code.MORE_MEMBERS_THAN_WANTED in waits:
             world.restart_schedulers(cluster_size=size + 1)
             self.resize(self._wants_members or world.options.cluster_size)

@@ -123,3 +123,11 @@ def test_the_scheduler_finds_the_master_in_zookeeper(tmp_path: Path, mesos: str)
         before = get(admin, "/events")[1].count(subscribed)
         assert control(address, "master/failover")[0] == 200
         until(lambda: get(admin, "/events")[1].count(subscribed) > before, "subscribed again")
+
+
+def test_a_second_run_starts_beside_the_backups_of_the_first(tmp_path: Path) -> None:
+    flags = ("-agents=1", "-cluster-size=1", f"-etcd-bin={binary('3.5.30')}")
+    for file in ("*-e1.json", "*.uninstalled"):
+        with local(tmp_path, *flags, f"-backup-url=file://{tmp_path}/backups") as daemon:
+            daemon.wait_for("client endpoints: ")
+            until(lambda file=file: list(tmp_path.glob(f"backups/*/{file}")), file)

@@ -78,7 +78,7 @@ def the_site_is_lost(cores: Cores | None = None) -> World:
     world.restart_schedulers()
     world.run(400.0)
     assert not durable(world).members
-    world.operator.restore_when_asked()
+    world.operator.rebuild_when_asked()
     return world
 
 

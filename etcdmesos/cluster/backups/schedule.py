@@ -99,6 +99,9 @@ def size_of(model: Model, member: Member) -> int:
     return 0 if latest is None else latest.db_size
 
 
+USERS_TIMEOUT = 2.0
+"""Seconds that a backup waits for the follower to read etcd's users.  If its manifest lacks them, a
+change of the users during the backup goes unnoticed."""
 NAMES_APART = 1.0
 """Seconds between two backups at least: their names contain the time to the second, and must
 differ."""
@@ -173,6 +176,8 @@ def _plan_beginning(context: Context, settings: BackupSettings) -> Context:
         return _wanted_since(context, None)  # a probe will show when there is one
     since = context.now if view.wanted_since is None else view.wanted_since
     context, waits = wait_for_comparison(context, since)
+    if model.settings.change_log and _users(model) is None and context.now < since + USERS_TIMEOUT:
+        context, waits = context.wake_by(since + USERS_TIMEOUT), True
     if waits:
         return _wanted_since(context, since)
     size = size_of(model, member)
