@@ -9,6 +9,7 @@ from attrs import evolve
 from etcdmesos.cluster.backups.change_log import take_hash_outcome, tell_follower
 from etcdmesos.cluster.backups.checks import take_check_failure
 from etcdmesos.cluster.backups.drills import take_drill_outcome
+from etcdmesos.cluster.backups.endings import take_mark_outcome
 from etcdmesos.cluster.backups.observe import take_backup_outcome
 from etcdmesos.cluster.backups.survey import take_survey_failure
 from etcdmesos.cluster.closing.stages import take_alarm_outcome
@@ -308,6 +309,7 @@ _SETTLES: dict[type[c.Command], Callable[[Context, c.Command], Context]] = {
     c.CheckRestorable: take_check_failure,
     c.ListLogs: take_survey_failure,
     c.DrillBackup: take_drill_outcome,
+    c.MarkUninstalled: take_mark_outcome,
     c.SaveDrill: take_drill_outcome,
     c.SaveHash: take_hash_outcome,
     c.MarkSuspectLog: take_marks_outcome,

@@ -334,7 +334,7 @@ def _expired(
 
 
 _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
-    acts.BootstrapEmpty: lambda model, *_: origin.may_bootstrap_empty(model),
+    acts.BootstrapEmpty: lambda model, _, now: origin.may_bootstrap_empty(model, now),
     acts.StopTask: _stop_task,
     acts.RemoveFromCluster: _remove,
     acts.DefragmentMember: _defragment,

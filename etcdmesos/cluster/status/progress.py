@@ -82,7 +82,9 @@ def planned_work(model: Model, now: float) -> str:
     return "planned work: moving the leadership" if moving_leader(model, now) else ""
 
 
-def _bootstrap(model: Model, _now: float) -> Progress:
+def _bootstrap(model: Model, _now: float) -> Progress | None:
+    if model.record.unended_backups:
+        return None
     members, size = model.record.members, model.record.target_size
     if any(member.step is Step.REMOVING for member in members):
         return Progress("abandoning an attempt to start the cluster", ("stop its tasks",), 0)
