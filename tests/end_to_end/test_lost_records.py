@@ -164,3 +164,12 @@ def test_nothing_is_left_in_zookeeper(tmp_path: Path) -> None:
         first.daemon.end(signal.SIGTERM)
         assert in_zookeeper(here, servers.url("/etcd"), "-uninstall=mycluster").ended() == 0
         assert by_hand.get_children("/etcd") == []
+        # With backups, a note stays until a scheduler can mark the end at the target.
+        target = f"-backup-url=file://{tmp_path}/backups"
+        for count, flags in ((1, ()), (2, (target,))):
+            scheduler = in_zookeeper(here, servers.url("/etcd"), target)
+            until(lambda n=count: len(list(tmp_path.glob("backups/*/*-e1.json"))) >= n, "a backup")
+            scheduler.daemon.end(signal.SIGTERM)
+            last = in_zookeeper(here, servers.url("/etcd"), "-uninstall=mycluster", *flags)
+            assert last.ended() == 0
+        assert by_hand.get_children("/etcd") == []
