@@ -200,8 +200,9 @@ def _to_moment(repository: Repository, request: Request, moment: Moment) -> Plan
     found = _by_revision(pasts, moment) if moment.revision else _by_time(pasts, moment)
     if found is not None:
         return found
-    if len(origins) > 1:
-        raise _ambiguous(repository, request, origins)
+    if len(origins) > 1:  # an installation that `latest` cannot mean may have that moment, too
+        owned = (line.origin for line in repository.timelines if line.may_belong_to(request.owner))
+        raise _ambiguous(repository, request, [*origins, *owned])
     if not pasts:
         raise _nothing(repository, request)
     refusal = str(not_covered(moment, [past.log for past in pasts], repository.failed))
@@ -330,7 +331,8 @@ def _candidates(repository: Repository, timelines: Iterable[Timeline], at: Momen
     time, revision = (at and at.time) or math.inf, (at and at.revision) or math.inf
     found: dict[str, str] = {}
     for timeline in timelines:
-        before = (b for b in timeline.backups if b.taken_at <= time and b.revision <= revision)
+        sound_first = sorted(timeline.backups, key=lambda b: b.name in repository.failed)
+        before = (b for b in sound_first if b.taken_at <= time and b.revision <= revision)
         backup = next(before, None)
         if backup is None or timeline.origin in found:
             continue

@@ -108,6 +108,14 @@ def test_another_owners_backup_is_used_only_when_it_is_named(store, at):
         store.plan(at)
 
 
+def test_an_ambiguous_moment_offers_the_installation_that_had_it(store):
+    [removed] = store.run("removed", 1000, uninstalled=True)
+    store.run("second", 2000)
+    store.run("third", 3000)
+    with pytest.raises(NoSuchBackup, match=f"ambiguous.*{removed.name}"):
+        store.plan(Moment(time=1050), owner="prod")
+
+
 IDLE, GONE = {"busy": False}, {"uninstalled": True}
 EARLY = Moment(revision=5)
 LATEST = {
