@@ -1,7 +1,7 @@
 """Carries out the core's commands that list, store and delete backups.
 
-They run one after the other, on a thread of their own.  The target is opened when it is first
-needed, and again after a failure to open it.
+They run one after the other, on a thread of their own.  Deletions have another thread, so that no
+backup waits for them.  The target is opened when it is first needed, and again after a failure.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class BackupPort(Port):
         cache: CatalogueCache | None = None,
     ) -> None:
         """`opener` opens the folder of that cluster, and may raise TargetFailed."""
-        super().__init__(post, OrderedWorker("backups"))
+        super().__init__(post, OrderedWorker("backups"), {DeleteBackup: OrderedWorker("retention")})
         self._opener = opener
         self._cluster = cluster
         self._wall_clock = wall_clock

@@ -64,6 +64,8 @@ class HttpTarget:
         self._top = self
         self._recent = deque[tuple[str, str]](maxlen=_REMEMBERED)
         """Prefix and name of the files last written to subfolders.  Shared with subfolders."""
+        self._index_lock = threading.RLock()
+        """One thread adds a backup while another deletes one."""
 
     def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         self._index_with(file)
@@ -117,9 +119,10 @@ class HttpTarget:
     def delete(self, file: str) -> None:
         self._remove(file)
         self._forget(file)
-        names = self.files()
-        if file in names:
-            self._write_index(tuple(name for name in names if name != file))
+        with self._index_lock:
+            names = self.files()
+            if file in names:
+                self._write_index(tuple(name for name in names if name != file))
 
     def below(self, folder: str) -> HttpTarget:
         below = copy.copy(self)
@@ -145,9 +148,10 @@ class HttpTarget:
         return {file for prefix, file in tuple(self._recent) if prefix == self._prefix}
 
     def _forget(self, *files: str) -> None:
-        for entry in tuple(self._recent):
-            if entry[0] == self._prefix and entry[1] in files:
-                self._recent.remove(entry)
+        with self._index_lock:
+            for entry in tuple(self._recent):
+                if entry[0] == self._prefix and entry[1] in files:
+                    self._recent.remove(entry)
 
     def _exists(self, file: str) -> bool:
         with contextlib.suppress(NotThere), self.read(file, seconds=SHORT.total):
@@ -159,14 +163,15 @@ class HttpTarget:
         retried(partial(call, "DELETE", url, what, headers=self._headers, welcome=_GONE))
 
     def _index_with(self, file: str) -> None:
-        names = set(self.files())
-        if self._prefix and not names:
-            self._top._list_folder(self._prefix.removesuffix("."), exists=True)
-        dropped = self._written() - names - {file}
-        deleted = {name for name in dropped if not self._exists(name)}
-        self._forget(*deleted)
-        if missing := {file, *(dropped - deleted)} - names:
-            self._write_index((*names, *missing))
+        with self._index_lock:
+            names = set(self.files())
+            if self._prefix and not names:
+                self._top._list_folder(self._prefix.removesuffix("."), exists=True)
+            dropped = self._written() - names - {file}
+            deleted = {name for name in dropped if not self._exists(name)}
+            self._forget(*deleted)
+            if missing := {file, *(dropped - deleted)} - names:
+                self._write_index((*names, *missing))
 
     def _write_index(self, names: tuple[str, ...]) -> None:
         content = json.dumps({"files": sorted(names)}, indent=0).encode()

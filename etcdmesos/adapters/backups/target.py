@@ -46,7 +46,7 @@ class Target(Protocol):
 
     A snapshot that was not sent to its end may or may not be there; that is why it counts only
     once its manifest is.  `files`, `folders`, `read` and `below` may be called from several threads
-    at once, the other methods from one at a time.
+    at once, the other methods from one at a time.  One more thread may delete other files.
     """
 
     def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:

@@ -65,7 +65,6 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
 from etcdmesos.backups.retention import expired
 from etcdmesos.cluster.closing.alarm import closing_alarm, is_closing
@@ -316,20 +315,16 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     if model.settings.change_log:
         needed |= copies.log_holders(model)
     ours = origin_of(model.record.framework_id)
-    return _expired(catalogue, settings, ours, copies.drills(model), needed)
+    return _expired(catalogue, settings, ours, needed)
 
 
 @memoised
 def _expired(
-    catalogue: Catalogue,
-    settings: BackupSettings,
-    ours: str,
-    drills: Mapping[str, Drill],
-    needed: set[str],
+    catalogue: Catalogue, settings: BackupSettings, ours: str, needed: set[str]
 ) -> tuple[str, ...]:
     size = next((backup.size for backup in catalogue.backups if origin_in(backup.name) == ours), 0)
     apart = 2 * (settings.interval + settings.limit_of(size))
-    old = expired(evolve(catalogue, drills=drills), settings.keep, ours, apart, settings.interval)
+    old = expired(catalogue, settings.keep, ours, apart, settings.interval)
     return tuple(name for name in old if name not in needed)
 
 

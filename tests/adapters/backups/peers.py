@@ -51,6 +51,8 @@ class Faults:
     """Answer with this status to whoever wants to read it."""
     stall_reading: bool = False
     """Say nothing to whoever wants to read it."""
+    stall_deleting: bool = False
+    """Delete no file, whatever its suffix, until the stall ends."""
     cut_reading_after: int = -1
     """Cut whoever reads it off after so many bytes."""
     free: threading.Event = field(factory=threading.Event)
@@ -89,6 +91,8 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_DELETE(self) -> None:
         if self.allowed(TOKEN):
+            if self.server.faults.stall_deleting:
+                self.server.faults.free.wait(WITHIN)
             self.file().unlink(missing_ok=True)
             self.say(204)
 

@@ -53,6 +53,9 @@ class Scheduler:
 
     def asks(self, command: Command) -> Event:
         self.port.submit(command)
+        return self.next_event()
+
+    def next_event(self) -> Event:
         return self._said.get(timeout=30.0)
 
     def failure(self, command: Command) -> str:
@@ -117,6 +120,16 @@ def test_from_the_way_in_to_a_backup_that_counts(scheduler: Scheduler) -> None:
     first, second = scheduler.backed_up(), scheduler.backed_up()
     assert scheduler.catalogue().backups == (second, first)
     assert isinstance(scheduler.asks(DeleteBackup(name=first.name)), CommandDone)
+    assert scheduler.catalogue().backups == (second,)
+
+
+def test_a_deletion_that_hangs_delays_no_backup(scheduler: Scheduler, server: FileServer) -> None:
+    first = scheduler.backed_up()
+    server.faults.stall_deleting = True
+    scheduler.port.submit(DeleteBackup(name=first.name))
+    second = scheduler.backed_up()
+    server.faults.heal()
+    assert isinstance(scheduler.next_event(), CommandDone)
     assert scheduler.catalogue().backups == (second,)
 
 
