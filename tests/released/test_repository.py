@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.backups.age import PrivateKeys
+from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.rebuild import rebuild
-from etcdmesos.adapters.backups.target import DirectoryTarget
 from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Request, plan_restore
