@@ -33,11 +33,12 @@ from etcdmesos.backups.timelines import never_ended
 from tests.adapters.backups.repository_world import KEYS, Cluster, Scheduler, Site
 
 INTERVAL = 1800.0
-PROMISED = {"1": 0, "4": 3 * INTERVAL, "9": 8 * INTERVAL, "70m": 4200, "3h,monthly=2": 10800}
+PROMISED = {"9": 8 * INTERVAL, "3h,monthly=2": 10800, "4": 3 * INTERVAL, "70m": 4200, "1": 0}
 """For values of -backup-keep, how many seconds must stay restorable."""
 OWNER = st.sampled_from(("production", "production", "staging"))
 KEY = st.sampled_from((None, *range(len(KEYS)))).map(lambda n: None if n is None else KEYS[n])
 PICK = st.integers(0, 40)
+LOSSES = ({".db", ".json"}, {".json"}, {".db"}, {".log"}, {".db", ".json", ".log"})
 WRITES = st.integers(0, 2)
 
 
@@ -116,16 +117,20 @@ class SharedRepository(RuleBasedStateMachine):
         try:
             if sys.exception() is None:
                 self.check_everything()
+                for keep in PROMISED:
+                    self.apply_retention("production", keep)
+                self.check_everything()
         finally:
             shutil.rmtree(self.site.work)
 
     # Clusters
 
-    @initialize(key=KEY)
-    def bootstrap_both(self, key):
+    @initialize(key=KEY, intervals=st.sampled_from((6, 0)))
+    def bootstrap_both(self, key, intervals):
         for owner in ("production", "staging"):
             self._start(owner, key, origin=self._new_origin(), held={1: {}})
             self.write(owner, 2, stored=True)
+        self.follow_the_schedule("production", intervals, writes=2, keep=None)
 
     def _new_origin(self) -> str:
         return origin_of(f"framework-{len(self.clusters)}")
@@ -157,9 +162,9 @@ class SharedRepository(RuleBasedStateMachine):
     def follow_the_schedule(self, owner, intervals, writes, keep):
         scheduler = self.running[owner]
         for _ in range(intervals):
-            self.write(owner, writes, stored=True)
+            self.write(owner, min(writes, 1), stored=True)
             self.site.now += INTERVAL
-            scheduler.back_up()
+            scheduler.back_up(busy=writes > 1)
         scheduler.library.catalogue()
         scheduler.library.save_index()
         self.indexes += map(Path.read_bytes, self.site.folder.glob(INDEX))
@@ -236,7 +241,7 @@ class SharedRepository(RuleBasedStateMachine):
     @rule(
         pick=PICK,
         count=st.sampled_from((1, 1, 3, 10)),
-        suffixes=st.sets(st.sampled_from((".db", ".json", ".log")), min_size=1),
+        suffixes=st.sampled_from(LOSSES),
     )
     def lose_files(self, pick, count, suffixes):
         for backup in picked(self._complete_backups(), pick, count):
@@ -365,5 +370,5 @@ class SharedRepository(RuleBasedStateMachine):
 
 TestSharedRepository = SharedRepository.TestCase
 TestSharedRepository.settings = settings(
-    max_examples=settings().max_examples // 4, stateful_step_count=20
+    max_examples=settings().max_examples // 2, stateful_step_count=12
 )
