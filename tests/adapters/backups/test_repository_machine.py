@@ -125,12 +125,14 @@ class SharedRepository(RuleBasedStateMachine):
 
     # Clusters
 
-    @initialize(key=KEY, intervals=st.sampled_from((6, 0)))
-    def bootstrap_both(self, key, intervals):
+    @initialize(key=KEY, intervals=st.sampled_from((6, 0)), lost=st.sampled_from((set(), *LOSSES)))
+    def bootstrap_both(self, key, intervals, lost):
+        """Random steps alone rarely damage the middle of a history."""
         for owner in ("production", "staging"):
             self._start(owner, key, origin=self._new_origin(), held={1: {}})
             self.write(owner, 2, stored=True)
         self.follow_the_schedule("production", intervals, writes=2, keep=None)
+        self.lose_files(intervals // 2, 1, lost)
 
     def _new_origin(self) -> str:
         return origin_of(f"framework-{len(self.clusters)}")
