@@ -16,7 +16,7 @@ from attrs import frozen
 
 from etcdmesos import units
 from etcdmesos.backups.drill import Drill
-from etcdmesos.backups.manifest import Catalogue, Manifest, newest_first, origin_in
+from etcdmesos.backups.manifest import Catalogue, Manifest, generation_in, newest_first, origin_in
 
 GENERATIONS_KEPT = 11
 """The present one, and those before the last ten reseeds and restores."""
@@ -118,12 +118,14 @@ def expired(
         if manifest.name not in kept and _unwanted(number, ages[manifest.name], keep)
     ]
     period_start = min(backup.taken_at for backup in period)
+    # Segments that were stored during the period's first backup may be only in the folder before.
+    previous = max((m.taken_at for m in ours if m.taken_at < period_start), default=0.0)
     gone += [
         (begun_at, name)
         for name, begun_at in catalogue.unfinished
         if origin_in(name) == origin
         and catalogue.read_at - begun_at > YOUNG
-        and begun_at < period_start
+        and begun_at < (previous if generation_in(name) == period[-1].generation else period_start)
     ]
     gone += [(one.taken_at, one.name) for one in _old_leftovers(every, catalogue.read_at)]
     return tuple(name for _, name in sorted(gone))

@@ -107,6 +107,13 @@ def test_what_was_left_unfinished_goes_once_a_newer_one_counts() -> None:
     assert expired(catalogue(manifest(60.0), unfinished=young), Keep(count=9), OURS) == ()
 
 
+def test_the_log_of_a_lost_manifest_stays_as_long_as_the_next_backup_may_need_it() -> None:
+    newest, following, lost = (manifest(DAY * (n + 1), number=n) for n in range(3))
+    listed = catalogue(newest, following, unfinished=((lost.name, lost.taken_at),))
+    assert expired(listed, Keep(count=2), OURS) == ()
+    assert expired(listed, Keep(count=1), OURS) == (lost.name, following.name)
+
+
 def test_the_newest_before_a_reseed_stays_beside_what_survived() -> None:
     """A survivor's may lack writes that the one before it has."""
     whole = manifest(DAY * 2, number=1)

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
 from attrs import evolve
 from hypothesis import settings
 from hypothesis import strategies as st
@@ -372,5 +373,17 @@ class SharedRepository(RuleBasedStateMachine):
 
 TestSharedRepository = SharedRepository.TestCase
 TestSharedRepository.settings = settings(
-    max_examples=settings().max_examples // 2, stateful_step_count=12
+    max_examples=settings().max_examples // 3, stateful_step_count=12
 )
+
+
+@pytest.mark.parametrize("lost", LOSSES, ids=lambda lost: "".join(sorted(lost)))
+def test_damage_in_the_middle_of_a_history(lost):
+    """A short random run does not reach every kind."""
+    machine = SharedRepository()
+    machine.bootstrap_both(key=None, intervals=6, lost=lost)
+    machine.fail_drills(pick=3, count=1)
+    machine.take_extra_backups("production", count=4, busy=False)
+    for pick in (1, 2):
+        machine.restore("staging", key=None, pick=pick, writes=0, how="uninstall")
+    machine.teardown()
