@@ -218,6 +218,7 @@ def commands_of(model: Model) -> Iterator[Command]:
     yield c.AllowWrites(member=member.name, client_url="", alarm=closing_alarm("c1"))
     yield c.ReadCatalogue()
     yield c.CheckRestorable(origin=backed_up.ORIGIN)
+    yield c.MarkUninstalled(origin="0123abcd")
     yield c.ListLogs(backups=(BACKUP,))
     yield c.PrepareUpload(origin="0a0b0c0d", generation=1, epoch=1, size=1, seconds=1)
     for name in (BACKUP, backed_up.name_at(1)):
@@ -348,6 +349,7 @@ def events_of(model: Model) -> Iterator[Event]:
         yield e.ResizeAsked(number=1, size=size)
     for reason in ("", "/x: no"):
         yield e.RecordExposed(reason=reason)
+    yield e.EndingsRead(origins=frozenset({"0123abcd"}))
     for task in ("etcd-1-1", "etcd-77-1"):
         yield e.CertificateSigned(task_id=task, certificate="c", authorities="a", until=9e9)
     for name in ("etcd-1", "etcd-77"):

@@ -21,6 +21,7 @@ from etcdmesos.cluster.state.commands import (
     AbandonBackup,
     DeleteBackup,
     MarkSuspectLog,
+    MarkUninstalled,
     PrepareUpload,
     ReadCatalogue,
     SaveDrill,
@@ -45,6 +46,7 @@ class BackupPort(Port):
         SaveDrill,
         SaveHash,
         MarkSuspectLog,
+        MarkUninstalled,
     )
     harmless = (ReadCatalogue,)
     expected = (TargetFailed,)
@@ -99,6 +101,9 @@ def carry_out(command: Command, target: Target, library: Library) -> Event:
             return BackupVerified(manifest=manifest)
         case SaveDrill(drill=drill):
             library.save_drill(drill)
+            return CommandDone(command=command)
+        case MarkUninstalled(origin=origin):
+            library.mark_uninstalled(origin)
             return CommandDone(command=command)
         case SaveHash():
             library.log.write_hash(command.backup, command.agreed)

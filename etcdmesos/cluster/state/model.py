@@ -28,6 +28,7 @@ from etcdmesos.cluster.state.views import (
     ComparisonView,
     DefragRun,
     DrillView,
+    EndingsView,
     LeftoverView,
     LogSearch,
     RestoreView,
@@ -428,6 +429,7 @@ class Model(Stateful):
     adoption: AdoptionView = field(factory=AdoptionView)
     backups: BackupView = field(factory=BackupView)
     drills: DrillView = field(factory=DrillView)
+    endings: EndingsView = field(factory=EndingsView)
     checks: CheckView = field(factory=CheckView)
     follower: Follower = field(factory=Follower)
     follower_wakes_at: float | None = None
