@@ -162,7 +162,7 @@ class Storage:
         origin = EARLIER if self.inherited else origin
         self._files["read-me.txt"] = b"the operator's"
         self._put_old(FOREIGN, 30 * HOUR)
-        for number in range(self.random.choice((0, 0, 2, 5))):
+        for number in range(max(self.random.choice((0, 0, 2, 5)), self.inherited)):
             self._put_old(origin, (6 * number + 1.5) * HOUR)
         if self.random.random() < 0.5:
             self._files[f"{self._old_name(origin, 3 * HOUR)}{SNAPSHOT}"] = b"half"
@@ -178,7 +178,7 @@ class Storage:
         manifest = Manifest(
             name=name,
             cluster=CLUSTER,
-            framework="another" if origin == FOREIGN and not self.inherited else "",
+            framework="another" if origin == FOREIGN else "",
             cluster_id="before",
             generation=0,
             member="etcd-1",
