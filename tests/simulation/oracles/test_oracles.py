@@ -15,6 +15,7 @@ from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.oracles import registered
 from etcdmesos.statemachine.step import Step
+from tests.cluster.backed_up import catalogue
 from tests.simulation.oracles import (
     backed_up,
     change_logs,
@@ -396,6 +397,22 @@ CASES["the_headline_is_true"] = Case(
     keeps=(CAN_WRITE, evolve(CAN_WRITE, writable=False, lasted=16.0)),
     breaks=(evolve(CAN_WRITE, writable=False),),
     says="says at_risk, and clients have been unable to write for 17 s",
+)
+
+
+def _bootstrap_beside(owner: str) -> tuple[f.Fact, ...]:
+    found = catalogue(ages=(60.0,))
+    found = evolve(found, backups=(evolve(found.backups[0], framework=owner),))
+    return (
+        make.stepped(e.CatalogueRead(catalogue=found)),
+        make.stepped(None, make.launch(), before=make.model(make.record())),
+    )
+
+
+CASES["no_bootstrap_beside_backups"] = Case(
+    keeps=_bootstrap_beside("another"),
+    breaks=_bootstrap_beside(make.record().framework_name),
+    says="an empty cluster is bootstrapped beside backup",
 )
 CASES["backups_are_not_endless"] = Case(
     keeps=change_logs.backups(0.0, 10.0, 20.0, 1900.0),
