@@ -3,6 +3,7 @@
 import os
 import shutil
 import sys
+from pathlib import Path
 
 import pytest
 from attrs import evolve
@@ -21,12 +22,14 @@ from etcdmesos.backups.repository import Repository
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.status import leftovers
 from etcdmesos.cluster.status.backups import backup_news, backup_stats
 from etcdmesos.cluster.status.findings import findings
 from etcdmesos.units import iso
 from tests.adapters.backups.places import PLACES, target_of
 from tests.cluster import backed_up
 from tests.cluster.stage import Stage
+from tests.cluster.test_scripts import blocks
 
 OLD_KEY, NEW_KEY = x25519.Identity.generate(), x25519.Identity.generate()
 
@@ -302,3 +305,17 @@ def test_a_long_history_delays_no_segment_and_costs_nothing_while_idle(site):
     site.run(25)
     assert site.stats["change_log"]["windows"][0]["since"] == iso(at)
     assert calls_while_idle(site) < 1.2 * young
+
+
+def test_a_former_member_whose_backup_is_lost_keeps_its_data_and_sends_it_again():
+    stage, story = Stage(), (Path(__file__).parent / "scripts/leftover_makes_room.txt").read_text()
+    for directives, _ in list(blocks(story))[1:3]:  # a reseed, and its backups
+        stage.play(directives)
+    stage.play("running etcd-2\nreport etcd-2 held commit=47 snapshot=47\ntick 2")
+    stage.play("backup opened\nbackup sent revision=137\nbackup counted")
+    assert leftovers.described(stage.model)[0]["backup"]
+    lines = stage.play("catalogue\noffers b:mem=1\ntick 2\nbackup opened\nbackup failed no room")
+    assert not leftovers.described(stage.model)[0]["backup"]
+    lines += stage.play("tick 60\nbackup opened\nbackup failed no room\ntick 2\nbackup opened")
+    assert "kill etcd-2" not in lines
+    assert "backup_kept etcd-2" in lines

@@ -114,9 +114,7 @@ def _refused(here: Cluster, server: FileServer) -> None:
     assert here.stats()["findings"] == []
     files = server.stored()
     assert sum(name.endswith(".db") for name in files) == 3
-    assert (
-        sum(name.endswith(".json") and ".log." not in name for name in files) == 4
-    )  # the index, too
+    assert sum(name.endswith(".json") and "index" not in name for name in files) == 3
 
 
 def _nothing_secret(here: Cluster) -> None:
