@@ -312,6 +312,7 @@ def test_backups_that_are_ignored_are_logged_in_one_line(target: Target, caplog)
         made = backup(target, library, snapshot_like(2000))
         library.catalogue()
         target.write(f"{made.name}.json", b"{")
+    caplog.clear()
     assert len(Library(target, CLUSTER, wall_clock=lambda: NOW).catalogue().broken) == 3
     assert [one.count for one in caplog.records] == [3]
 
