@@ -11,7 +11,7 @@ from typing import Any
 from attrs import evolve, fields_dict, frozen
 
 from etcdmesos.backups.changes import Extent
-from etcdmesos.backups.manifest import Manifest, origin_in
+from etcdmesos.backups.manifest import Manifest
 from etcdmesos.units import iso, iso_ms
 
 _ORDER = attrgetter(*fields_dict(Extent))
@@ -46,11 +46,6 @@ def reach(extents: Iterable[Extent], revision: int) -> int:
     """The newest revision that a snapshot of `revision` can be extended to."""
     run = run_from(extents, revision)
     return revision if run is None else run.last
-
-
-def same_cluster(one: Manifest, other: Manifest) -> bool:
-    """Whether a revision means the same in both, so that they share a change log."""
-    return (origin_in(one.name), one.cluster_id) == (origin_in(other.name), other.cluster_id)
 
 
 @frozen(kw_only=True)

@@ -234,10 +234,6 @@ class Catalogue:
     read_at: float
     """Unix time, by the clock that stamped the names."""
 
-    @property
-    def newest(self) -> Manifest | None:
-        return next((one for one in self.backups if not one.leftover), None)
-
 
 # Which of several backups is the newest: the one that has most.  Dates are those of the hosts'
 # clocks, and a clock may jump.  Of one framework's backups a later generation is newer, and within

@@ -60,7 +60,7 @@ def test_a_leftover_is_only_restored_by_name() -> None:
     unwritten = evolve(manifest(50.0, revision=10**9), generation=2, unchanged_from=10)
     left = leftover(1.0, 1, 47)
     assert choose(catalogue(unwritten, left), Source(), OURS) == unwritten
-    assert catalogue(unwritten, left).newest == unwritten
+    assert catalogue(unwritten, left).backups[0] == unwritten
     assert choose(catalogue(unwritten, left), Source(name=left.name), OURS) == left
     with pytest.raises(NoSuchBackup):
         choose(catalogue(left), Source(), OURS)
