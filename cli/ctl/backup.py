@@ -20,7 +20,7 @@ from etcdmesos.adapters.backups.drill import Rehearsal, Tools, rehearse, try_sna
 from etcdmesos.adapters.backups.rebuild import Rebuilt
 from etcdmesos.backups.drill import Drill, NotRestorable, described
 from etcdmesos.backups.manifest import Manifest
-from etcdmesos.backups.plan import Plan, Request, installation
+from etcdmesos.backups.plan import Plan, Request, latest_origin
 from etcdmesos.backups.purpose import purpose
 from etcdmesos.backups.repository import Repository
 from etcdmesos.backups.restored import lease_id
@@ -127,7 +127,7 @@ def _read(values: Values) -> dict[str, Any]:
     repository, origin = Repository(catalogue, library.log), ""
     timelines = {line: line.described(repository.windows(line)) for line in repository.timelines}
     with suppress(NoSuchBackup):
-        origin = installation(repository, Request(owner=values["framework_name"]))
+        origin = latest_origin(repository, Request(owner=values["framework_name"]))
     latest = reversed(repository.of_origin(origin))
     return {
         "target": url,

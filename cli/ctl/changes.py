@@ -16,7 +16,7 @@ from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.keys import Entry, shown
 from etcdmesos.backups.manifest import origin_in
 from etcdmesos.backups.moment import END
-from etcdmesos.backups.plan import installation
+from etcdmesos.backups.plan import latest_origin
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, YELLOW
 from etcdmesos.errors import BadUsage
@@ -46,7 +46,7 @@ def changes(client: AdminClient, values: Values, output: Output) -> None:
     period = _period(values, output)
     future = period.until is None or period.until.time > time.time()  # noqa: TID251
     folder = target.open_folder(client, values, output, END if future else period.until)
-    found = excerpts(folder.repository, installation(folder.repository, folder.request), period)
+    found = excerpts(folder.repository, latest_origin(folder.repository, folder.request), period)
     if not found:
         raise target.NoBackup(
             "these backups have no change log: it needs a scheduler of this version, with a "

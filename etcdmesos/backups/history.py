@@ -105,7 +105,8 @@ class Coverage:
 def coverage(
     backups: Iterable[Manifest], logs: Mapping[str, Sequence[Extent]], failed: Collection[str] = ()
 ) -> dict[str, Coverage]:
-    """By cluster ID, oldest first.  The arguments are those of `windows`."""
+    """By cluster ID, oldest first.  `backups` are of one framework, and `logs` are by backup.  No
+    window begins at a backup that is named in `failed`, but its segments count."""
     clusters: dict[str, list[Manifest]] = {}
     for backup in sorted(backups, key=attrgetter("generation", "revision", "taken_at")):
         if not backup.leftover:
@@ -117,15 +118,6 @@ def coverage(
         )
         for cluster_id, related in clusters.items()
     }
-
-
-def windows(
-    backups: Sequence[Manifest], logs: Mapping[str, Sequence[Extent]], failed: Collection[str] = ()
-) -> tuple[Window, ...]:
-    """The windows of one framework's `backups`, oldest first.  `logs` are by backup.  No window
-    begins at a backup that is named in `failed`, but its segments count."""
-    clusters = coverage(backups, logs, failed).values()
-    return tuple(window for cluster in clusters for window in cluster.windows())
 
 
 _SHOWN = 3

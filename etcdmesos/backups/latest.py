@@ -17,7 +17,7 @@ from etcdmesos.backups.timelines import Ending, Timeline
 
 
 @frozen(kw_only=True, eq=False)
-class _Installation:
+class _Candidate:
     last: Timeline
     branch: Branch | None
     """Of its first timeline."""
@@ -30,7 +30,7 @@ class _Installation:
     def uninstalled(self) -> bool:
         return self.last.ending is Ending.UNINSTALLED
 
-    def comes_from(self, other: _Installation) -> bool:
+    def comes_from(self, other: _Candidate) -> bool:
         source = origin_in(self.branch.backup) if self.branch else ""
         return other is not self and source == other.last.origin
 
@@ -39,17 +39,17 @@ def contenders(repository: Repository, origins: Sequence[str]) -> list[str]:
     """The `origins` that may have the owner's newest data."""
     if len(origins) < 2:
         return list(origins)
-    found = [_installation(repository, origin) for origin in origins]
+    found = [_candidate(repository, origin) for origin in origins]
     for left_out in (_is_empty, _is_unused_copy, _was_continued, _was_outlived):
         found = [candidate for candidate in found if not left_out(candidate, found)] or found
-    return [installation.last.origin for installation in found]
+    return [candidate.last.origin for candidate in found]
 
 
-def _installation(repository: Repository, origin: str) -> _Installation:
+def _candidate(repository: Repository, origin: str) -> _Candidate:
     timelines = repository.of_origin(origin)
     log, branch = repository.log(timelines[0]), timelines[-1].branch
     end, first_revision = log.end(), branch.first_revision if branch else 1
-    return _Installation(
+    return _Candidate(
         last=timelines[0],
         branch=branch,
         end=end,
@@ -58,13 +58,13 @@ def _installation(repository: Repository, origin: str) -> _Installation:
     )
 
 
-def _is_empty(candidate: _Installation, among: Sequence[_Installation]) -> bool:
+def _is_empty(candidate: _Candidate, among: Sequence[_Candidate]) -> bool:
     """It never had a key.  If none had, the last one remains."""
     best = max(among, key=lambda other: (other.written or bool(other.branch), other.end.at))
     return not (candidate.written or candidate.branch) and candidate is not best
 
 
-def _is_unused_copy(candidate: _Installation, among: Sequence[_Installation]) -> bool:
+def _is_unused_copy(candidate: _Candidate, among: Sequence[_Candidate]) -> bool:
     """It has no write of its own, and was removed again, or its source kept running."""
     branch = candidate.branch
     if branch is None or candidate.written or any(other.comes_from(candidate) for other in among):
@@ -73,7 +73,7 @@ def _is_unused_copy(candidate: _Installation, among: Sequence[_Installation]) ->
     return any(candidate.uninstalled or source.end.at > branch.at for source in sources)
 
 
-def _was_continued(candidate: _Installation, among: Sequence[_Installation]) -> bool:
+def _was_continued(candidate: _Candidate, among: Sequence[_Candidate]) -> bool:
     """It has stopped, and one that was restored from it has all its data, or was put to use."""
     for other in among:
         if other.branch is not None and other.comes_from(candidate):
@@ -86,14 +86,14 @@ def _was_continued(candidate: _Installation, among: Sequence[_Installation]) -> 
     return False
 
 
-def _took_all(branch: Branch, source: _Installation) -> bool:
+def _took_all(branch: Branch, source: _Candidate) -> bool:
     if not branch.revision:  # earlier versions stored only the backup's name
         return not is_newer(source.last.backups[0].name, branch.backup)
     taken = generation_in(branch.backup), branch.revision
     return taken >= (source.last.generation, source.end.revision)
 
 
-def _was_outlived(candidate: _Installation, among: Sequence[_Installation]) -> bool:
+def _was_outlived(candidate: _Candidate, among: Sequence[_Candidate]) -> bool:
     """It was uninstalled, and its source or an installation in use ran after that."""
     later = (other for other in among if other.end.at > candidate.end.at)
     return candidate.uninstalled and any(

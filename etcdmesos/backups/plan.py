@@ -85,7 +85,7 @@ def plan_restore(repository: Repository, request: Request) -> Plan:
 # Whose
 
 
-def installation(repository: Repository, request: Request) -> str:
+def latest_origin(repository: Repository, request: Request) -> str:
     """The origin that `latest` means; "" if there is none.  Raises NoSuchBackup if several may."""
     origins = _origins(repository, request)
     if len(origins) > 1:
@@ -119,7 +119,7 @@ def _named(repository: Repository, name: str) -> Manifest:
 
 def _newest(repository: Repository, request: Request, with_log: bool) -> Manifest:
     """A damaged backup is not skipped until it is refused: nobody would know what is missing."""
-    origin = installation(repository, request)
+    origin = latest_origin(repository, request)
     base = _best(repository, request, origin, with_log)
     if base is None and not request.origin:
         earlier = (timeline.origin for timeline in repository.lineage(origin))

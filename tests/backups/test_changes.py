@@ -18,7 +18,7 @@ from etcdmesos.backups.changes import (
     decode,
     encode,
 )
-from etcdmesos.backups.history import merged, reach, windows
+from etcdmesos.backups.history import coverage, merged, reach
 from tests.cluster import backed_up
 
 CHANGES = st.lists(st.builds(Change, st.booleans(), st.binary(max_size=20)), max_size=3).map(tuple)
@@ -116,7 +116,8 @@ def test_a_gap_splits_the_window_and_the_next_one_begins_at_a_backup():
         second.name: [extent(20, 30), extent(40, 55)],
         third.name: [extent(40, 55), extent(55, 60)],
     }
-    found = windows([third, second, first], logs)
+    clusters = coverage([third, second, first], logs).values()
+    found = [window for cluster in clusters for window in cluster.windows()]
     assert [(one.first, one.last, one.since, one.until) for one in found] == [
         (10, 30, 10.0, 30.0),
         (50, 60, 50.0, 60.0),

@@ -192,6 +192,15 @@ def test_a_deleted_segment_ends_the_window(site, number, left):
     site.repairs(f"missing or damaged after revision {left}")
 
 
+@pytest.mark.parametrize("unfit", [{"etcd_version": "3.9.0"}, {"size": 2**40}])
+def test_a_backup_that_new_members_could_not_use_is_replaced(site, unfit):
+    site.begin()
+    backup = site.model.backups.last
+    site.put(evolve(backup, **unfit))
+    site.run(65)
+    site.repairs(backup.name)
+
+
 def test_a_truncated_last_segment_is_found(site):
     site.begin()
     site.write(1)

@@ -99,7 +99,8 @@ def origin_wanted(model: Model, source: Source) -> str:
 
 
 def known_backup(model: Model, source: Source, *, living: bool = False) -> Manifest | None:
-    """The backup named by `source`, from the last reading of the target; None for one elsewhere.
+    """The backup named by `source`, from the last reading of the target; None for one elsewhere,
+    or if the change logs of several installations must be compared.
 
     Raises NoSuchBackup and Unsound.
     """
@@ -115,7 +116,11 @@ def known_backup(model: Model, source: Source, *, living: bool = False) -> Manif
         with_log=False,
         living=living,
     )
-    return plan_restore(Repository(catalogue), request).base
+    repository = Repository(catalogue)
+    origins = {line.origin for line in repository.timelines if line.may_belong_to(request.owner)}
+    if len(origins) > 1 and not (source.name or request.origin):
+        return None
+    return plan_restore(repository, request).base
 
 
 def unfit(model: Model, source: Source) -> str:

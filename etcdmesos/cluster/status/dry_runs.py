@@ -221,7 +221,7 @@ def _of_the_source(
 ) -> list[str]:
     if source.path:
         return [f"{source.path}, on this scheduler's host, is checked when it is restored"]
-    if source.folder:
+    if source.folder or (backup is None and source.at in (None, END)):
         return [f"{source} is checked when it is restored"]
     if source.at not in (None, END) or backup is None:
         return [f"the moment is {source.at}; {described(restorable(model))}"]
