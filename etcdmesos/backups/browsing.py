@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from attrs import frozen
 
-from etcdmesos.backups.changes import BadSegment, Revision
+from etcdmesos.backups.changes import BadSegment, Revision, extent_order
 from etcdmesos.backups.log import Log, Mark, path_of
 from etcdmesos.backups.log_folders import Filed, Part
 from etcdmesos.backups.moment import END, Moment
@@ -101,7 +101,7 @@ def browse(excerpt: Excerpt, period: Period, *, first: bool) -> Iterator[Revisio
     if period.has(excerpt.start.revision, excerpt.start.at):
         yield Start(mark=excerpt.start, first=first)
     done, damage = excerpt.start, ""
-    for filed in sorted(excerpt.segments, key=lambda filed: filed.extent):
+    for filed in sorted(excerpt.segments, key=lambda filed: extent_order(filed.extent)):
         extent = filed.extent
         start = Mark(revision=extent.after, at=extent.since)
         end = Mark(revision=extent.last, at=extent.until)

@@ -12,9 +12,10 @@ import json
 import re
 import struct
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from operator import attrgetter
 from typing import NamedTuple, overload
 
-from attrs import frozen
+from attrs import fields_dict, frozen
 
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.users import Users as Users
@@ -117,6 +118,10 @@ class Extent:
         )
         plausible = after <= last and found.since <= found.until < YEAR_10000
         return found if plausible and found.file == file else None
+
+
+extent_order = attrgetter(*fields_dict(Extent))
+"""A key that sorts extents many times faster than comparing them."""
 
 
 @frozen(kw_only=True)

@@ -8,21 +8,18 @@ from itertools import accumulate
 from operator import attrgetter
 from typing import Any
 
-from attrs import evolve, fields_dict, frozen
+from attrs import evolve, frozen
 
-from etcdmesos.backups.changes import Extent
+from etcdmesos.backups.changes import Extent, extent_order
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.units import iso, iso_ms
-
-_ORDER = attrgetter(*fields_dict(Extent))
-"""The order of extents; many times faster than comparing them."""
 
 
 def merged(extents: Iterable[Extent]) -> tuple[Extent, ...]:
     """The runs without a gap, oldest first.  Segments may overlap."""
     runs: list[list[Extent]] = []
     last = -1
-    for extent in sorted(extents, key=_ORDER):
+    for extent in sorted(extents, key=extent_order):
         if extent.after > last:
             runs.append([])
         runs[-1].append(extent)

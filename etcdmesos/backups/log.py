@@ -18,6 +18,7 @@ from etcdmesos.backups.changes import (
     Ttl,
     Users,
     by_revision,
+    extent_order,
 )
 from etcdmesos.backups.history import Window
 from etcdmesos.backups.log_folders import Filed, LogFolders, Part
@@ -191,7 +192,7 @@ class Log:
         """The revisions above `after`, up to `until`.  Where segments overlap, any sound one will
         do.  Raises LogBroken."""
         segments = self.by_revision(after, until).segments
-        waiting = sorted(segments, key=lambda filed: filed.extent, reverse=True)
+        waiting = sorted(segments, key=lambda filed: extent_order(filed.extent), reverse=True)
         begun: list[Filed] = []
         while after < until:
             while waiting and waiting[-1].extent.after <= after:

@@ -61,9 +61,9 @@ class Site(Stage):
     def _target(self):
         return target_of(self.place)
 
-    def begin(self, change_log=10):
+    def begin(self, change_log=10, more=""):
         options = f"backups=yes keep=30d change_log={change_log} wall_clock={backed_up.READ_AT}"
-        self.play(f"given healthy {options}\netcd etcd-1 etcd-2 etcd-3 revision=9")
+        self.play(f"given healthy {options} {more}\netcd etcd-1 etcd-2 etcd-3 revision=9")
         self.play("tick 3\nlisted\nbacked-up")
         self.run(2)
 
@@ -194,7 +194,7 @@ def test_a_deleted_segment_ends_the_window(site, number, left):
 
 @pytest.mark.parametrize("unfit", [{"etcd_version": "3.9.0"}, {"size": 2**40}])
 def test_a_backup_that_new_members_could_not_use_is_replaced(site, unfit):
-    site.begin()
+    site.begin(more="etcd=3.5.30")
     backup = site.model.backups.last
     site.put(evolve(backup, **unfit))
     site.run(65)

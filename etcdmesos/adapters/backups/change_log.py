@@ -8,7 +8,15 @@ from collections.abc import Sequence
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, TargetFailed, read_each
-from etcdmesos.backups.changes import LARGEST_BYTES, BadSegment, Extent, Segment, decode, encode
+from etcdmesos.backups.changes import (
+    LARGEST_BYTES,
+    BadSegment,
+    Extent,
+    Segment,
+    decode,
+    encode,
+    extent_order,
+)
 from etcdmesos.backups.log import path_of
 from etcdmesos.backups.manifest import LOG, generation_in, origin_in, sequence_of, stem
 from etcdmesos.backups.suspect import SuspectLog
@@ -40,7 +48,7 @@ class ChangeLog:
         """The segments in that backup's folder, oldest first, except those marked as suspect."""
         files = set(self._target.below(backup + LOG).files())
         trusted = (file for file in files if file + SUSPECT not in files)
-        return tuple(sorted(filter(None, map(Extent.of_file, trusted))))
+        return tuple(sorted(filter(None, map(Extent.of_file, trusted)), key=extent_order))
 
     def with_later(self, backups: Sequence[str]) -> list[str]:
         """These backups of one timeline, and its later folders, whose backups may be gone."""
