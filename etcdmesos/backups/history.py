@@ -8,21 +8,18 @@ from itertools import accumulate
 from operator import attrgetter
 from typing import Any
 
-from attrs import evolve, fields_dict, frozen
+from attrs import evolve, frozen
 
-from etcdmesos.backups.changes import Extent
-from etcdmesos.backups.manifest import Manifest, origin_in
+from etcdmesos.backups.changes import Extent, extent_order
+from etcdmesos.backups.manifest import Manifest
 from etcdmesos.units import iso, iso_ms
-
-_ORDER = attrgetter(*fields_dict(Extent))
-"""The order of extents; many times faster than comparing them."""
 
 
 def merged(extents: Iterable[Extent]) -> tuple[Extent, ...]:
     """The runs without a gap, oldest first.  Segments may overlap."""
     runs: list[list[Extent]] = []
     last = -1
-    for extent in sorted(extents, key=_ORDER):
+    for extent in sorted(extents, key=extent_order):
         if extent.after > last:
             runs.append([])
         runs[-1].append(extent)
@@ -46,11 +43,6 @@ def reach(extents: Iterable[Extent], revision: int) -> int:
     """The newest revision that a snapshot of `revision` can be extended to."""
     run = run_from(extents, revision)
     return revision if run is None else run.last
-
-
-def same_cluster(one: Manifest, other: Manifest) -> bool:
-    """Whether a revision means the same in both, so that they share a change log."""
-    return (origin_in(one.name), one.cluster_id) == (origin_in(other.name), other.cluster_id)
 
 
 @frozen(kw_only=True)
@@ -110,7 +102,8 @@ class Coverage:
 def coverage(
     backups: Iterable[Manifest], logs: Mapping[str, Sequence[Extent]], failed: Collection[str] = ()
 ) -> dict[str, Coverage]:
-    """By cluster ID, oldest first.  The arguments are those of `windows`."""
+    """By cluster ID, oldest first.  `backups` are of one framework, and `logs` are by backup.  No
+    window begins at a backup that is named in `failed`, but its segments count."""
     clusters: dict[str, list[Manifest]] = {}
     for backup in sorted(backups, key=attrgetter("generation", "revision", "taken_at")):
         if not backup.leftover:
@@ -122,15 +115,6 @@ def coverage(
         )
         for cluster_id, related in clusters.items()
     }
-
-
-def windows(
-    backups: Sequence[Manifest], logs: Mapping[str, Sequence[Extent]], failed: Collection[str] = ()
-) -> tuple[Window, ...]:
-    """The windows of one framework's `backups`, oldest first.  `logs` are by backup.  No window
-    begins at a backup that is named in `failed`, but its segments count."""
-    clusters = coverage(backups, logs, failed).values()
-    return tuple(window for cluster in clusters for window in cluster.windows())
 
 
 _SHOWN = 3
