@@ -18,6 +18,7 @@ from etcdmesos.backups.installation import Installation
 from etcdmesos.backups.manifest import Catalogue, Manifest, origin_of
 from etcdmesos.cluster.health.assessment import last_report, memoised
 from etcdmesos.cluster.reseed.members import seed_of
+from etcdmesos.cluster.restore.record import RestoreStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import NOWHERE, Leftover, Member, Record, number_of
 from etcdmesos.protocol.orders import CopyReport
@@ -186,12 +187,16 @@ def _unrecorded_seeds(model: Model) -> Iterator[str]:
     """The tasks that are the seed of the attempt in progress, although the record has not chosen
     them.  Each seed has a generation of its own."""
     record = model.record
-    if record.reseed is None:
+    if record.reseed is not None:
+        # By member, as the record drops the seed's earlier tasks when it is restarted.
+        chosen = seed.name if (seed := seed_of(record)) else None
+        generation = record.reseed.generation
+    elif record.restore is not None and record.restore.stage is RestoreStage.FETCHING:
+        chosen, generation = None, record.restore.generation
+    else:
         return
-    # By member, as the record drops the seed's earlier tasks when it is restarted.
-    chosen = seed.name if (seed := seed_of(record)) else None
     for task_id, report in model.copies.items():
-        if report.seeded == record.reseed.generation and member_name(task_id) != chosen:
+        if report.seeded == generation and member_name(task_id) != chosen:
             yield task_id
 
 
