@@ -48,7 +48,9 @@ class ClientWatch:
         can_probe = _knows_members(model) and (world.options.etcd_user or not users)
         # A new term or process shows an outage that was over between two looks.
         quorums = [(leader.raft.term, self._voters(leader)) for leader in committing]
-        seen = (scheduler.process, writable, can_probe, writable and quorums)
+        # A new cluster has committed a write, even if it has failed again before this look.
+        cluster_id = world.books.durable and world.books.durable.cluster_id
+        seen = (scheduler.process, cluster_id, writable, can_probe, writable and quorums)
         if seen != self._seen:
             self._seen, self._since = seen, world.clock.now
         if writable is not None:

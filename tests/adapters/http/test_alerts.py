@@ -47,6 +47,7 @@ WENT_THROUGH_EVERYTHING = evolve(
     backups=evolve(START.backups, catalogue=backed_up.catalogue(ages=(0.0,))),
     record=evolve(
         START.record,
+        framework_id="fw-1",
         members=(make.member(1, "a"),),
         reseeds=(RESEEDED,),
         restores=(RESTORED,),
