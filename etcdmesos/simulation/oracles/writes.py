@@ -125,6 +125,8 @@ def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
         return Code.WAITING_FOR_OFFERS in _codes(fact, model) and "has reserved" in why(
             model, fact.now
         )
+    if model.phase == "restoring" and not model.record.served:
+        return "has reserved" in why(model, fact.now)
     return not fact.operator and Code.DATA_TAKES_ROOM in _codes(fact, model)
 
 
