@@ -79,6 +79,22 @@ def enable_users(version: str, endpoints: str, root: str, *flags: str) -> None:
     etcdctl(version, endpoints, *flags, "auth", "enable")
 
 
+def wait_until_idle(client_url: str) -> None:
+    """Wait until the only member of a cluster has nothing more to apply.
+
+    etcd acknowledges a write before its status shows the entry as applied.  A new cluster also
+    writes its version to the log, which can be seconds after it starts to serve.
+    """
+    gateway = Gateway(client_url, PATIENCE)
+
+    def applied_all() -> bool:
+        status = gateway.status()
+        return status.applied_index == status.commit_index
+
+    until(gateway.cluster_version, "etcd has a cluster version", ignoring=(GatewayError,))
+    until(applied_all, "etcd has applied every committed entry")
+
+
 class EtcdProcess:
     """One member: its URLs, its data directory, and the process while it runs."""
 

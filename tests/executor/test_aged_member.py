@@ -26,7 +26,7 @@ from tests.executor.test_agent import Posted
 from tests.executor.test_container_disk import ENFORCED
 from tests.executor.test_container_disk import agent as agent
 from tests.executor.test_reseed_work import COPY, DATA, restore_of
-from tests.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
+from tests.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster, wait_until_idle
 from tests.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
@@ -67,6 +67,7 @@ def test_a_snapshot_a_copy_the_change_log_and_the_seed(agent, tmp_path):
             return event
 
         url = member.client_url
+        wait_until_idle(url)
         saving = SaveSnapshot(generation=2, client_url=url, path="reseed/2/s", data_directory=DATA)
         live = run(saving, ev.SnapshotSaved).snapshot
         member.kill()

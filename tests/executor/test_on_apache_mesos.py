@@ -23,7 +23,7 @@ from etcdmesos.apache_mesos import ApacheMesos
 from etcdmesos.protocol.orders import Hold, Order, Seed, TakeSnapshot, Tool, encode
 from tests.embedded.scheduler import Json, Scheduler, get_json
 from tests.executor.test_on_mesos import TASK, etcd_pid, launch, update
-from tests.real_etcd import PATIENCE, VERSIONS, binary
+from tests.real_etcd import PATIENCE, VERSIONS, binary, wait_until_idle
 from tests.real_mesos import mesos, needed
 from tests.waiting import until
 
@@ -191,6 +191,7 @@ def test_a_second_reseed_within_the_containers_disk(tmp_path: Path) -> None:
             return report
 
         for generation in (2, 3):
+            wait_until_idle(spec.client_url)
             saved = order(TakeSnapshot, "unheld" if generation == 2 else "seeded")["snapshot"]
             saved = order(Hold, "held", in_force=generation - 1)["snapshot"] or saved
             order(

@@ -16,7 +16,7 @@ from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.protocol.orders import CheckLog, Hold, Order, Seed, TakeSnapshot, Tool, encode
 from tests.executor.test_daemon import TASK, Daemon, gone
 from tests.quiet_server import QuietServer
-from tests.real_etcd import PATIENCE, VERSIONS, binary
+from tests.real_etcd import PATIENCE, VERSIONS, binary, wait_until_idle
 from tests.waiting import until
 
 pytestmark = pytest.mark.real
@@ -74,6 +74,7 @@ def test_from_the_snapshot_to_the_seed_and_back(daemon: Daemon, tool: Tool) -> N
             report = daemon.agent.next_message(**wanted)
         return report
 
+    wait_until_idle(daemon.spec.client_url)
     report = order(TakeSnapshot(**common), standing="unheld")
     snapshot = report["snapshot"]
     assert (report["type"], report["epoch"], snapshot["revision"]) == ("report", 2, 2)

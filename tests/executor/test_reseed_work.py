@@ -49,6 +49,7 @@ from tests.real_etcd import (
     enable_users,
     etcd_cluster,
     etcdctl,
+    wait_until_idle,
 )
 from tests.waiting import until
 
@@ -200,6 +201,7 @@ def test_a_snapshot_has_what_etcd_has_not_yet_written_to_its_file(
         url = cluster.members[0].client_url
         for leases, data in enumerate((DATA, "deleted"), 1):
             post(url, "/v3/lease/grant", {"TTL": "1000"})
+            wait_until_idle(url)
             work.submit(SaveSnapshot(generation=2, client_url=url, path="s", data_directory=data))
             saved, found = posted.next(ev.SnapshotSaved).snapshot, SnapshotHash()
             found.take((tmp_path / "s").read_bytes())
