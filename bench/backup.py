@@ -31,8 +31,8 @@ from typing import Any
 
 from stand import block_of_ports, print_table, start_bare_cluster, version
 
-from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.plain_http import HttpTarget
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.s3 import S3Target, account
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.upload import send
@@ -133,7 +133,7 @@ def target_of(words: tuple[str, ...]) -> Target:
 
 def read_back(*words: str) -> None:
     """As a scheduler does."""
-    Library(target_of(words), "bench", time.time).read_back(NAME, seconds=600.0)  # noqa: TID251
+    BackupRepository(target_of(words), "bench", time.time).read_back(NAME, seconds=600.0)  # noqa: TID251
 
 
 def upload(path: str, url: str) -> None:
@@ -183,8 +183,8 @@ def run(
     """One run of each: memory streaming and reading back, then seconds; ours and the floor last."""
     client_url, file = f"http://127.0.0.1:{client}", folder / "saved.db"
     target = target_of(store)
-    plain = target.way_in("plain.db", size=1, seconds=600.0).parts[0]
-    way = target.way_in(f"{NAME}.db", size=size, seconds=600.0)
+    plain = target.prepare_upload("plain.db", size=1, seconds=600.0).parts[0]
+    way = target.prepare_upload(f"{NAME}.db", size=size, seconds=600.0)
     began = time.monotonic()
     subprocess.run(
         [etcdctl, f"--endpoints={client_url}", "snapshot", "save", file],

@@ -31,8 +31,8 @@ from pathlib import Path
 import stand
 
 from etcdmesos.adapters.backups.directory import DirectoryTarget
-from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.rebuild import rebuild
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_call import Message, encoded
 from etcdmesos.adapters.etcd.rewrite import facts_of
@@ -40,8 +40,8 @@ from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 from etcdmesos.backups.changes import SEGMENT, Change, Extent, Revision, Segment
 from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, Manifest
 from etcdmesos.backups.plan import Request, plan_restore
-from etcdmesos.backups.repository import Repository
-from etcdmesos.follower.model import SEGMENT_BYTES
+from etcdmesos.backups.repository import RepositoryView
+from etcdmesos.change_log.model import SEGMENT_BYTES
 
 NAME, CLUSTER_ID, TAKEN_AT = "20261122T204500Z-0a0b0c0d-g1-e1", "00000000000000c1", 1795380300.0
 CLIENTS, MEMBERS = 16, 3
@@ -129,9 +129,9 @@ def measure_writes(etcd: Path, seconds: float, runs: int) -> None:
 # Restore
 
 
-def library_in(folder: Path) -> Library:
+def repository_in(folder: Path) -> BackupRepository:
     """The backups in that folder."""
-    return Library(DirectoryTarget(folder), "bench", time.time)  # noqa: TID251
+    return BackupRepository(DirectoryTarget(folder), "bench", time.time)  # noqa: TID251
 
 
 def save_snapshot(etcd: Path, path: Path, mebibytes: int) -> None:
@@ -169,7 +169,7 @@ def revisions_after(revision: int, count: int) -> Iterator[Revision]:
 
 def back_up(etcd: Path, folder: Path, mebibytes: int, count: int) -> int:
     """Store a backup and its log, in segments of the largest size.  Returns the last revision."""
-    path, library = folder / f"{NAME}{SNAPSHOT}", library_in(folder)
+    path, repository = folder / f"{NAME}{SNAPSHOT}", repository_in(folder)
     save_snapshot(etcd, path, mebibytes)
     facts = facts_of(path)
     with path.open("rb") as file:
@@ -188,30 +188,30 @@ def back_up(etcd: Path, folder: Path, mebibytes: int, count: int) -> int:
         sha256=sha256,
         tool="bench",
     )
-    library.count(manifest, seconds=LIMIT)
+    repository.count(manifest, seconds=LIMIT)
     revisions, after, since = revisions_after(facts.revision, count), facts.revision, TAKEN_AT
     per_segment = SEGMENT_BYTES // next(revisions_after(facts.revision, 1)).size
     while some := tuple(itertools.islice(revisions, per_segment)):
         extent = Extent(after=after, last=some[-1].number, since=since, until=round(some[-1].at, 3))
         users = ((TAKEN_AT, facts.users),)
         segment = Segment(cluster_id=CLUSTER_ID, extent=extent, revisions=some, users=users)
-        library.log.write(NAME, segment)
+        repository.log.write(NAME, segment)
         after, since = extent.last, extent.until
     return after
 
 
 def fetch_only(folder: Path, path: Path) -> float:
     """The seconds for fetching the snapshot."""
-    library, began = library_in(folder), time.monotonic()
-    library.fetch(library.catalogue().backups[0], path, seconds=LIMIT)
+    repository, began = repository_in(folder), time.monotonic()
+    repository.fetch(repository.catalogue().backups[0], path, seconds=LIMIT)
     return time.monotonic() - began
 
 
 def rebuild_latest(folder: Path, path: Path, last: int) -> tuple[float, float, float]:
     """As the scheduler does it.  Returns seconds, CPU seconds, and the peak memory in MiB."""
-    library, began, cpu = library_in(folder), time.monotonic(), time.process_time()
-    plan = plan_restore(Repository(library.catalogue(), library.log), Request())
-    made = rebuild(library, plan, path, seconds=LIMIT)
+    repository, began, cpu = repository_in(folder), time.monotonic(), time.process_time()
+    plan = plan_restore(RepositoryView(repository.catalogue(), repository.log), Request())
+    made = rebuild(repository, plan, path, seconds=LIMIT)
     took, cpu = time.monotonic() - began, time.process_time() - cpu
     assert made.revision == last, made
     peak = Path("/proc/self/status").read_text().partition("VmHWM:")[2].split()[0]

@@ -29,7 +29,7 @@ from stand import BareMember, block_of_ports, start_bare_cluster, version
 
 from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.drill import Tools, rehearse
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.etcd.client import client_of
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.backups.manifest import Manifest
@@ -141,7 +141,7 @@ def p99(sorted_latencies: Sequence[float]) -> float:
 def run(etcd: Path, members: Sequence[BareMember], folder: Path, seconds: float) -> None:
     """Measure, and print the figures."""
     manifest = backed_up(etcd, members, folder)
-    library = Library(DirectoryTarget(folder), "bench", time.time)  # noqa: TID251
+    repository = BackupRepository(DirectoryTarget(folder), "bench", time.time)  # noqa: TID251
     tool = next(path for name in ("etcdutl", "etcdctl") if (path := etcd.parent / name).exists())
     os.sync()
     with clients(members) as writes:
@@ -154,7 +154,7 @@ def run(etcd: Path, members: Sequence[BareMember], folder: Path, seconds: float)
         time.sleep(seconds / 4)
         drilled_at, cpu = time.monotonic(), own_cpu()
         tools = Tools(etcd=etcd, restorer=tool, folder=folder)
-        found = rehearse(library, manifest, tools, threading.Event(), LIMIT)
+        found = rehearse(repository, manifest, tools, threading.Event(), LIMIT)
         drill, drill_cpu = (drilled_at, time.monotonic()), own_cpu() - cpu
         assert found.hash_compared
         time.sleep(max(0.0, compared_at + seconds - time.monotonic()))

@@ -23,7 +23,7 @@ from pathlib import Path
 import stand
 
 from etcdmesos.adapters.etcd.client import etcd3, grpc
-from tests.adapters.finding.servers import master
+from tests.adapters.locator.servers import master
 from tests.partitions import partitioned_cluster
 
 BETWEEN, TIMEOUT, SECONDS = 0.02, 10.0, 20.0

@@ -7,7 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import evolve
 
-from etcdmesos.adapters.certificates.identity import Identity, TrialMember, Who, of_files
+from etcdmesos.adapters.certificates.identity import (
+    Identity,
+    IdentityProvider,
+    TrialMember,
+    of_files,
+)
 from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.cluster.controller import Controller
@@ -78,18 +83,21 @@ def accepted(values: Mapping[str, Any]) -> tuple[str, ...]:
     return tuple(filter(None, values["adopt_accept"].split(",")))
 
 
-def who_outside(values: Mapping[str, Any], who: Who | None) -> Who | None:
-    """The scheduler's TLS identity for external members; `who` is the one for its own members.
+def external_tls_identity(
+    values: Mapping[str, Any], tls_identity: IdentityProvider | None
+) -> IdentityProvider | None:
+    """The scheduler's TLS identity for external members; `tls_identity` is the one for its own
+    members.
 
     Certificates of external members name their hosts, not the cluster.
     """
     files = files_for(values, "adopt")
     given = of_files(*files) if files is not None else None
-    if who is None or (files is not None and files[1]):
+    if tls_identity is None or (files is not None and files[1]):
         return given
 
     def outside() -> Identity:
-        ours = evolve(who(), server_name="")
+        ours = evolve(tls_identity(), server_name="")
         return ours if given is None else evolve(ours, authorities=given().authorities)
 
     return outside
@@ -105,11 +113,14 @@ def trial(values: Mapping[str, Any]) -> TrialMember | None:
 
 
 def dry_run(
-    settings: Settings, user: EtcdUser | None, who: Who | None, trial: TrialMember | None = None
+    settings: Settings,
+    user: EtcdUser | None,
+    tls_identity: IdentityProvider | None,
+    trial: TrialMember | None = None,
 ) -> int:
     """Print what adopting the cluster would do; returns the exit status."""
     try:
-        found = Finder(user=user, who=who, trial=trial).find(settings.adopt)
+        found = Finder(user=user, tls_identity=tls_identity, trial=trial).find(settings.adopt)
     except GatewayError as error:
         say(f"nothing would be done: the cluster does not answer: {error}")
         return 1

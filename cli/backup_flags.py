@@ -15,7 +15,8 @@ from urllib.parse import unquote, urlsplit
 from attrs import evolve
 
 from etcdmesos.adapters import moments
-from etcdmesos.adapters.backups.choose import VIRTUAL, Access, TargetUrl
+from etcdmesos.adapters.backups.target_url import VIRTUAL, Access, TargetUrl
+from etcdmesos.adapters.secret_file import read_secret
 from etcdmesos.backups.manifest import is_name
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source, shown
@@ -25,7 +26,6 @@ from etcdmesos.version import VERSION
 
 from . import encryption_flags
 from . import flags as f
-from .secret_file import read_secret
 
 _HEADER = re.compile("^authorization: *", re.IGNORECASE)
 """Some people put the header's name into the file, too."""

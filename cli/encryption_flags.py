@@ -8,10 +8,10 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.secret_file import read_secret
 from etcdmesos.errors import BadUsage
 
 from . import flags as f
-from .secret_file import read_secret
 
 PUBLIC = f.Flag(
     "backup-public-key",

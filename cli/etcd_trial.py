@@ -24,7 +24,7 @@ from attrs import evolve, frozen
 
 from etcdmesos.adapters.certificates.identity import Identity, in_memory
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
-from etcdmesos.adapters.etcd.http import Within, members_at
+from etcdmesos.adapters.etcd.http import Deadline, members_at
 from etcdmesos.adapters.processes.child_process import environment, through_loader
 from etcdmesos.adapters.processes.reseed_programs import Programs, Running, free_port
 from etcdmesos.certificates.contents import DAY, members_name, of_application, of_member
@@ -234,7 +234,9 @@ def _unlike_a_member(
     running: Running, spec: MemberSpec, member: Identity | None, scheduler: Identity | None
 ) -> str:
     """What is wrong with the member's answers; "" for nothing, or if none came in time."""
-    gateway = Gateway(spec.client_url, SECONDS, who=(lambda: scheduler) if scheduler else None)
+    gateway = Gateway(
+        spec.client_url, SECONDS, tls_identity=(lambda: scheduler) if scheduler else None
+    )
     peer = (lambda: member) if member else None
     until, wrong_since, wrong = time.monotonic() + SECONDS, 0.0, ""
     while time.monotonic() < until:
@@ -243,7 +245,7 @@ def _unlike_a_member(
         try:
             if gateway.status().leader:
                 gateway.list_members()
-                members_at(spec.peer_url, Within.of(SECONDS), peer)
+                members_at(spec.peer_url, Deadline.of(SECONDS), peer)
                 return ""
             wrong = ""
         except (GatewayError, ValueError) as error:

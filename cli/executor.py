@@ -109,14 +109,26 @@ def run(arguments: list[str]) -> int:
         on_step=log_step,
     )
     member = MemberIdentity(runtime.post, sandbox=sandbox, at_once=values["tls"])
-    who, inherited, etcd = member.who, member.inherited, settings.etcd_binary
+    tls_identity, inherited, etcd = member.tls_identity, member.inherited, settings.etcd_binary
     for port in (
-        EtcdProcess(runtime.post, sandbox=sandbox, binary=etcd, inherited=inherited, who=who),
+        EtcdProcess(
+            runtime.post,
+            sandbox=sandbox,
+            binary=etcd,
+            inherited=inherited,
+            tls_identity=tls_identity,
+        ),
         MesosExecutor(runtime.post),
         member,
-        MemberProbe(runtime.post, who),
-        Reseed(runtime.post, sandbox=sandbox, binary=etcd, who=who, inherited=inherited),
-        BackupUpload(runtime.post, sandbox=sandbox, who=who),
+        MemberProbe(runtime.post, tls_identity),
+        Reseed(
+            runtime.post,
+            sandbox=sandbox,
+            binary=etcd,
+            tls_identity=tls_identity,
+            inherited=inherited,
+        ),
+        BackupUpload(runtime.post, sandbox=sandbox, tls_identity=tls_identity),
     ):
         runtime.attach(port)
     for number in (signal.SIGTERM, signal.SIGINT):

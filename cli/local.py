@@ -26,10 +26,11 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos import apache_mesos, embedded
-from etcdmesos.adapters.backups.choose import opener
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import TargetFailed
+from etcdmesos.adapters.backups.target_url import opener
 from etcdmesos.adapters.http.server import listen
+from etcdmesos.adapters.secret_file import make_token
 from etcdmesos.apache_mesos.control import VERSION, LocalMesos
 from etcdmesos.backups.timelines import never_ended
 from etcdmesos.cli import (
@@ -47,7 +48,6 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 
 from . import flags as f
 from .logs import complain, log_to, say, without_seconds
-from .secret_file import make_token
 
 PROGRAM = "etcd-mesos-local"
 MARKER = ".etcd-mesos-local"
@@ -143,8 +143,8 @@ def run(arguments: list[str]) -> int:
         scheduler = None if values["mesos_only"] else _scheduler_command(values)
         master_flags.read_zookeeper_urls(values, "zk-framework-persist")
         log_to(PROGRAM, str(work_dir / "log"), values["log_format"], on_stderr=False)
-        library, which = _apache_mesos(values)
-        with _mesos(library, values, work_dir) as mesos:
+        repository, which = _apache_mesos(values)
+        with _mesos(repository, values, work_dir) as mesos:
             say(f"Mesos: {which}")
             say(f"Mesos master: http://{mesos.master} with {values['agents']} agents")
             # Programs look for this line, whichever Mesos it is.
@@ -194,7 +194,7 @@ def _apache_mesos(values: Mapping[str, Any]) -> tuple[Path | None, str]:
 
 @contextmanager
 def _mesos(
-    library: Path | None, values: Mapping[str, Any], work_dir: Path
+    repository: Path | None, values: Mapping[str, Any], work_dir: Path
 ) -> Iterator[EmbeddedMesos | LocalMesos]:
     """A running Mesos.  Raises BadUsage if its flags or ports are wrong."""
     options: dict[str, Any] = {
@@ -214,10 +214,10 @@ def _mesos(
     with ExitStack() as stack:
         try:
             mesos: EmbeddedMesos | LocalMesos
-            if library is None:
+            if repository is None:
                 mesos = stack.enter_context(embedded.running(folder, **options))
             else:
-                mesos = stack.enter_context(apache_mesos.running(library, folder, **options))
+                mesos = stack.enter_context(apache_mesos.running(repository, folder, **options))
         except (ValueError, OSError) as error:
             raise BadUsage(getattr(error, "strerror", None) or str(error)) from None
         yield mesos
@@ -247,7 +247,7 @@ def _earlier_runs(values: Mapping[str, Any]) -> str:
         return ""
     cluster, owner = values["cluster_name"], master_flags.framework_name(values)
     try:
-        catalogue = Library(opener(access, cluster)(), cluster, time.time).catalogue()  # noqa: TID251
+        catalogue = BackupRepository(opener(access, cluster)(), cluster, time.time).catalogue()  # noqa: TID251
     except TargetFailed:
         return ""  # the scheduler reports it
     timelines = never_ended(catalogue, owner)

@@ -17,7 +17,7 @@ from typing import Any
 from logfmter import Logfmter
 
 from etcdmesos.errors import BadUsage
-from etcdmesos.foreign_text import printable
+from etcdmesos.untrusted_text import printable
 
 from . import flags as f
 

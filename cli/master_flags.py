@@ -12,9 +12,9 @@ from attrs import evolve
 from etcdmesos.adapters.certificates.identity import of_files
 from etcdmesos.adapters.mesos.framework import FixedMaster, MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.mesos.http import Credentials, MasterAddress
+from etcdmesos.adapters.secret_file import SecretFile, read_secret_of, read_user
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperTls, ZooKeeperUrl
 from etcdmesos.cli import flags as f
-from etcdmesos.cli.secret_file import SecretFile, read_secret_of, read_user
 from etcdmesos.errors import BadUsage
 
 

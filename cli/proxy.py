@@ -1,6 +1,6 @@
 """etcd-mesos-proxy: its flags, and the adapters, whose events it feeds to the proxy's core.
 
-No policy in here: `etcdmesos.proxy` decides what to run, and `etcdmesos.finding` where the cluster
+No policy in here: `etcdmesos.proxy` decides what to run, and `etcdmesos.locator` where the cluster
 is.
 """
 
@@ -18,8 +18,13 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from etcdmesos.adapters.certificates.identity import Who, common_name, last_usable, of_files
-from etcdmesos.adapters.finding.cluster_finder import (
+from etcdmesos.adapters.certificates.identity import (
+    IdentityProvider,
+    common_name,
+    last_usable,
+    of_files,
+)
+from etcdmesos.adapters.locator.cluster_finder import (
     ClusterFinder,
     FinderPort,
     Wanted,
@@ -29,6 +34,7 @@ from etcdmesos.adapters.processes.child_process import try_to_listen
 from etcdmesos.adapters.processes.front import FrontProcess
 from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.adapters.proxy.tcp_front import TcpFront, reserve_files
+from etcdmesos.adapters.secret_file import readable_by_all
 from etcdmesos.certificates.contents import is_plain, members_name
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
 from etcdmesos.etcd.members import bracketed
@@ -52,7 +58,6 @@ from .logs import LOG_DIR, LOG_FORMAT, complain, log_to
 from .master_flags import ZooKeeperSessions
 from .programs import help_of
 from .proxy_log import log, log_step
-from .secret_file import readable_by_all
 
 # The flags, and what they mean
 
@@ -128,11 +133,11 @@ def parse(arguments: Sequence[str], environment: Mapping[str, str]) -> dict[str,
     if values["connect_timeout"] < 1:
         raise BadUsage("-connect-timeout must be at least 1 s")
     values["front"] = FrontKind(values["front"]) if values["front"] else None
-    values["who"] = _who(values)
+    values["tls_identity"] = _tls_identity(values)
     return values
 
 
-def _who(values: Mapping[str, Any]) -> Who | None:
+def _tls_identity(values: Mapping[str, Any]) -> IdentityProvider | None:
     """The proxy's certificate for members with TLS.  Raises BadUsage."""
     given = [values[key] for key in ("ca_cert_file", "cert_file", "key_file")]
     if not any(given):
@@ -150,13 +155,13 @@ def _who(values: Mapping[str, Any]) -> Who | None:
     if not tcp:
         for flag, path in (("ca-cert", authorities), ("cert", certificate), ("key", key)):
             _check_for_etcd(flag, path)
-    who = of_files(authorities, certificate, key, members_name(values["framework_name"]))
-    if user := common_name(who()):
+    tls_identity = of_files(authorities, certificate, key, members_name(values["framework_name"]))
+    if user := common_name(tls_identity()):
         raise BadUsage(
             f"-cert-file={certificate}: names the etcd user {user}, which the proxy does not "
             "support: create a certificate without -as-user"
         )
-    return who
+    return tls_identity
 
 
 def _check_for_etcd(flag: str, path: str) -> None:
@@ -299,7 +304,9 @@ def _etcd(values: Mapping[str, Any]) -> Path | None:
         return None
 
 
-def _tcp_front(values: Mapping[str, Any], post: Post[Event], identity: Who | None) -> TcpFront:
+def _tcp_front(
+    values: Mapping[str, Any], post: Post[Event], identity: IdentityProvider | None
+) -> TcpFront:
     """Start to listen.  Raises BadUsage and Unavailable."""
     allowed = reserve_files(values["max_connections"])
     if allowed < values["max_connections"]:
@@ -322,7 +329,7 @@ def _run_core(values: dict[str, Any], front: Front, etcd: Path | None, closing: 
         clock=time.monotonic,
         on_step=log_step,
     )
-    identity = last_usable(values["who"]) if values["cert_file"] else None
+    identity = last_usable(values["tls_identity"]) if values["cert_file"] else None
     details = {"front": front.kind.value, "listen": front.listen}
     if etcd is None:
         runtime.attach(_tcp_front(values, runtime.post, identity))
@@ -344,8 +351,8 @@ def _run_core(values: dict[str, Any], front: Front, etcd: Path | None, closing: 
         wanted,
         master_flags.detector_of(values, sessions),
         credentials=master_flags.credentials_of(values),
-        who=values["who"],
-        who_at_master=values["mesos_who"],
+        tls_identity=values["tls_identity"],
+        mesos_tls_identity=values["mesos_who"],
         tls_passthrough=etcd is None and identity is None,
     )
     runtime.attach(FinderPort(runtime.post, finder))

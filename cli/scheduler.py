@@ -33,13 +33,13 @@ from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.admin.v1 import MemberLogs
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.checking import Checker, CheckPort
-from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.drill import DrillPort
 from etcdmesos.adapters.backups.following import Following, StartWatch
 from etcdmesos.adapters.backups.following_port import ChangeLogPort, watcher
 from etcdmesos.adapters.backups.forwarding import ForwardingBackupPort
 from etcdmesos.adapters.backups.target import Target
-from etcdmesos.adapters.certificates.identity import Identity, Who
+from etcdmesos.adapters.backups.target_url import opener
+from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider
 from etcdmesos.adapters.etcd.port import EtcdAdapter, EtcdHashing, EtcdMaintenance
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.http.artifacts import ArtifactServer, Relay
@@ -218,8 +218,8 @@ def _dry_run_of_adoption(values: dict[str, Any], files: dict[str, Path], address
     here = f"http://{address}:{values['artifact_port']}/"
     artifacts = Artifacts(executor_uri=here, etcd_uri=here, etcd_sha256="", etcd_version=version)
     settings = scheduler_settings.settings(values, artifacts)
-    who = adoption.who_outside(values, _identity(values, values["authority"]))
-    return adoption.dry_run(settings, _etcd_user(values), who, adoption.trial(values))
+    tls_identity = adoption.external_tls_identity(values, _identity(values, values["authority"]))
+    return adoption.dry_run(settings, _etcd_user(values), tls_identity, adoption.trial(values))
 
 
 def _run_controller(
@@ -255,10 +255,10 @@ def _run_controller(
         clock=time.monotonic,
         on_step=note,
     )
-    who = _certified(runtime, values, authority)
-    measuring = Measuring(lambda: (runtime.model, time.monotonic()), history, who)
+    tls_identity = _certified(runtime, values, authority)
+    measuring = Measuring(lambda: (runtime.model, time.monotonic()), history, tls_identity)
     operator, credentials = Operator(runtime.post), credentials_of(values)
-    sandboxes = Sandboxes(detector, credentials=credentials, who=values["mesos_who"])
+    sandboxes = Sandboxes(detector, credentials=credentials, tls_identity=values["mesos_who"])
     runtime.attach(LastWordsReader(sandboxes, runtime.post))
     runtime.attach(operator)
     # The admin port opens first, because the other ports need its address.
@@ -273,7 +273,7 @@ def _run_controller(
         lambda: runtime.busy_seconds,
         MemberLogs(sandboxes, guarded=bool(credentials or values["mesos_cert_file"])),
         measuring.to_json,
-        LeasedKeys(lambda: snapshots.result()(), _etcd_user(values), who),
+        LeasedKeys(lambda: snapshots.result()(), _etcd_user(values), tls_identity),
     )
     admin = HttpServer(
         app, address, values["admin_port"], tls=identity.serving() if identity else None
@@ -283,7 +283,7 @@ def _run_controller(
         closing.callback(admin.close)
         scheme = "https" if identity else "http"
         place = f"{bracketed(reached)}:{values['advertise_admin_port'] or admin.port}"
-        start_watch = _attach_ports(runtime, values, detector, f"{scheme}://{place}", who)
+        start_watch = _attach_ports(runtime, values, detector, f"{scheme}://{place}", tls_identity)
         snapshots.set_result(attach_backups(runtime, start_watch))
         post, guard = runtime.post, _guard(values, sessions, runtime.post)
         if guard is not None:
@@ -357,9 +357,9 @@ def _attach_ports(
     values: dict[str, Any],
     detector: MasterDetector,
     admin_url: str,
-    who: Who | None,
+    tls_identity: IdentityProvider | None,
 ) -> StartWatch:
-    """`who` we are for members with TLS.  Returns what watches members in the same way."""
+    """`tls_identity` is for members with TLS.  Returns what watches members in the same way."""
     credentials = credentials_of(values)
     role = values["mesos_role"]
     framework = FrameworkDescription(
@@ -379,7 +379,7 @@ def _attach_ports(
         framework=framework,
         post=runtime.post,
         credentials=credentials,
-        who=values["mesos_who"],
+        tls_identity=values["mesos_who"],
     )
     runtime.attach(scheduler)
     if isinstance(detector, ZooKeeperMaster):
@@ -391,13 +391,13 @@ def _attach_ports(
             role=values["mesos_role"],
             post=runtime.post,
             credentials=credentials,
-            who=values["mesos_who"],
+            tls_identity=values["mesos_who"],
         )
     )
     whose: dict[str, Any] = {
         "user": _etcd_user(values),
-        "who": who,
-        "who_outside": adoption.who_outside(values, who),
+        "tls_identity": tls_identity,
+        "external_tls_identity": adoption.external_tls_identity(values, tls_identity),
     }
     timeout = values["probe_timeout_seconds"]
     timeouts = {"probe_timeout": timeout, "progress_timeout": timeout}
@@ -414,7 +414,7 @@ def _etcd_user(values: dict[str, Any]) -> EtcdUser | None:
 
 def _certified(
     runtime: Runtime[Model, Record], values: dict[str, Any], authority: Authority | None
-) -> Who | None:
+) -> IdentityProvider | None:
     """Have members' keys signed; returns our own certificate for members with TLS."""
     if authority is not None:
         from etcdmesos.adapters.certificates.authority import CertificatePort
@@ -423,7 +423,7 @@ def _certified(
     return _identity(values, authority)
 
 
-def _identity(values: dict[str, Any], authority: Authority | None) -> Who | None:
+def _identity(values: dict[str, Any], authority: Authority | None) -> IdentityProvider | None:
     """Our own certificate for members with TLS."""
     if authority is None:
         return None

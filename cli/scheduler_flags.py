@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import fields
 
+from etcdmesos.adapters.secret_file import TokenFile, read_user
 from etcdmesos.adapters.stores.file import directory_of
 from etcdmesos.certificates.contents import DAY, LIFETIME, of_member
 from etcdmesos.cli import adoption, backup_flags, master_flags, tls_flags
@@ -33,7 +34,6 @@ from etcdmesos.mesos.roles import role_error
 from . import flags as f
 from .logs import LOG_DIR, LOG_FORMAT
 from .scheduler_settings import run_mode, volumes
-from .secret_file import TokenFile, read_user
 
 if TYPE_CHECKING:
     from etcdmesos.adapters.certificates.authority import Authority

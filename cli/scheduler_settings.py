@@ -8,6 +8,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from etcdmesos.adapters.secret_file import readable_by_all
 from etcdmesos.cli import adoption, backup_flags, etcd_trial, master_flags, member_disk
 from etcdmesos.cluster.health.assessment import FRESH_INTERVALS
 from etcdmesos.cluster.placement import constraints
@@ -27,7 +28,6 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.disk_budget import MEBIBYTE
 
 from . import flags as f
-from .secret_file import readable_by_all
 
 TAKEOVER = 60.0
 """How long a restarted scheduler, or a new leader, may take to subscribe."""

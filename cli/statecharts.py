@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdmesos.adapters.admin.operations import OPERATIONS
+from etcdmesos.change_log import controller as follower
 from etcdmesos.cli import ctl, executor, local, scheduler_flags, sim
 from etcdmesos.cli import proxy as proxy_program
 from etcdmesos.cli.flags import ENVIRONMENT_PREFIX, Flag, boolean, wanted
@@ -28,7 +29,6 @@ from etcdmesos.cluster.reseed.decisions import RESEED
 from etcdmesos.cluster.restore.decisions import RESTORE
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor import controller as executor_core
-from etcdmesos.follower import controller as follower
 from etcdmesos.proxy import controller as proxy
 from etcdmesos.simulation import oracles
 from etcdmesos.simulation.invariants import Invariant

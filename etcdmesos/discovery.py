@@ -23,15 +23,15 @@ import time
 from collections.abc import Generator, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Self
 
-from etcdmesos.adapters.certificates.identity import Who, of_files
-from etcdmesos.adapters.finding.cluster_finder import ClusterFinder, Wanted
+from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
+from etcdmesos.adapters.locator.cluster_finder import ClusterFinder, Wanted
 from etcdmesos.adapters.mesos.framework import FixedMaster, MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.mesos.http import CREDENTIAL_FLAGS, Credentials
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperTls, ZooKeeperUrl
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import MemberList
-from etcdmesos.finding.choice import Cluster, NotFound, Voter
+from etcdmesos.locator.choice import Cluster, NotFound, Voter
 
 if TYPE_CHECKING:
     # Not `etcd3` itself, which type checkers would take for private to this module.
@@ -107,17 +107,17 @@ class Discovery:
         )
         self._closed = threading.Event()
         name = members_name(wanted.framework_name)
-        mesos = _who(mesos_ca_file, mesos_cert_file, mesos_key_file)
+        mesos = _tls_identity(mesos_ca_file, mesos_cert_file, mesos_key_file)
         zookeeper = (zk_ca_file, zk_cert_file, zk_key_file)
-        tls = ZooKeeperTls(*zookeeper) if _who(*zookeeper) else None
-        who = _who(ca_file, cert_file, key_file, name)
+        tls = ZooKeeperTls(*zookeeper) if _tls_identity(*zookeeper) else None
+        tls_identity = _tls_identity(ca_file, cert_file, key_file, name)
         # This comes last, because a later error would leak its ZooKeeper session.
         self._finder = ClusterFinder(
             wanted,
             self._detector(master, secure=mesos is not None, tls=tls),
             credentials=credentials,
-            who=who,
-            who_at_master=mesos,
+            tls_identity=tls_identity,
+            mesos_tls_identity=mesos,
             list_for_user=_list_for_user,
         )
 
@@ -231,17 +231,19 @@ def connect(
     # Imported here, because gRPC is slow to import and is not needed to list endpoints.
     from etcdmesos.adapters.etcd.client import client_of
 
-    who = _who(ca_file, cert_file, key_file, cluster.server_name)
-    return client_of(cluster.client_urls, timeout_seconds, user, password, who)
+    tls_identity = _tls_identity(ca_file, cert_file, key_file, cluster.server_name)
+    return client_of(cluster.client_urls, timeout_seconds, user, password, tls_identity)
 
 
-def _list_for_user(url: str, seconds: float, who: Who) -> MemberList:
+def _list_for_user(url: str, seconds: float, tls_identity: IdentityProvider) -> MemberList:
     from etcdmesos.adapters.etcd.client import list_members  # as in `connect`
 
-    return list_members(url, seconds, who)
+    return list_members(url, seconds, tls_identity)
 
 
-def _who(authority: str, certificate: str, key: str, server_name: str = "") -> Who | None:
+def _tls_identity(
+    authority: str, certificate: str, key: str, server_name: str = ""
+) -> IdentityProvider | None:
     """The TLS identity in these files, or None if no file is set.  Raises BadUsage."""
     if not authority:
         if certificate or key:

@@ -29,6 +29,10 @@ def main() -> None:
             names = names_in(_git("show", f"{release}:{path}"))
             if home := home_of(module, names, there, before):
                 table[module] = home
+    for module, home in sorted(table.items()):
+        # A package that defines no names follows its modules.
+        if (package := module.rpartition(".")[0]) not in there:
+            table.setdefault(package, home.rpartition(".")[0])
     text = TABLE.read_text()
     rows = "".join(f'    "{old}": "{new}",\n' for old, new in sorted(table.items()))
     begin = text.index("{\n", text.index("MODULES:")) + 2

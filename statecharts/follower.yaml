@@ -1,5 +1,5 @@
 # The follower, which writes the change log.  The conditions and actions are in
-# etcdmesos/follower/controller.py.  `make statecharts` generates follower.md from this file.
+# etcdmesos/change_log/controller.py.  `make statecharts` generates follower.md from this file.
 name: follower
 about: >
   The follower is the part of the scheduler that writes the change log.  It watches all keys on one

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
-from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.certificates.contents import DAY, of_application, serving
@@ -16,20 +16,20 @@ from tests.waiting import until
 
 @contextmanager
 def old_member(
-    folder: Path, version: str, *options: str, who: Who | None = None
+    folder: Path, version: str, *options: str, tls_identity: IdentityProvider | None = None
 ) -> Iterator[EtcdProcess]:
-    """A cluster of one that serves; with TLS for clients and peers if `who` is given."""
+    """A cluster of one that serves; with TLS for clients and peers if `tls_identity` is given."""
     with etcd_cluster(version, 0, folder / "etcd") as cluster:
         member = EtcdProcess(version, "m", cluster.folder)
         cluster.members.append(member)
-        if who is not None:
+        if tls_identity is not None:
             member.client_url = member.client_url.replace("http:", "https:")
             member.peer_url = member.peer_url.replace("http:", "https:")
         member.start(f"m={member.peer_url}", options=options)
 
         def serves() -> bool:
             try:
-                GrpcGateway(member.client_url, PATIENCE, who=who).confirm_quorum()
+                GrpcGateway(member.client_url, PATIENCE, tls_identity=tls_identity).confirm_quorum()
             except GatewayError:
                 return False
             return True
@@ -46,7 +46,7 @@ def new_ca(folder: Path, name: str) -> Authority:
     return Authority.read(f"{folder}/{name}.crt", f"{folder}/{name}.key")
 
 
-def old_tls(folder: Path) -> tuple[tuple[str, ...], Who]:
+def old_tls(folder: Path) -> tuple[tuple[str, ...], IdentityProvider]:
     """etcd's options for TLS with the CA old.crt, and a client with the common name root."""
     contents = serving(of_application("root", time.time(), DAY, as_user=True), ["127.0.0.1"])
     issued = new_ca(folder, "old").issue(contents)

@@ -22,7 +22,7 @@ from etcdmesos.backups.drill import Drill, NotRestorable, described
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.plan import Plan, Request, latest_origin
 from etcdmesos.backups.purpose import purpose
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.restored import lease_id
 from etcdmesos.backups.source import NoSuchBackup
 from etcdmesos.cli import flags as f
@@ -116,19 +116,19 @@ def _asked(client: AdminClient) -> dict[str, Any]:
 
 def _read(values: Values) -> dict[str, Any]:
     """The list as it is at the target, in the form of `_asked`."""
-    library, url = opened(values), values["backup_url"]
-    catalogue = library.catalogue()
+    repository, url = opened(values), values["backup_url"]
+    catalogue = repository.catalogue()
     if not (catalogue.backups or catalogue.unfinished or catalogue.broken):
         raise NoBackup(
             f"found no backups of cluster {values['cluster_name']} at {url}: use the "
             "scheduler's -backup-url and -cluster-name"
         )
     backups = [_listed(one, catalogue.drills.get(one.name)) for one in catalogue.backups]
-    repository, origin = Repository(catalogue, library.log), ""
-    timelines = {line: line.described(repository.windows(line)) for line in repository.timelines}
+    view, origin = RepositoryView(catalogue, repository.log), ""
+    timelines = {line: line.described(view.windows(line)) for line in view.timelines}
     with suppress(NoSuchBackup):
-        origin = latest_origin(repository, Request(owner=values["framework_name"]))
-    latest = reversed(repository.of_origin(origin))
+        origin = latest_origin(view, Request(owner=values["framework_name"]))
+    latest = reversed(view.of_origin(origin))
     return {
         "target": url,
         "trouble": "",
@@ -194,10 +194,10 @@ def _verify(client: AdminClient, values: Values, output: Output) -> None:
     if values["at"]:
         _verify_moment(folder, plan, values, output)
         return
-    library, manifest = folder.library, plan.base
+    repository, manifest = folder.repository, plan.base
     if values["restore"]:
         with _tools(manifest, values) as tools:
-            found = rehearse(library, manifest, tools, threading.Event(), values["seconds"])
+            found = rehearse(repository, manifest, tools, threading.Event(), values["seconds"])
         if found.log_matches is False:
             raise NoBackup(f"{manifest.name} restores, but {found.log_failure}: take a new backup")
         told, said = asdict(found), _good(found)
@@ -211,11 +211,11 @@ def _verify(client: AdminClient, values: Values, output: Output) -> None:
 
 
 def _read_back(folder: Folder, manifest: Manifest, values: Values) -> tuple[dict[str, Any], str]:
-    drill = folder.repository.catalogue.drills.get(manifest.name)
+    drill = folder.view.catalogue.drills.get(manifest.name)
     if drill is not None and not drill.passed:
         raise NoBackup(f"{manifest.name} {drill.result}")
     began = time.monotonic()
-    folder.library.check(manifest, seconds=values["seconds"])
+    folder.repository.check(manifest, seconds=values["seconds"])
     seconds = round(time.monotonic() - began, 1)
     tried = drill.result if drill else "was never restored: test it with verify -restore"
     said = f"is complete and undamaged: read back in {seconds} s; it {tried}"
@@ -226,7 +226,7 @@ def _read_log(folder: Folder, plan: Plan) -> int:
     """Read the segments in the backup's folder.  Returns their last revision, or 0 if they add
     none.  Raises LogBroken."""
     manifest = plan.base
-    last = max((one.last for one in folder.library.log.extents(manifest.name)), default=0)
+    last = max((one.last for one in folder.repository.log.extents(manifest.name)), default=0)
     for _ in plan.log.revisions(manifest.revision, last):
         pass
     return last if last > manifest.revision else 0
@@ -237,7 +237,7 @@ def _verify_moment(folder: Folder, plan: Plan, values: Values, output: Output) -
     with target.scratch_file(values) as path:
         made = target.write(folder, plan, path, values, output)
         if values["restore"]:
-            agreed = folder.library.log.newest_hash(plan.base.name, made.revision)
+            agreed = folder.repository.log.newest_hash(plan.base.name, made.revision)
             with _tools(plan.base, values) as tools, path.open("rb") as content:
                 try_snapshot(content, made.size, tools, threading.Event(), agreed)
     how = "etcd serves it" if values["restore"] else "its snapshot and change log are undamaged"

@@ -46,7 +46,7 @@ def changes(client: AdminClient, values: Values, output: Output) -> None:
     period = _period(values, output)
     future = period.until is None or period.until.time > time.time()  # noqa: TID251
     folder = target.open_folder(client, values, output, END if future else period.until)
-    found = excerpts(folder.repository, latest_origin(folder.repository, folder.request), period)
+    found = excerpts(folder.view, latest_origin(folder.view, folder.request), period)
     if not found:
         raise target.NoBackup(
             "these backups have no change log: it needs a scheduler of this version, with a "

@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 
 from attrs import frozen
 
-from etcdmesos.adapters.certificates.identity import Identity, Who
+from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider
 from etcdmesos.adapters.http.client import (
     Limits,
     NotConnected,
@@ -26,7 +26,7 @@ from etcdmesos.adapters.http.client import (
     request,
 )
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.finding.holder import admin_of
+from etcdmesos.locator.holder import admin_of
 
 SECONDS = 15.0
 """For one answer: a little more than a scheduler may take for a POST."""
@@ -100,17 +100,17 @@ class AdminClient:
         self,
         where: str | Callable[[], Sequence[str]],
         token: Token = NO_TOKEN,
-        who: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """With `who`, HTTPS is used."""
-        self._who = who
-        self._scheme = HTTPS if who else "http"
+        """With `tls_identity`, HTTPS is used."""
+        self._tls_identity = tls_identity
+        self._scheme = HTTPS if tls_identity else "http"
         self._addresses = where if callable(where) else partial(str.split, where, ",")
         self._token = token
 
     def of(self, where: str | Callable[[], Sequence[str]]) -> AdminClient:
         """The same for the schedulers of another cluster, which gets no token."""
-        return AdminClient(where, who=self._who)
+        return AdminClient(where, tls_identity=self._tls_identity)
 
     def dashboard(self) -> str:
         """The address of the leader's, or of a standby's.  Raises NoAnswer."""
@@ -142,7 +142,9 @@ class AdminClient:
         address, headers = self._found()[0], {"Authorization": f"Bearer {self._token.text}"}
         url, limits = f"{self._url(address)}/v1/{path}", Limits(total=seconds, idle=4 * SECONDS)
         try:
-            with request("GET", url, limits=limits, headers=headers, who=self._who) as answer:
+            with request(
+                "GET", url, limits=limits, headers=headers, tls_identity=self._tls_identity
+            ) as answer:
                 if answer.status != http.client.OK:
                     self._decoded(
                         address, f"/v1/{path}", answer.status, answer.body(LONGEST_ANSWER)
@@ -210,7 +212,7 @@ class AdminClient:
     def _stream(self, url: str, seconds: float) -> Iterator[Message]:
         """Raises RequestFailed when it ends, and Refused."""
         with request(
-            "GET", url, limits=Limits(total=seconds, idle=SILENCE), who=self._who
+            "GET", url, limits=Limits(total=seconds, idle=SILENCE), tls_identity=self._tls_identity
         ) as answer:
             if answer.status != http.client.OK:
                 raise Refused(_detail(answer.body(LONGEST_ANSWER)) or f"status {answer.status}")
@@ -306,7 +308,7 @@ class AdminClient:
                 limits=Limits(total=seconds or SECONDS),
                 headers=headers,
                 body=sent,
-                who=self._who,
+                tls_identity=self._tls_identity,
             ) as answer:
                 return answer.status, answer.body(LONGEST_ANSWER)
         except RequestFailed as error:
@@ -332,7 +334,7 @@ def _speaks_tls(url: str) -> bool:
         with connected(
             f"{HTTPS}{url.removeprefix('http')}",
             limits=Limits(total=LEADER_SECONDS),
-            who=lambda: anybody,
+            tls_identity=lambda: anybody,
         ):
             return True
     except RequestFailed:

@@ -126,7 +126,7 @@ def _frameworks(master: str, values: Values) -> tuple[Labelled, ...]:
         reader = MasterReader(
             detector,
             credentials=master_flags.credentials_of(settings),
-            who=settings["mesos_who"],
+            tls_identity=settings["mesos_who"],
         )
         return reader.read(STATE_PATHS, LabelledFrameworks(CLUSTER, USUAL_NAME))
 
@@ -210,7 +210,7 @@ class ZooKeeperSchedulers:
             return ""
         url, limits = f"https://{self._url.hosts[0]}", Limits(total=WORD_SECONDS)
         try:
-            with connected(url, limits=limits, who=of_files(*self._files)) as there:
+            with connected(url, limits=limits, tls_identity=of_files(*self._files)) as there:
                 # A client certificate is checked after the handshake; if it is accepted, the server
                 # waits for us.
                 there.settimeout(WORD_SECONDS)

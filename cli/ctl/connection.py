@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 
-from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
+from etcdmesos.adapters.secret_file import checked_token, read_token
 from etcdmesos.cli import flags as f
-from etcdmesos.cli.secret_file import checked_token, read_token
 from etcdmesos.errors import BadUsage
 
 from . import TOKEN_VARIABLE
@@ -20,7 +20,7 @@ def admin_client(values: Values, environment: Mapping[str, str]) -> Iterator[Adm
     """The client for the schedulers at -admin.  Raises BadUsage."""
     with _schedulers(values) as schedulers:
         token = _token(values, f.variables(environment))
-        yield AdminClient(schedulers, token, _who(values["admin_ca_file"]))
+        yield AdminClient(schedulers, token, _tls_identity(values["admin_ca_file"]))
 
 
 @contextmanager
@@ -39,7 +39,7 @@ def _schedulers(values: Values) -> Iterator[str | Callable[[], Sequence[str]]]:
         yield schedulers
 
 
-def _who(authorities: str) -> Who | None:
+def _tls_identity(authorities: str) -> IdentityProvider | None:
     """A client that trusts `authorities` and has no certificate; None without any.  Raises
     BadUsage."""
     try:

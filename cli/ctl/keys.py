@@ -13,12 +13,13 @@ from typing import Any
 
 from etcdmesos.adapters.backups.age import NotDecrypted
 from etcdmesos.adapters.backups.decrypted_file import in_plaintext
-from etcdmesos.adapters.backups.library import named
 from etcdmesos.adapters.backups.rebuild import NotInSnapshot, move_back
-from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.backups.repository import named
+from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
 from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.secret_file import read_user
 from etcdmesos.backups.keys import MOST_NAMED, Names, Progress, shown
 from etcdmesos.backups.manifest import MANIFEST, is_name
 from etcdmesos.backups.moment import END
@@ -26,7 +27,6 @@ from etcdmesos.backups.source import LATEST, SNAPSHOT_ALONE
 from etcdmesos.cli import backup_flags, encryption_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import YELLOW
-from etcdmesos.cli.secret_file import read_user
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
 from . import target
@@ -149,20 +149,20 @@ def check_snapshot(path: Path) -> None:
 
 
 def gateways(client: AdminClient, values: Values) -> Sequence[Gateway]:
-    urls, who = serving_urls(client), _who(values)
-    if who is None and urls[0].startswith("https:"):
+    urls, tls_identity = serving_urls(client), _tls_identity(values)
+    if tls_identity is None and urls[0].startswith("https:"):
         raise BadUsage("the members use TLS: set -ca-cert-file, -cert-file and -key-file")
     path, user = values["etcd_credentials_file"], None
     if path:
         read = partial(read_user, "etcd-credentials-file", path)
         user = EtcdUser(read, known=read())
-    if who is not None:
+    if tls_identity is not None:
         # On the way to TLS members take both, but some with 3.4 answer over TLS alone.
         urls = [*(re.sub("^http:", "https:", url) for url in urls), *urls]
-    return [Gateway(url, ANSWER_SECONDS, user, who) for url in dict.fromkeys(urls)]
+    return [Gateway(url, ANSWER_SECONDS, user, tls_identity) for url in dict.fromkeys(urls)]
 
 
-def _who(values: Values) -> Who | None:
+def _tls_identity(values: Values) -> IdentityProvider | None:
     given = [values[key] for key in ("ca_cert_file", "cert_file", "key_file")]
     if not any(given):
         return None

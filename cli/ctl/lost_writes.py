@@ -24,7 +24,7 @@ from etcdmesos.backups.lost_writes import LostWrite
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, YELLOW, complain
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.foreign_text import printable
+from etcdmesos.untrusted_text import printable
 
 from .client import AdminClient
 from .confirmation import confirm, must_confirm

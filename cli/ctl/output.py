@@ -19,8 +19,8 @@ from typing import Any
 from attrs import frozen
 
 from etcdmesos.cli.logs import complain, say
-from etcdmesos.foreign_text import cut, printable
 from etcdmesos.units import duration
+from etcdmesos.untrusted_text import cut, printable
 
 Values = Mapping[str, Any]
 

@@ -18,14 +18,14 @@ from urllib.parse import unquote
 from attrs import evolve, frozen
 
 from etcdmesos.adapters import moments
-from etcdmesos.adapters.backups.choose import opener
-from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild
+from etcdmesos.adapters.backups.repository import BackupRepository
+from etcdmesos.adapters.backups.target_url import opener
 from etcdmesos.backups.log import LogBroken
 from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, is_name, origin_of
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Plan, Request, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import LATEST, NoSuchBackup, Source, Unsound
 from etcdmesos.cli import backup_flags, encryption_flags
 from etcdmesos.cli import flags as f
@@ -128,12 +128,12 @@ def _as_the_scheduler(answer: Mapping[str, Any], values: Values, prefix: str = "
     return {**values, **{name: values.get(name) or value for name, value in defaults.items()}}
 
 
-def opened(values: Values) -> Library:
+def opened(values: Values) -> BackupRepository:
     """The backups at the place that `values` name.  Raises BadUsage."""
     access = backup_flags.access(values)
     assert access is not None
     cluster, keys = values["cluster_name"], encryption_flags.private_keys(values)
-    return Library(opener(access, cluster)(), cluster, time.time, keys)  # noqa: TID251
+    return BackupRepository(opener(access, cluster)(), cluster, time.time, keys)  # noqa: TID251
 
 
 # The last seconds of the change log
@@ -186,8 +186,8 @@ def _reaches(log: Mapping[str, Any], at: Moment, now: float) -> bool:
 class Folder:
     """One cluster's backups and change log."""
 
-    library: Library
-    repository: Repository
+    repository: BackupRepository
+    view: RepositoryView
     request: Request
     """Says whose backups are meant."""
     behind: bool = False
@@ -197,7 +197,7 @@ class Folder:
         """Without a moment, the newest backup is extended to the end of the change log, unless the
         `snapshot_alone` is wanted.  Raises as `plan_restore` does."""
         request = evolve(self.request, source=source, with_log=not snapshot_alone, living=living)
-        return plan_restore(self.repository, request)
+        return plan_restore(self.view, request)
 
 
 def open_folder(client: AdminClient, values: Values, output: Output, at: Moment | None) -> Folder:
@@ -211,20 +211,20 @@ def open_folder(client: AdminClient, values: Values, output: Output, at: Moment 
     if not values["backup_url"]:
         status = client.get("status") if at is None else await_log(client, at, output)
         request = _of_the_scheduler(status)
-    library = opened(place)
-    repository = Repository(library.catalogue(), library.log)
-    if not (repository.catalogue.backups or repository.catalogue.broken):
+    repository = opened(place)
+    view = RepositoryView(repository.catalogue(), repository.log)
+    if not (view.catalogue.backups or view.catalogue.broken):
         raise NoBackup(f"there is no backup of {place['cluster_name']} at {place['backup_url']}")
     behind = False
     if at is not None and (log := log_of(status)) is not None:
         for window in log["windows"][-1:]:
-            stored = repository.log_of_cluster(window["cluster_id"])
+            stored = view.log_of_cluster(window["cluster_id"])
             stored.note_idle(window["last_revision"], _until(window))
         if behind := log["unstored_seconds"] > 0 and at.time <= now and not _reaches(log, at, now):
             why = f": {log['failure']}" if log["failure"] else ""
             seconds = log["unstored_seconds"]
             output.note(f"warning: the last {seconds:.0f} s of writes are not stored yet{why}")
-    return Folder(library=library, repository=repository, request=request, behind=behind)
+    return Folder(repository=repository, view=view, request=request, behind=behind)
 
 
 def at_of(values: Values, output: Output, flag: str = "at") -> Moment | None:
@@ -312,7 +312,7 @@ def scratch_file(values: Values) -> Iterator[Path]:
 
 def write(folder: Folder, plan: Plan, path: Path, values: Values, output: Output) -> Rebuilt:
     """Write the snapshot that `plan` leads to.  Raises as `rebuild` does."""
-    made = rebuild(folder.library, plan, path, seconds=values["seconds"])
+    made = rebuild(folder.repository, plan, path, seconds=values["seconds"])
     if made.caveat:
         output.note(f"warning: {made.caveat}")
     return made

@@ -39,7 +39,7 @@ class CommandExecutor:
 
     def __init__(self, environment: "os._Environ[str]") -> None:
         self._agent = environment["MESOS_AGENT_ENDPOINT"]
-        self._who = {
+        self._ids = {
             "executor_id": {"value": environment["MESOS_EXECUTOR_ID"]},
             "framework_id": {"value": environment["MESOS_FRAMEWORK_ID"]},
         }
@@ -102,7 +102,7 @@ class CommandExecutor:
                 self._events.put(json.loads(answer.read(int(length))))
 
     def _post(self, connection: http.client.HTTPConnection, call: Json) -> http.client.HTTPResponse:
-        connection.request("POST", "/api/v1/executor", json.dumps({**self._who, **call}), HEADERS)
+        connection.request("POST", "/api/v1/executor", json.dumps({**self._ids, **call}), HEADERS)
         return connection.getresponse()
 
     def _tell(self, state: str, message: str = "") -> None:
@@ -110,7 +110,7 @@ class CommandExecutor:
         number = base64.b64encode(uuid.uuid4().bytes).decode()
         status = {
             "task_id": self._task["task_id"],
-            "executor_id": self._who["executor_id"],
+            "executor_id": self._ids["executor_id"],
             "state": state,
             "source": "SOURCE_EXECUTOR",
             "timestamp": time.time(),

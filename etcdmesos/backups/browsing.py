@@ -14,7 +14,7 @@ from etcdmesos.backups.changes import BadSegment, Revision, extent_order
 from etcdmesos.backups.log import Log, Mark, path_of
 from etcdmesos.backups.log_folders import Filed, Part
 from etcdmesos.backups.moment import END, Moment
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 
 
 @frozen(kw_only=True)
@@ -70,7 +70,7 @@ class Excerpt:
     """Where the log ends."""
 
 
-def excerpts(repository: Repository, origin: str, period: Period) -> list[Excerpt]:
+def excerpts(repository: RepositoryView, origin: str, period: Period) -> list[Excerpt]:
     """Of that installation and of those that it was restored from, oldest first."""
     found: list[Excerpt] = []
     for timeline in repository.lineage(origin):

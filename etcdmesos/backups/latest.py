@@ -12,7 +12,7 @@ from attrs import frozen
 
 from etcdmesos.backups.log import Mark
 from etcdmesos.backups.manifest import Branch, generation_in, is_newer, origin_in
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.timelines import Ending, Timeline
 
 
@@ -35,7 +35,7 @@ class _Candidate:
         return other is not self and source == other.last.origin
 
 
-def contenders(repository: Repository, origins: Sequence[str]) -> list[str]:
+def contenders(repository: RepositoryView, origins: Sequence[str]) -> list[str]:
     """The `origins` that may have the owner's newest data."""
     if len(origins) < 2:
         return list(origins)
@@ -45,7 +45,7 @@ def contenders(repository: Repository, origins: Sequence[str]) -> list[str]:
     return [candidate.last.origin for candidate in found]
 
 
-def _candidate(repository: Repository, origin: str) -> _Candidate:
+def _candidate(repository: RepositoryView, origin: str) -> _Candidate:
     timelines = repository.of_origin(origin)
     log, branch = repository.log(timelines[0]), timelines[-1].branch
     end, first_revision = log.end(), branch.first_revision if branch else 1

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from etcdmesos.backups.keys import MOST_NAMED, Entry, Names, as_wanted, pairs, shown
-from etcdmesos.foreign_text import cut_name, printable
+from etcdmesos.untrusted_text import cut_name, printable
 
 EFFECTS = {
     "overwritten": "get an earlier value (a former holder may take over)",

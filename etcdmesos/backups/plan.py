@@ -18,7 +18,7 @@ from etcdmesos.backups.latest import contenders
 from etcdmesos.backups.log import Log, LogBroken, Mark
 from etcdmesos.backups.manifest import Manifest, is_blank, is_newer, newest_first, origin_in
 from etcdmesos.backups.moment import END, Moment
-from etcdmesos.backups.repository import NO_SEGMENTS, Repository
+from etcdmesos.backups.repository import NO_SEGMENTS, RepositoryView
 from etcdmesos.backups.source import NO_WHOLE, NoSuchBackup, Source, Unsound
 from etcdmesos.backups.timelines import Timeline
 from etcdmesos.units import iso
@@ -69,7 +69,7 @@ class Plan:
     """Whether `at` is uncertain, because the scheduler's clock was stepped."""
 
 
-def plan_restore(repository: Repository, request: Request) -> Plan:
+def plan_restore(repository: RepositoryView, request: Request) -> Plan:
     """Raises NoSuchBackup, and Unsound if what is meant is known to be damaged."""
     name, at = request.source.name, request.source.at
     if at is not None and at != END:
@@ -85,7 +85,7 @@ def plan_restore(repository: Repository, request: Request) -> Plan:
 # Whose
 
 
-def latest_origin(repository: Repository, request: Request) -> str:
+def latest_origin(repository: RepositoryView, request: Request) -> str:
     """The origin that `latest` means; "" if there is none.  Raises NoSuchBackup if several may."""
     origins = _origins(repository, request)
     if len(origins) > 1:
@@ -93,7 +93,7 @@ def latest_origin(repository: Repository, request: Request) -> str:
     return origins[0] if origins else ""
 
 
-def _origins(repository: Repository, request: Request) -> list[str]:
+def _origins(repository: RepositoryView, request: Request) -> list[str]:
     if request.origin:
         return [request.origin]
     timelines = repository.timelines
@@ -108,7 +108,7 @@ def _origins(repository: Repository, request: Request) -> list[str]:
 # A backup, and the end of its log
 
 
-def _named(repository: Repository, name: str) -> Manifest:
+def _named(repository: RepositoryView, name: str) -> Manifest:
     if name in repository.catalogue.broken:
         raise Unsound(name, NO_WHOLE)
     for backup in repository.catalogue.backups:
@@ -117,7 +117,7 @@ def _named(repository: Repository, name: str) -> Manifest:
     raise NoSuchBackup(f"there is no backup {name}")
 
 
-def _newest(repository: Repository, request: Request, with_log: bool) -> Manifest:
+def _newest(repository: RepositoryView, request: Request, with_log: bool) -> Manifest:
     """A damaged backup is not skipped until it is refused: nobody would know what is missing."""
     origin = latest_origin(repository, request)
     base = _best(repository, request, origin, with_log)
@@ -136,7 +136,9 @@ def _newest(repository: Repository, request: Request, with_log: bool) -> Manifes
     return base
 
 
-def _best(repository: Repository, request: Request, origin: str, with_log: bool) -> Manifest | None:
+def _best(
+    repository: RepositoryView, request: Request, origin: str, with_log: bool
+) -> Manifest | None:
     ranked: dict[Manifest, Manifest] = {}
     for timeline in repository.of_origin(origin):
         backups = [backup for backup in timeline.backups if backup.name not in request.refused]
@@ -151,7 +153,7 @@ def _best(repository: Repository, request: Request, origin: str, with_log: bool)
     return ranked[newest_first(ranked)[0]] if ranked else None
 
 
-def _log_after(repository: Repository, base: Manifest) -> Log:
+def _log_after(repository: RepositoryView, base: Manifest) -> Log:
     """A former member's backup has writes of its own, so no log continues it."""
     if base.leftover:
         return Log(base.cluster_id, (), (), NO_SEGMENTS)
@@ -190,7 +192,7 @@ class _Past(NamedTuple):
     """The Unix time after which it is another cluster's history."""
 
 
-def _to_moment(repository: Repository, request: Request, moment: Moment) -> Plan:
+def _to_moment(repository: RepositoryView, request: Request, moment: Moment) -> Plan:
     if request.source.name:
         base = _named(repository, request.source.name)
         origins, pasts = [origin_in(base.name)], [_Past(_log_after(repository, base), [base])]
@@ -215,7 +217,7 @@ def _to_moment(repository: Repository, request: Request, moment: Moment) -> Plan
     raise NoSuchBackup(refusal)
 
 
-def _common_past(repository: Repository, origins: list[str], unusable: set[str]) -> list[_Past]:
+def _common_past(repository: RepositoryView, origins: list[str], unusable: set[str]) -> list[_Past]:
     """What all of these installations descend from, the last timeline first."""
     lineages, pasts = [repository.lineage(origin) for origin in origins], []
     for timeline in lineages[0] if lineages else ():
@@ -304,14 +306,16 @@ def _require_no_gap(pasts: Sequence[_Past], at: float, refusal: str) -> None:
             return
 
 
-def _ambiguous(repository: Repository, request: Request, origins: Sequence[str]) -> NoSuchBackup:
+def _ambiguous(
+    repository: RepositoryView, request: Request, origins: Sequence[str]
+) -> NoSuchBackup:
     timelines = [line for line in repository.timelines if line.origin in origins]
     at = request.source.at
     candidates = _candidates(repository, timelines, at) or _candidates(repository, timelines, None)
     return NoSuchBackup(f"latest is ambiguous; {_name_one(request)}: {candidates}")
 
 
-def _nothing(repository: Repository, request: Request) -> NoSuchBackup:
+def _nothing(repository: RepositoryView, request: Request) -> NoSuchBackup:
     if request.refused:
         return NoSuchBackup(f"there is no backup before {request.refused[-1]}")
     if candidates := _candidates(repository, repository.timelines, None):
@@ -326,7 +330,9 @@ def _name_one(request: Request) -> str:
     return f"name one of these backups{how}"
 
 
-def _candidates(repository: Repository, timelines: Iterable[Timeline], at: Moment | None) -> str:
+def _candidates(
+    repository: RepositoryView, timelines: Iterable[Timeline], at: Moment | None
+) -> str:
     """For each installation, the last backup before that moment."""
     time, revision = (at and at.time) or math.inf, (at and at.revision) or math.inf
     found: dict[str, str] = {}

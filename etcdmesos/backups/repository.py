@@ -33,7 +33,7 @@ NO_SEGMENTS: Segments = _NoSegments()
 """For decisions that are made from the catalogue alone."""
 
 
-class Repository:
+class RepositoryView:
     """For one thread.  Every call may raise the errors of `segments`."""
 
     def __init__(

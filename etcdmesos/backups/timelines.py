@@ -15,7 +15,7 @@ from attrs import evolve, frozen
 
 from etcdmesos.backups.history import Window
 from etcdmesos.backups.manifest import Branch, Catalogue, Manifest, origin_in
-from etcdmesos.foreign_text import printable
+from etcdmesos.untrusted_text import printable
 
 
 class Ending(Enum):

@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from attrs import evolve, field, frozen
 
 from etcdmesos.errors import BadUsage
-from etcdmesos.foreign_text import decoded
+from etcdmesos.untrusted_text import decoded
 
 DAY = 24 * 3600.0
 CLOCKS_APART = 2 * 3600.0

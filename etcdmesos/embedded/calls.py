@@ -210,12 +210,12 @@ def _validate_update(call: Json) -> None:
     if named != executor_id:
         text = f"ExecutorID in Call: {executor_id} does not match ExecutorID in TaskStatus: {named}"
         raise _invalid_executor_call(text)
-    who = f"from executor {executor_id} of framework {framework_id}"
+    sender = f"from executor {executor_id} of framework {framework_id}"
     if status.get("source") != "SOURCE_EXECUTOR":
-        text = f"Received Call {who} with invalid source, expecting 'SOURCE_EXECUTOR'"
+        text = f"Received Call {sender} with invalid source, expecting 'SOURCE_EXECUTOR'"
         raise _invalid_executor_call(text)
     if status["state"] == "TASK_STAGING":
-        raise _invalid_executor_call(f"Received TASK_STAGING {who} which is not allowed")
+        raise _invalid_executor_call(f"Received TASK_STAGING {sender} which is not allowed")
 
 
 def _invalid_executor_call(text: str) -> Refused:

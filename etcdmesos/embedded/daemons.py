@@ -149,7 +149,9 @@ class Master(master.Master):
         endpoints.add("/api/v1", operator.handle)
         # The executor API is the agent's; here that path falls to the operator API.
         endpoints.add("/api/v1/executor", operator.handle)
-        self._show("/state", lambda _: state_endpoint.state(books, self._who(), self.flags()))
+        self._show(
+            "/state", lambda _: state_endpoint.state(books, self._master_info(), self.flags())
+        )
         self._show("/state-summary", lambda _: state_endpoint.summary(books, HOST, CLUSTER))
         self._show("/slaves", lambda _: state_endpoint.slaves(books))
         self._show("/frameworks", lambda _: state_endpoint.frameworks(books))
@@ -188,7 +190,7 @@ class Master(master.Master):
             "capabilities": [{"type": "AGENT_UPDATE"}, {"type": "AGENT_DRAINING"}, {}],
         }
 
-    def _who(self) -> Json:
+    def _master_info(self) -> Json:
         return {**self.info(), **self._domain, "cluster": CLUSTER}
 
     def flags(self) -> dict[str, str]:

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from itertools import takewhile
 from typing import Any
 
-from etcdmesos.foreign_text import cut, printable
+from etcdmesos.untrusted_text import cut, printable
 
 # Snapshots are refused by "auth: …", everything else by "etcdserver: …".  The words after it are
 # also those of other errors: a firewall's is "permission denied", too.

@@ -9,7 +9,7 @@ from itertools import islice
 from attrs import field, frozen
 
 from etcdmesos.etcd.versions import option
-from etcdmesos.foreign_text import cut, cut_name
+from etcdmesos.untrusted_text import cut, cut_name
 
 MOST_ERRORS = 20
 

@@ -12,10 +12,10 @@ from typing import Any
 
 from attrs import define, evolve, field, frozen
 
-from etcdmesos.foreign_text import printable
 from etcdmesos.mesos.json_text import JsonPieces, Path
 from etcdmesos.mesos.resources import is_offered
 from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.untrusted_text import printable
 
 
 @frozen(kw_only=True)

@@ -9,9 +9,9 @@ from typing import Any
 
 from attrs import field, frozen
 
-from etcdmesos.foreign_text import cut
 from etcdmesos.mesos.containers import Container
 from etcdmesos.mesos.resources import Json, Resource
+from etcdmesos.untrusted_text import cut
 
 
 @frozen(kw_only=True)

@@ -18,9 +18,9 @@ from attrs import field, frozen
 
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.raft_log import LogPosition, Tail, committed_revision
-from etcdmesos.foreign_text import cut
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.statemachine.plain_values import plain, structured
+from etcdmesos.untrusted_text import cut
 
 COPIED = 10 * 1024 * 1024
 """Bytes of a database that disks and networks copy in a second, at least: both sides allow a large

@@ -9,7 +9,7 @@ import signal
 
 from attrs import evolve
 
-from etcdmesos.finding.choice import Cluster
+from etcdmesos.locator.choice import Cluster
 from etcdmesos.proxy import model as w
 from etcdmesos.proxy import routing
 from etcdmesos.proxy.model import Context, Model, Running, Settings

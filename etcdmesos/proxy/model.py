@@ -7,7 +7,7 @@ import enum
 from attrs import field, frozen
 
 from etcdmesos.etcd.errors import lacks_access
-from etcdmesos.finding.choice import Advice, Cluster
+from etcdmesos.locator.choice import Advice, Cluster
 from etcdmesos.proxy.routing import Checks, Condition, Endpoint, Routes
 from etcdmesos.statemachine.context import Stateful, StepContext
 from etcdmesos.statemachine.step import Command, Event

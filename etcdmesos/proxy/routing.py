@@ -11,7 +11,7 @@ from collections.abc import Mapping, Set
 
 from attrs import frozen
 
-from etcdmesos.finding.choice import Cluster
+from etcdmesos.locator.choice import Cluster
 
 TOLERANCE = 0.5
 """Seconds for which a member may fail while another serves.  Members learn the result of an

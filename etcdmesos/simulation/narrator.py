@@ -5,6 +5,7 @@ Probes and timers are left out unless they change something: what is told are st
 
 from __future__ import annotations
 
+from etcdmesos.change_log.model import ReadChanges
 from etcdmesos.cluster.reseed.record import Reseed
 from etcdmesos.cluster.restore.record import Restore
 from etcdmesos.cluster.state import commands as c
@@ -12,7 +13,6 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.why import why
-from etcdmesos.follower.model import ReadChanges
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.virtual_world import Trace
@@ -44,19 +44,21 @@ class Narrator:
         self, process: int, event: Event, before: Model, step: Step[Model, Record], now: float
     ) -> None:
         """Lines for one step: the event, the record, the commands, the phase."""
-        who = f"scheduler {process}"
+        actor = f"scheduler {process}"
         if not isinstance(event, QUIET_EVENTS) and not _of_a_probe(event):
-            self._trace.say(who, f"hears {_event(event)}")
+            self._trace.say(actor, f"hears {_event(event)}")
         if step.save is not None:
-            self._trace.say(who, f"saves {_record(before.record, step.save)}")
+            self._trace.say(actor, f"saves {_record(before.record, step.save)}")
         for command in step.commands:
             if not isinstance(command, QUIET_COMMANDS):
-                self._trace.say(who, f"asks  {_command(command)}")
+                self._trace.say(actor, f"asks  {_command(command)}")
         if step.model.follower.phase != before.follower.phase:
-            self._trace.say(who, f"follower {before.follower.phase} -> {step.model.follower.phase}")
+            self._trace.say(
+                actor, f"follower {before.follower.phase} -> {step.model.follower.phase}"
+            )
         if step.model.phase != before.phase:
             sentence = why(step.model, now)
-            self._trace.say(who, f"{before.phase} -> {step.model.phase}: {sentence}")
+            self._trace.say(actor, f"{before.phase} -> {step.model.phase}: {sentence}")
 
 
 def _of_a_probe(event: Event) -> bool:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import evolve
 
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.etcd.gateway import GatewayError
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.moment import Moment
@@ -327,8 +327,10 @@ class Operator:
         """`backup fetch latest`, with `-at` or without.  Raises TargetFailed."""
         world, storage = self._world, self._world.storage
         assert storage is not None
-        library = Library(TargetFrom(storage, PARTY), CLUSTER, lambda: storage.unix_time)
-        return find_moment(world, world.observer.log.newest_wanted(at), library)[0]
+        repository = BackupRepository(
+            TargetFrom(storage, PARTY), CLUSTER, lambda: storage.unix_time
+        )
+        return find_moment(world, world.observer.log.newest_wanted(at), repository)[0]
 
     def close(self) -> None:
         """`POST /close`, whatever comes of it."""

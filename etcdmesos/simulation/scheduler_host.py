@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve
 
+from etcdmesos.change_log.model import ReadChanges
 from etcdmesos.cluster.observe.store import FIRST_SAVE
 from etcdmesos.cluster.state.commands import (
     AnswerOperator,
@@ -22,7 +23,6 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.executor.commands import InstallCertificate, MakeKey
 from etcdmesos.executor.events import KeyMade
-from etcdmesos.follower.model import ReadChanges
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.backups.ports import (
     BackupPort,

@@ -8,7 +8,7 @@ from etcdmesos.backups.changes import BadSegment, Extent, Revision, Segment
 from etcdmesos.backups.manifest import Branch, Catalogue, name_of, newest_first, origin_of
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.plan import Request, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound
 from etcdmesos.units import iso
 from tests.backups.test_sources import manifest
@@ -73,7 +73,7 @@ class Store:
             uninstalled=frozenset(self.uninstalled),
             read_at=0.0,
         )
-        return Repository(catalogue, self)
+        return RepositoryView(catalogue, self)
 
     def plan(self, at=None, name="", **request):
         return plan_restore(self.repository(), Request(source=Source(name=name, at=at), **request))

@@ -7,7 +7,7 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, Manifest, name_of, newest_first, origin_of
 from etcdmesos.backups.plan import Request, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, shown
 from etcdmesos.errors import BadUsage
 
@@ -100,7 +100,7 @@ def catalogue(*backups: Manifest, broken: tuple[str, ...] = ()) -> Catalogue:
 
 def choose(known, source, origin, refused=(), living=False):
     request = Request(source=source, origin=origin, refused=refused, living=living, with_log=False)
-    return plan_restore(Repository(known), request).base
+    return plan_restore(RepositoryView(known), request).base
 
 
 def test_the_newest_is_taken_of_whom_it_should_be() -> None:

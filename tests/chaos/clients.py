@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.client import NoAddress, client_of, etcd3, grpc
 from tests.chaos import copies
 from tests.chaos.checker import LEASED, Answer, Change, Excerpt, Lease
@@ -34,12 +34,12 @@ class Access:
 
     urls: Callable[[], list[str]]
     """Of the members now, or of a proxy."""
-    who: Who | None = None
+    tls_identity: IdentityProvider | None = None
     user: tuple[str, str] = ("", "")
 
     def at(self, url: str) -> Any:
         """An Etcd3Client for one member.  Raises grpc.RpcError."""
-        return client_of([url], PATIENCE, *self.user, who=self.who)
+        return client_of([url], PATIENCE, *self.user, tls_identity=self.tls_identity)
 
 
 class Client(threading.Thread):

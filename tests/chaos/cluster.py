@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 from attrs import define, evolve, field, frozen
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.client import grpc
 from tests.chaos import record
 from tests.chaos.clients import Access, enable_users, newest, voters_of
@@ -82,7 +82,7 @@ class Cluster:
     zookeeper: ZooKeeperServers
     flags: tuple[str, ...]
     """Of both schedulers."""
-    who: Who | None
+    tls_identity: IdentityProvider | None
     certificate: tuple[str, ...]
     """The flags for a proxy."""
     version: str
@@ -240,7 +240,7 @@ class Cluster:
 
     @property
     def access(self) -> Access:
-        return Access(self.urls, self.who, ROOT if self.kind.users else ("", ""))
+        return Access(self.urls, self.tls_identity, ROOT if self.kind.users else ("", ""))
 
 
 def _stats(admin: str) -> dict[str, Any]:
@@ -256,10 +256,10 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
     """Healthy when it is handed out."""
     backups = folder / "backups"
     backups.mkdir()
-    flags, who, certificate = (), None, ()
+    flags, tls_identity, certificate = (), None, ()
     if kind.tls:
         tls = Certificates.create(folder / "tls")
-        flags, who, certificate = tls.scheduler_flags, tls.identity(), tls.client_flags
+        flags, tls_identity, certificate = tls.scheduler_flags, tls.identity(), tls.client_flags
     if kind.volumes:
         flags = (*flags, *VOLUMES)
     if kind.users:
@@ -294,7 +294,7 @@ def cluster(folder: Path, kind: Kind, *, apart: bool) -> Iterator[Cluster]:
                 hosts,
                 servers,
                 (*always, *flags),
-                who,
+                tls_identity,
                 certificate,
                 kind.version,
                 witness,

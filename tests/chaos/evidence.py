@@ -104,9 +104,9 @@ def clients(cluster: Cluster, seed: str, pause: float) -> Iterator[Clients]:
     ):
         routes = (
             cluster.access,
-            evolve(cluster.access, urls=lambda: [default.url], who=None),
+            evolve(cluster.access, urls=lambda: [default.url], tls_identity=None),
             cluster.access,
-            evolve(cluster.access, urls=lambda: [tcp.url], who=None),
+            evolve(cluster.access, urls=lambda: [tcp.url], tls_identity=None),
         )
         asking = [Asking(f"c{n}", route, seed, pause) for n, route in enumerate(routes)]
         asking += [Leasing(f"l{n}", route, seed, pause) for n, route in enumerate(routes)]

@@ -121,12 +121,12 @@ def authority(tmp_path_factory) -> Authority:
 def test_a_member_that_would_run_and_serve_nobody(version, authority) -> None:
     """The options are named, and not what is beside them."""
     number = tuple(map(int, version.split(".")))
-    for options, who, said in (
+    for options, tls_identity, said in (
         (["--enable-grpc-gateway=false"], None, "not an etcd response"),
         (["--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA"], authority, "is missing"),
     ):
         with pytest.raises(BadUsage, match=f"^-etcd-option={options[0][2:]}: .*{said}"):
-            etcd_trial.check_member(binary(version), number, options, DERIVED, who)
+            etcd_trial.check_member(binary(version), number, options, DERIVED, tls_identity)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -138,8 +138,8 @@ def test_a_member_as_it_will_be(version, authority, tmp_path, monkeypatch, caplo
     of_agents = "--auth-token=jwt,pub-key=/on/agents,sign-method=RS256"
     slow = ["--election-timeout=50000", "--heartbeat-interval=5000"]
     for options in ([], [*slow, of_agents, "--host-whitelist=etcd.example.com"]):
-        for who in (None, authority):
-            etcd_trial.check_member(binary(version), number, options, DERIVED, who)
+        for tls_identity in (None, authority):
+            etcd_trial.check_member(binary(version), number, options, DERIVED, tls_identity)
     assert not list(tmp_path.iterdir())
     assert not [record for record in caplog.records if record.levelname == "WARNING"]
 

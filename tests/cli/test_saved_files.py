@@ -100,10 +100,10 @@ def test_a_certificate_that_expires_is_told_in_time(tmp_path, caplog, days, said
     path.write_bytes(issued.certificate)
     (tmp_path / "shop.key").write_bytes(issued.key)
     files = (f"{tmp_path}/ca.crt", str(path), f"{tmp_path}/shop.key")
-    who = of_files(*files)
+    tls_identity = of_files(*files)
     assert not caplog.records
     for _ in range(3):
-        who()
+        tls_identity()
         of_files(*files)()
     assert [one.getMessage() for one in caplog.records] == [
         f"{path} {w}: {iso(until)}" for w in said

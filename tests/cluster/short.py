@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from etcdmesos.change_log.model import DiscardChanges, StoreSegment
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.reseed.record import Reseed
 from etcdmesos.cluster.restore.record import Restore
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.record import Change, Leftover, Member, Origin, Record
-from etcdmesos.follower.model import DiscardChanges, StoreSegment
 from etcdmesos.protocol.orders import (
     Backup,
     CancelBackup,

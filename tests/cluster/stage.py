@@ -17,6 +17,7 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.change_log.model import FollowerCommand, OpenLog, ReadChanges
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.membership import departure
 from etcdmesos.cluster.placement.constraints import parse
@@ -33,7 +34,6 @@ from etcdmesos.cluster.status.progress import dry_run_of_rollout as rollout_dry_
 from etcdmesos.cluster.status.report import health as healthz
 from etcdmesos.cluster.status.report import stats
 from etcdmesos.cluster.status.why import reasons
-from etcdmesos.follower.model import FollowerCommand, OpenLog, ReadChanges
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Unavailability
 from etcdmesos.mesos.resources import Resource, as_volume, reserved
 from etcdmesos.mesos.tasks import TaskState

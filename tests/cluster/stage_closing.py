@@ -18,7 +18,8 @@ from etcdmesos.adapters.restore.checking import point_of
 from etcdmesos.backups.changes import Change, Revision, Users
 from etcdmesos.backups.manifest import Catalogue, Manifest
 from etcdmesos.backups.plan import Request, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
+from etcdmesos.change_log.model import FollowerCommand, StoreSegment
 from etcdmesos.cluster.closing.alarm import closing_alarm
 from etcdmesos.cluster.closing.requests import dry_run_of_close, dry_run_of_reopen
 from etcdmesos.cluster.state import commands as c
@@ -28,7 +29,6 @@ from etcdmesos.cluster.state.record import decode
 from etcdmesos.cluster.state.record import encode as encode_record
 from etcdmesos.cluster.status.recovery import of_a_restore
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.follower.model import FollowerCommand, StoreSegment
 from etcdmesos.protocol.orders import Sending, encode
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import backed_up
@@ -198,7 +198,7 @@ class ClosingDirectives:
         """What a restore would find at the target, and whether etcd takes writes."""
         assert self.etcd is not None
         catalogue = Catalogue(backups=self.stored_backups, read_at=self.unix_time())
-        plan = plan_restore(Repository(catalogue, ChangeLog(self._target())), Request())
+        plan = plan_restore(RepositoryView(catalogue, ChangeLog(self._target())), Request())
         users = plan.base.users.revision if plan.base.users else "unknown"
         found = f"revision {plan.log.reach(plan.base.revision)}, users {users}"
         writes = "rejects" if self.etcd.raised else "takes"

@@ -8,12 +8,12 @@ from attrs import evolve
 
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.moment import Moment
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.change_log.model import OpenLog, TailState
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.views import Continuation
-from etcdmesos.follower.model import OpenLog, TailState
 from etcdmesos.protocol.orders import ExecutorState, encode
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import backed_up
@@ -79,7 +79,7 @@ class LogDirectives:
     def do_rebuilt(self, revision: str) -> None:
         """The backup that is being checked was extended to that revision with its log."""
         source = self._awaited(c.CheckBackup).source
-        point = Point(
+        point = RestorePoint(
             name=source.name,
             revision=int(revision),
             taken_at=backed_up.READ_AT,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
@@ -65,7 +65,9 @@ class RestoreDirectives:
     def do_checked(self, age: str = "0", revision: str = "9") -> None:
         """The backup of that age was read back, and is sound."""
         name, taken_at = backed_up.name_at(float(age)), backed_up.READ_AT - float(age)
-        point = Point(name=name, revision=int(revision), taken_at=taken_at, size=3, sha256="ab")
+        point = RestorePoint(
+            name=name, revision=int(revision), taken_at=taken_at, size=3, sha256="ab"
+        )
         source = self._check().source
         point = evolve(point, etcd_version="3.5.30", without_leased=source.without_leased)
         self.feed(e.BackupChecked(source=source, point=point), name)

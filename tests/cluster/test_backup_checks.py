@@ -12,13 +12,13 @@ from pyrage import x25519
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.checking import Checker
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.backups import manifest as manifests
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.plan import Request, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -45,7 +45,7 @@ class Site(Stage):
 
     def _open(self):
         cache, keys = CatalogueCache(), age.PrivateKeys(read=lambda: self.private_keys)
-        self.library = Library(
+        self.repository = BackupRepository(
             self._target(), self.settings.cluster_name, self.unix_time, keys, cache
         )
         self.checker = Checker(
@@ -87,7 +87,7 @@ class Site(Stage):
         self.warnings += [text for text, warning in backup_news(before, self.model) if warning]
 
     def do_listed(self):
-        self.feed(e.CatalogueRead(catalogue=self.library.catalogue()))
+        self.feed(e.CatalogueRead(catalogue=self.repository.catalogue()))
 
     def run(self, seconds):
         for _ in range(seconds):
@@ -134,7 +134,9 @@ class Site(Stage):
         self.run(5)
         assert self.stats["newest"]["reason"] == "after failed check"
         assert (self.finding, self.stats["under_way"]) == ("", None)
-        plan = plan_restore(Repository(self.library.catalogue(), self.library.log), Request())
+        plan = plan_restore(
+            RepositoryView(self.repository.catalogue(), self.repository.log), Request()
+        )
         assert plan.base.revision == self.revision
         return plan
 
@@ -267,19 +269,19 @@ def test_older_windows_follow_the_target_and_failed_drills(site):
     for _ in range(2):
         site.write(1)
         site.back_up()
-    _, second, first = site.library.catalogue().backups
+    _, second, first = site.repository.catalogue().backups
     assert site.windows == [(9, 11)]
     shutil.rmtree(next(site.root.rglob(f"{first.name}.log")))
     site.run(125)
     assert site.windows == [(10, 11)]
-    site.library.save_drill(Drill(backup=second.name, at=1.0, seconds=1.0, failure="is damaged"))
+    site.repository.save_drill(Drill(backup=second.name, at=1.0, seconds=1.0, failure="is damaged"))
     site.run(60)
     assert (site.windows, site.stats["under_way"]) == ([(11, 11)], None)
 
 
 def test_another_frameworks_backups_are_not_counted(site):
     site.begin()
-    [ours] = site.library.catalogue().backups
+    [ours] = site.repository.catalogue().backups
     name = backed_up.name_at(-60, "0a0b0c0d")
     site.put(evolve(ours, name=name, taken_at=ours.taken_at + 60, revision=99))
     site.play("listed")
@@ -301,7 +303,7 @@ def calls_while_idle(site):
 
 def test_a_long_history_delays_no_segment_and_costs_nothing_while_idle(site):
     site.begin()
-    young, [first] = calls_while_idle(site), site.library.catalogue().backups
+    young, [first] = calls_while_idle(site), site.repository.catalogue().backups
     for seconds in range(1800, 300 * 1800, 1800):
         name, at = backed_up.name_at(seconds), backed_up.READ_AT - seconds
         site.put(evolve(first, name=name, taken_at=at))

@@ -59,9 +59,9 @@ def test_what_is_wrong_has_a_name(trouble: str, kind: FindingKind, member: str) 
 
 
 @pytest.mark.parametrize(
-    ("others", "member", "who"), [("", "", "a member"), (" nospace=etcd-3", "etcd-3", "etcd-3")]
+    ("others", "member", "subject"), [("", "", "a member"), (" nospace=etcd-3", "etcd-3", "etcd-3")]
 )
-def test_an_alarm_of_nobody_knows_whom(others: str, member: str, who: str) -> None:
+def test_an_alarm_of_nobody_knows_whom(others: str, member: str, subject: str) -> None:
     """Where etcd has users, a member that does not know our token says no more than that there is
     one; the others may."""
     model, now = staged(f"given healthy\n{ALL}{others}\ntick 3")
@@ -71,7 +71,7 @@ def test_an_alarm_of_nobody_knows_whom(others: str, member: str, who: str) -> No
     model = evolve(model, views={**model.views, "etcd-2": evolve(view, latest=latest)})
     [finding] = findings(model, assess(model, now), now)
     assert (finding.kind, finding.member) == (FindingKind.NOSPACE, member)
-    assert finding.text.startswith(f"{who} has raised NOSPACE")
+    assert finding.text.startswith(f"{subject} has raised NOSPACE")
 
 
 @pytest.mark.parametrize("state", [TaskState.STARTING, TaskState.RUNNING])

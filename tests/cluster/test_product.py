@@ -15,8 +15,9 @@ from hypothesis.stateful import initialize
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.source import Source
+from etcdmesos.change_log.model import FollowerCommand, TailState
 from etcdmesos.cluster.closing.alarm import closing_alarm
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
@@ -25,7 +26,6 @@ from etcdmesos.cluster.status.why import why
 from etcdmesos.errors import IllegalEvent
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm, FoundCluster
-from etcdmesos.follower.model import FollowerCommand, TailState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Unavailability
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol.orders import ExecutorState, Report, SavedSnapshot, Sending, encode
@@ -274,7 +274,7 @@ def reports_of(model: Model) -> Iterator[Event]:
 BACKUP = backed_up.name_at(0)
 """The one that is under way where the stories have one."""
 
-POINT = Point(name=BACKUP, revision=9, taken_at=1.0, size=3, sha256="ab")
+POINT = RestorePoint(name=BACKUP, revision=9, taken_at=1.0, size=3, sha256="ab")
 
 HASHES = {
     f"etcd-{n}": DataHash(revision=1, compact_revision=0, value=value)

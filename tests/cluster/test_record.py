@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.reseed.record import Chosen, Reseed, Reseeded, ReseedStage
-from etcdmesos.cluster.restore.record import Point, Restore, Restored, RestoreStage
+from etcdmesos.cluster.restore.record import Restore, Restored, RestorePoint, RestoreStage
 from etcdmesos.cluster.state.record import (
     MIGRATIONS,
     SCHEMA,
@@ -121,7 +121,13 @@ restores = st.builds(
     older=st.booleans(),
     point=st.none()
     | st.builds(
-        Point, name=texts, revision=counts, taken_at=moments, size=counts, sha256=texts, path=texts
+        RestorePoint,
+        name=texts,
+        revision=counts,
+        taken_at=moments,
+        size=counts,
+        sha256=texts,
+        path=texts,
     ),
     bump=counts,
     generation=counts,

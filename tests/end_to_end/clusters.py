@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Self
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from tests import real_etcd
 from tests.end_to_end.credentials import ROOT, Certificates, token_flag
 from tests.end_to_end.schedulers import LASTING, VERSION, Scheduler, Stand, healthy, stand
@@ -119,7 +119,7 @@ class Cluster:
     # Clients
 
     @property
-    def identity(self) -> Who | None:
+    def identity(self) -> IdentityProvider | None:
         return self.tls.identity(self.name) if self.tls else None
 
     def endpoints(self, *members: str) -> list[str]:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from attrs import frozen
 
-from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.certificates.contents import members_name
 from tests.end_to_end.commands import ctl
 
@@ -70,7 +70,9 @@ class Certificates:
     def _flags(self, *flags: str) -> tuple[str, ...]:
         return tuple(map("=".join, zip(flags, self.files.values(), strict=True)))
 
-    def identity(self, cluster_name: str = "mycluster", trusting: Path | None = None) -> Who:
+    def identity(
+        self, cluster_name: str = "mycluster", trusting: Path | None = None
+    ) -> IdentityProvider:
         """For a Python client; `trusting` is a file of CAs to use instead of this one."""
         ca, certificate, key = self.files.values()
         return of_files(str(trusting or ca), certificate, key, members_name(f"etcd-{cluster_name}"))

@@ -10,7 +10,7 @@ from typing import Any
 
 from attrs import define, field
 
-from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.certificates.contents import members_name
@@ -56,7 +56,7 @@ class Elsewhere:
         clients = {name: f"{scheme}://127.0.0.1:{free_port()}" for name in names}
         whole = ",".join(f"{name}={url}" for name, url in peers.items())
         for name in names:
-            served = [f"--{who}-client-urls={clients[name]}" for who in ("listen", "advertise")]
+            served = [f"--{kind}-client-urls={clients[name]}" for kind in ("listen", "advertise")]
             heard = f"--initial-advertise-peer-urls={peers[name]}"
             more = [f"--listen-peer-urls={peers[name]}", heard, f"--initial-cluster={whole}"]
             served.append("--enable-grpc-gateway=false")
@@ -88,7 +88,7 @@ class Elsewhere:
         """Its name:password.  With TLS, etcd has users too."""
         return ROOT if self.files[0] else ""
 
-    def who(self) -> Who | None:
+    def tls_identity(self) -> IdentityProvider | None:
         """An application of this cluster."""
         if not self.files[0]:
             return None
@@ -99,7 +99,7 @@ class Elsewhere:
 
     def leader(self, url: str) -> str:
         try:
-            return GrpcGateway(url, PATIENCE, who=self.who()).status().leader
+            return GrpcGateway(url, PATIENCE, tls_identity=self.tls_identity()).status().leader
         except GatewayError:
             return ""
 
@@ -111,7 +111,10 @@ class Elsewhere:
 
     def cluster_ids(self, urls: list[str]) -> set[str]:
         """Of those that serve there."""
-        return {GrpcGateway(url, PATIENCE, who=self.who()).status().cluster_id for url in urls}
+        return {
+            GrpcGateway(url, PATIENCE, tls_identity=self.tls_identity()).status().cluster_id
+            for url in urls
+        }
 
     def running(self, *names: str) -> list[str]:
         return [name for name in names if self.processes[name].poll() is None]

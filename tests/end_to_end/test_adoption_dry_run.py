@@ -15,12 +15,12 @@ from tests.waiting import LIMIT
 def test_blockers_are_named_and_can_be_accepted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    options, who = old_tls(tmp_path)
+    options, tls_identity = old_tls(tmp_path)
     new_ca(tmp_path, "new")
     for key in tmp_path.glob("*.key"):
         key.chmod(0o600)
     monkeypatch.setenv("ETCD_QUOTA_BACKEND_BYTES", str(8 << 30))
-    with old_member(tmp_path, VERSIONS[-1], *options, who=who) as member:
+    with old_member(tmp_path, VERSIONS[-1], *options, tls_identity=tls_identity) as member:
         monkeypatch.delenv("ETCD_QUOTA_BACKEND_BYTES")
 
         def dry_run(*flags: str) -> tuple[int, str]:

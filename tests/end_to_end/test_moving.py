@@ -37,7 +37,9 @@ def coming_in(
         urls = elsewhere.begin(*ELSEWHERE)
         ids = elsewhere.cluster_ids(urls)
         mover = adopting(urls)
-        with Writer(lambda: urls, elsewhere.user, elsewhere.who(), rate=100, threads=4) as client:
+        with Writer(
+            lambda: urls, elsewhere.user, elsewhere.tls_identity(), rate=100, threads=4
+        ) as client:
             mover.cluster.restart_scheduler()
             yield mover, client, ids
 

@@ -13,7 +13,7 @@ import pytest
 
 from etcdmesos import discovery
 from etcdmesos.adapters.etcd.gateway import Gateway
-from tests.adapters.finding.servers import Server, master, scheduler, url_of
+from tests.adapters.locator.servers import Server, master, scheduler, url_of
 from tests.embedded.scheduler import Scheduler as BareScheduler
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.commands import ctl

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from tests.end_to_end.clusters import Cluster, cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
@@ -23,7 +23,7 @@ from tests.real_etcd import binary
 
 
 @contextmanager
-def writing(here: Cluster, identity: Who | None = None) -> Iterator[None]:
+def writing(here: Cluster, identity: IdentityProvider | None = None) -> Iterator[None]:
     """A client writes to whichever members there are, with TLS if it has an identity."""
 
     def urls() -> list[str]:
@@ -145,4 +145,4 @@ def test_to_another_authority_under_load(tmp_path) -> None:
         has_every_write(here)
         outdated = old.identity(trusting=new.folder / "ca.crt")
         with pytest.raises(GatewayError):
-            Gateway(here.endpoints()[0], 10.0, who=outdated).count_keys()
+            Gateway(here.endpoints()[0], 10.0, tls_identity=outdated).count_keys()

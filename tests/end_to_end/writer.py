@@ -20,7 +20,7 @@ from typing import Any, NamedTuple, Self
 
 from attrs import define, field
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.client import client_of, etcd3, grpc
 from tests import waiting
 from tests.end_to_end.stand import until
@@ -46,12 +46,14 @@ class Failure(NamedTuple):
     """From the start of the write to the next attempt."""
 
 
-def _client(urls: Sequence[str], user: str, identity: Who | None, timeout: float) -> Any:
+def _client(
+    urls: Sequence[str], user: str, identity: IdentityProvider | None, timeout: float
+) -> Any:
     name, _, password = user.partition(":")
     return client_of(urls, timeout, name, password, identity)
 
 
-def connected(urls: Sequence[str], user: str = "", identity: Who | None = None) -> Any:
+def connected(urls: Sequence[str], user: str = "", identity: IdentityProvider | None = None) -> Any:
     """A python-etcd3 client, for a `with`; `user` is name:password.  A failed login is retried."""
     return waiting.until(lambda: _client(urls, user, identity, PATIENCE), "a login", 0.1, FAILURES)
 
@@ -63,7 +65,7 @@ class Writer:
     urls: Sequence[str] | Callable[[], Sequence[str]]
     """A function is called for each connection, and a failed write then ends the connection."""
     user: str = ""
-    identity: Who | None = None
+    identity: IdentityProvider | None = None
     name: str = "writer"
     """Writers of one cluster need different names."""
     rate: float = 20.0

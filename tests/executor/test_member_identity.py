@@ -80,7 +80,7 @@ def test_a_python_that_was_built_with_an_old_c_library_will_do(tmp_path, monkeyp
     member = Member(tmp_path)
     try:
         assert isinstance(member.install(authority(tmp_path, "a")), CommandDone)
-        assert member.port.who().context.get_ca_certs()
+        assert member.port.tls_identity().context.get_ca_certs()
     finally:
         member.port.close()
 
@@ -110,11 +110,11 @@ def test_a_scheduler_gets_another_certificate_when_its_clock_is_put_back(tmp_pat
     """Members would refuse the first one for hours, or for ever."""
     by, now = authority(tmp_path, "a"), time.time()
     clock = iter([now + 10 * HOUR, now])
-    who = signed_by_itself(by, "scheduler", members_name("f"), HOUR, lambda: next(clock))
-    first = who()
+    tls_identity = signed_by_itself(by, "scheduler", members_name("f"), HOUR, lambda: next(clock))
+    first = tls_identity()
     with pytest.raises(ssl.SSLError, match="not yet valid"):
         check(first, by.certificates)
-    check(who(), by.certificates)
+    check(tls_identity(), by.certificates)
 
 
 def test_a_certificate_of_another_authority_changes_nothing(member) -> None:
@@ -136,7 +136,7 @@ def test_whom_a_member_trusts_stays_until_its_task_ends(member) -> None:
     for key, taken in (("a", CommandDone), ("b", CommandFailed)):
         both = Authority.read(f"{member.folder}/both.crt", f"{member.folder}/{key}.key")
         assert isinstance(member.install(both), taken)
-        assert member.port.who().authorities == old.certificates
+        assert member.port.tls_identity().authorities == old.certificates
 
 
 def test_one_that_trusts_two_authorities_takes_certificates_of_both(member) -> None:
@@ -154,7 +154,7 @@ def test_an_expired_certificate_is_refused(member) -> None:
     assert isinstance(refused, CommandFailed)
     assert "expired" in refused.reason
     with pytest.raises(NoIdentity):
-        member.port.who()
+        member.port.tls_identity()
 
 
 def test_a_certificate_for_another_key_is_refused(member) -> None:

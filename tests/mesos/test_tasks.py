@@ -13,7 +13,7 @@ from etcdmesos.mesos.tasks import Task, task_info
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.orders import Tool
 from tests.cluster import make
-from tests.finding.make import listed, listing
+from tests.locator.make import listed, listing
 
 
 def launched() -> Task:

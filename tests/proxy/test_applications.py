@@ -17,7 +17,7 @@ from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.proxy.model import CheckMember
 from etcdmesos.proxy.routing import Condition, Endpoint
 from tests.adapters.etcd.peers import answering, peer, post
-from tests.adapters.finding.servers import master
+from tests.adapters.locator.servers import master
 from tests.end_to_end.proxies import proxy
 from tests.end_to_end.stand import Daemon
 from tests.free_ports import free_port

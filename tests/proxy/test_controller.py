@@ -11,14 +11,14 @@ from hypothesis import strategies as st
 from hypothesis.stateful import invariant, precondition, rule
 
 from etcdmesos.cli.proxy import log_step
-from etcdmesos.finding.choice import Cluster
+from etcdmesos.locator.choice import Cluster
 from etcdmesos.proxy import model as w
 from etcdmesos.proxy.controller import Controller
 from etcdmesos.proxy.model import Front, FrontKind, Model, Settings
 from etcdmesos.proxy.routing import Condition
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event, Exit, TimerFired
 from etcdmesos.statemachine.testing import faulty_world
-from tests.finding.make import ID, OTHER_ID, cluster, listed, listing
+from tests.locator.make import ID, OTHER_ID, cluster, listed, listing
 
 FOLLOWS = Front(
     kind=FrontKind.GRPC_PROXY, follows=True, listen="127.0.0.1:1", advertise="127.0.0.1:1"

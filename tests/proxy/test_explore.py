@@ -11,7 +11,7 @@ from etcdmesos.proxy.routing import Condition, Routes, endpoints_of
 from etcdmesos.statemachine.environment import Environment, happens
 from etcdmesos.statemachine.exploration import explore
 from etcdmesos.statemachine.step import CommandDone, CommandFailed
-from tests.finding.make import OTHER_ID, cluster
+from tests.locator.make import OTHER_ID, cluster
 
 CONTROLLER = proxy.Controller()
 FRONT = w.Front(kind=w.FrontKind.GRPC_PROXY, follows=False, listen="here:1", advertise="here:1")

@@ -18,11 +18,11 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.adapters.etcd.http import Within, ask
+from etcdmesos.adapters.etcd.http import Deadline, ask
 from etcdmesos.adapters.processes.front import FrontProcess
 from etcdmesos.cli import proxy
 from etcdmesos.cli.programs import etcd_version
-from etcdmesos.finding.choice import Cluster
+from etcdmesos.locator.choice import Cluster
 from etcdmesos.proxy.model import (
     CheckFront,
     Front,
@@ -169,7 +169,7 @@ def test_a_proxy_has_its_certificate_before_members_do(
 def _answers(front: Front) -> bool:
     """Whatever it says."""
     try:
-        return bool(ask(f"http://{front.listen}", "/health", Within.of(PATIENCE)).body)
+        return bool(ask(f"http://{front.listen}", "/health", Deadline.of(PATIENCE)).body)
     except GatewayError:
         return False
 
@@ -312,7 +312,7 @@ def _told(version: str, endpoints: str, log: Path, value: bytes, *flags: str) ->
 
 
 def _watches(member: EtcdProcess) -> int:
-    told = ask(member.client_url, "/metrics", Within.of(PATIENCE)).body
+    told = ask(member.client_url, "/metrics", Deadline.of(PATIENCE)).body
     found = re.search(rb"^etcd_debugging_mvcc_watcher_total (\d+)", told, re.MULTILINE)
     return int(found[1]) if found is not None else 0
 

@@ -7,12 +7,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdmesos.finding.choice import Advice
+from etcdmesos.locator.choice import Advice
 from etcdmesos.proxy import model as w
 from etcdmesos.proxy.controller import Controller
 from etcdmesos.proxy.routing import Condition
 from etcdmesos.statemachine.step import CommandDone, Exit, TimerFired
-from tests.finding.make import OTHER_ID, cluster, listed
+from tests.locator.make import OTHER_ID, cluster, listed
 
 CONTROLLER = Controller()
 TIMEOUTS = (Condition.UNRESPONSIVE, Condition.DEGRADED)

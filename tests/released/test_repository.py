@@ -10,12 +10,12 @@ import pytest
 
 from etcdmesos.adapters.backups.age import PrivateKeys
 from etcdmesos.adapters.backups.directory import DirectoryTarget
-from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.rebuild import rebuild
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Request, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import Source
 from etcdmesos.backups.timelines import Ending
 
@@ -29,16 +29,18 @@ MOMENTS = [
 
 
 @pytest.fixture
-def library() -> Library:
+def repository() -> BackupRepository:
     keys = PrivateKeys(read=lambda: (FOLDER / "test-only.key").read_text().split()[-1:])
-    return Library(DirectoryTarget(FOLDER / "shop"), "shop", lambda: ANSWERS[-1]["time"], keys)
+    return BackupRepository(
+        DirectoryTarget(FOLDER / "shop"), "shop", lambda: ANSWERS[-1]["time"], keys
+    )
 
 
 @pytest.mark.parametrize(("moment", "answer"), MOMENTS, ids=[str(at) for at, _ in MOMENTS])
-def test_each_moment_has_what_the_client_read(library, moment, answer, tmp_path):
+def test_each_moment_has_what_the_client_read(repository, moment, answer, tmp_path):
     request = Request(source=Source(at=moment), owner="successor")
-    plan = plan_restore(Repository(library.catalogue(), library.log), request)
-    rebuild(library, plan, tmp_path / "restored.db", seconds=60)
+    plan = plan_restore(RepositoryView(repository.catalogue(), repository.log), request)
+    rebuild(repository, plan, tmp_path / "restored.db", seconds=60)
     with Database(tmp_path / "restored.db") as database:
         assert database.facts.revision == answer["header"]["revision"]
         assert [(e.key, e.value, e.revision, e.lease) for e in database.newest(b"")] == [
@@ -47,12 +49,12 @@ def test_each_moment_has_what_the_client_read(library, moment, answer, tmp_path)
         ]
 
 
-def test_shows_three_timelines_with_one_window_each(library):
-    repository = Repository(library.catalogue(), library.log)
+def test_shows_three_timelines_with_one_window_each(repository):
+    view = RepositoryView(repository.catalogue(), repository.log)
     shown = {
         (window.first, window.last): timeline.ending
-        for timeline in repository.timelines
-        for window in repository.windows(timeline)
+        for timeline in view.timelines
+        for window in view.windows(timeline)
     }
     assert shown == {
         (1, 7): Ending.REPLACED,

@@ -15,7 +15,7 @@ from attrs import Factory, evolve, frozen
 
 from etcdmesos.adapters.admin.operations import moment_in
 from etcdmesos.adapters.admin.posts import Refused
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.keys import Keys
@@ -48,7 +48,7 @@ class LeasedKeys:
 
     open_snapshots: Callable[[], Snapshots]
     user: EtcdUser | None
-    identity: Who | None
+    identity: IdentityProvider | None
     _busy: threading.Lock = Factory(threading.Lock)
 
     def answer(self, model: Model, now: float, restore: Mapping[str, Any]) -> dict[str, Any]:

@@ -20,8 +20,8 @@ from typing import Any, Self
 from attrs import define, field, frozen
 
 from etcdmesos.adapters.admin.posts import Snapshot
-from etcdmesos.adapters.certificates.identity import Who
-from etcdmesos.adapters.etcd.http import GatewayError, Within, ask
+from etcdmesos.adapters.certificates.identity import IdentityProvider
+from etcdmesos.adapters.etcd.http import Deadline, GatewayError, ask
 from etcdmesos.adapters.stores.memory import HistoryStore
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.errors import BadUsage, StoreUnavailable
@@ -204,12 +204,15 @@ class Measuring:
     `to_json`."""
 
     def __init__(
-        self, snapshot: Snapshot, store: HistoryStore | None = None, who: Who | None = None
+        self,
+        snapshot: Snapshot,
+        store: HistoryStore | None = None,
+        tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """`who` is the client identity for members that use TLS."""
+        """`tls_identity` is the client identity for members that use TLS."""
         self._snapshot = snapshot
         self._store = store
-        self._who = who
+        self._tls_identity = tls_identity
         self._lock = threading.Lock()
         self._levels = tuple(Series(every, most) for every, most in LEVELS)
         self._last: dict[str, Reading] = {}
@@ -259,8 +262,10 @@ class Measuring:
                 return
             task = member.tasks[-1].id
             try:
-                within = Within.of(_MEMBER_SECONDS)
-                answer = ask(member.client_url, "/metrics", within, who=self._who)
+                deadline = Deadline.of(_MEMBER_SECONDS)
+                answer = ask(
+                    member.client_url, "/metrics", deadline, tls_identity=self._tls_identity
+                )
                 reading = Reading.of(answer.body.decode(errors="replace"), self._snapshot()[1])
             except (GatewayError, BadUsage, ValueError):
                 continue  # the probes report why the member does not answer

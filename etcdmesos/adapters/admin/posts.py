@@ -18,7 +18,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from etcdmesos.adapters.admin.operations import ANSWER_SECONDS, OPERATIONS, Operator
-from etcdmesos.adapters.backups.library import named
+from etcdmesos.adapters.backups.repository import named
 from etcdmesos.adapters.http.server import Text
 from etcdmesos.backups.source import LATEST, shown
 from etcdmesos.cluster.restore.permission import source_of
@@ -78,7 +78,7 @@ async def answered(
 ) -> AnswerOperator:
     """What the core says to `kind` with what the request's body tells.  Raises Refused."""
     _refuse_if_standing_by(snapshot)
-    name = who_asks(request, tokens)
+    name = operator_name(request, tokens)
     told = await _told(request)
     if kind is RestoreAsked and (said := await run_in_threadpool(_missing, told, snapshot()[0])):
         raise Refused(409, said)
@@ -139,7 +139,7 @@ def _refuse_if_standing_by(snapshot: Snapshot) -> None:
         raise Refused(409, standing_by(model))
 
 
-def who_asks(
+def operator_name(
     request: Request, tokens: Tokens, refused: str = "nothing can be changed over HTTP"
 ) -> str:
     """The name of whoever shows one of `tokens`.

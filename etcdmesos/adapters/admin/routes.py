@@ -26,7 +26,7 @@ from etcdmesos.adapters.admin.metrics import Metrics
 from etcdmesos.adapters.admin.operations import Operator, moment_in
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, posts, refusal
 from etcdmesos.adapters.admin.v1 import MemberLogs, v1_app
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
 from etcdmesos.adapters.http.server import Json, Page, Text
 from etcdmesos.backups.source import LATEST
@@ -39,7 +39,7 @@ from etcdmesos.cluster.status.entry import text_with_count
 from etcdmesos.cluster.status.progress import dry_run_of_defrag as defrag_dry_run
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.errors import BadUsage
-from etcdmesos.finding.holder import admin_of
+from etcdmesos.locator.holder import admin_of
 from etcdmesos.statemachine.definition import AUTOMATIC, read
 
 # The dashboard at `/`.  The browser draws it from /v1, with the files in `page/`.
@@ -158,10 +158,10 @@ LONGEST_ANSWER = 16 * 1024 * 1024
 class Leader:
     """A standby's relay to the active scheduler.  It sends one request at a time."""
 
-    def __init__(self, snapshot: Snapshot, who: Who | None = None) -> None:
-        """With `who`, schedulers use HTTPS."""
+    def __init__(self, snapshot: Snapshot, tls_identity: IdentityProvider | None = None) -> None:
+        """With `tls_identity`, schedulers use HTTPS."""
         self._snapshot = snapshot
-        self._who = who
+        self._tls_identity = tls_identity
         self._lock = threading.Lock()
         self._known: dict[str, tuple[float, int, bytes]] = {}
 
@@ -175,10 +175,10 @@ class Leader:
         if not self._lock.acquire(timeout=LEADER_SECONDS):
             return Text("too many requests for the active scheduler\n", status_code=503)
         try:
-            url = f"{'https' if self._who else 'http'}://{leader}/v1/{path}"
+            url = f"{'https' if self._tls_identity else 'http'}://{leader}/v1/{path}"
             at, status, body = self._known.get(url, (-LEADER_FRESH, 0, b""))
             if time.monotonic() - at >= LEADER_FRESH:
-                status, body = _ask(url, self._who)
+                status, body = _ask(url, self._tls_identity)
                 self._known = {**self._of(leader), url: (time.monotonic(), status, body)}
         finally:
             self._lock.release()
@@ -189,9 +189,11 @@ class Leader:
         return {url: one for url, one in self._known.items() if f"//{address}/" in url}
 
 
-def _ask(url: str, who: Who | None) -> tuple[int, bytes]:
+def _ask(url: str, tls_identity: IdentityProvider | None) -> tuple[int, bytes]:
     try:
-        with request("GET", url, limits=Limits(total=LEADER_SECONDS), who=who) as answer:
+        with request(
+            "GET", url, limits=Limits(total=LEADER_SECONDS), tls_identity=tls_identity
+        ) as answer:
             if answer.status == 200:
                 return 200, answer.body(LONGEST_ANSWER)
             return 502, f"the active scheduler answered with {answer.status}\n".encode()
@@ -210,7 +212,7 @@ def admin_app(
     tokens: Tokens,
     events: EventLog,
     phases: Sequence[str],
-    who: Who | None = None,
+    tls_identity: IdentityProvider | None = None,
     busy_seconds: Callable[[], float] = lambda: 0.0,
     logs: MemberLogs | None = None,
     measured: Callable[[], dict[str, Any]] = lambda: {"measurements": []},
@@ -219,10 +221,10 @@ def admin_app(
     """The ASGI application that serves what `snapshot` returns at each request.
 
     POST requests go to `operator` and need one of `tokens`; with no tokens, all are rejected.
-    `phases` lists all phases of a cluster.  With `who`, schedulers use HTTPS.  `busy_seconds` is
-    how long the scheduler has been handling the current event.  Without `logs`, members' logs are
-    not served.  `measured` returns the body of GET /v1/measurements.  Without `leased`, leased
-    keys are not compared.
+    `phases` lists all phases of a cluster.  With `tls_identity`, schedulers use HTTPS.
+    `busy_seconds` is how long the scheduler has been handling the current event.  Without `logs`,
+    members' logs are not served.  `measured` returns the body of GET /v1/measurements.  Without
+    `leased`, leased keys are not compared.
     """
     metrics = Metrics(snapshot, events, phases)
 
@@ -271,7 +273,7 @@ def admin_app(
         routes=[
             Route("/", dashboard),
             Route("/dashboard/{name}", beside),
-            Route("/dashboard/leader/{path}", Leader(snapshot, who).answer),
+            Route("/dashboard/leader/{path}", Leader(snapshot, tls_identity).answer),
             Route("/stats", stats),
             Route("/members", members),
             Route("/healthz", healthz),

@@ -28,7 +28,7 @@ from etcdmesos.adapters.admin.incidents import incidents
 from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.leftovers import snapshot_response
 from etcdmesos.adapters.admin.operations import OPERATIONS, NoMoment, Operation, Operator, document
-from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, answered, who_asks
+from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, answered, operator_name
 from etcdmesos.adapters.http.server import Json, json_line
 from etcdmesos.adapters.mesos.master_reading import Missing, Sandboxes, Unreadable
 from etcdmesos.cluster.moving.members import outsiders
@@ -67,7 +67,7 @@ class MemberLogs:
     def answer(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> dict[str, Any]:
         """What is asked for by `member`, `of`, `before` and `offset`.  Raises Refused."""
         if self.guarded:
-            who_asks(request, tokens, "logs are not shown")
+            operator_name(request, tokens, "logs are not shown")
         asked = request.query_params
         if not (member := asked.get("member", "")):
             raise Refused(400, "'member' is missing: add it, as in ?member=etcd-1")
@@ -85,7 +85,7 @@ class MemberLogs:
     def text(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> str:
         """The last lines of `member`, for a browser.  Raises Refused."""
         if self.guarded:
-            who_asks(request, tokens, "logs are not shown")
+            operator_name(request, tokens, "logs are not shown")
         member, told = request.query_params.get("member", ""), []
         for of, file in FILES.items():
             try:
@@ -177,7 +177,7 @@ def v1_app(
         return Json(logs.answer(request, snapshot, tokens))
 
     def left_behind(request: Request) -> Response:
-        who_asks(request, tokens, "the data of former members is not shown")
+        operator_name(request, tokens, "the data of former members is not shown")
         if logs is None:
             raise Refused(404, "this scheduler does not serve sandboxes")
         return snapshot_response(
@@ -185,17 +185,17 @@ def v1_app(
         )
 
     def leased_keys(request: Request) -> Response:
-        who_asks(request, tokens, "keys are not shown")
+        operator_name(request, tokens, "keys are not shown")
         restore = _told(request, next(entry for entry in OPERATIONS if entry.name == "restore"))
         if leased is None:
             raise Refused(404, "this scheduler does not read backups")
         return Json(leased.answer(*snapshot(), restore))
 
     def known(request: Request) -> Response:
-        return Json({"name": who_asks(request, tokens)})
+        return Json({"name": operator_name(request, tokens)})
 
     def recorded(request: Request) -> Response:
-        who_asks(request, tokens, "the record is not shown")
+        operator_name(request, tokens, "the record is not shown")
         return Json(v1.record(*snapshot()))
 
     watch = Watch(lambda: v1.status(*snapshot()), events)

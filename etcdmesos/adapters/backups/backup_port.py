@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 
 from etcdmesos.adapters.backups.catalogue import CatalogueCache, taken_at
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.backups.manifest import (
     MANIFEST,
@@ -66,51 +66,51 @@ class BackupPort(Port):
         self._cluster = cluster
         self._wall_clock = wall_clock
         self._cache = cache
-        self._opened: tuple[Target, Library] | None = None
+        self._opened: tuple[Target, BackupRepository] | None = None
 
     def _carry_out(self, command: Command) -> Event:
-        target, library = self._target()
-        event = carry_out(command, target, library)
+        target, repository = self._target()
+        event = carry_out(command, target, repository)
         if isinstance(event, CatalogueRead):
             with contextlib.suppress(WorkerClosed):
-                self._worker.do(library.save_index)  # after the answer, which a reseed may await
+                self._worker.do(repository.save_index)  # after the answer, which a reseed may await
         return event
 
-    def _target(self) -> tuple[Target, Library]:
+    def _target(self) -> tuple[Target, BackupRepository]:
         if self._opened is None:
             target = self._opener()
             self._opened = (
                 target,
-                Library(target, self._cluster, self._wall_clock, cache=self._cache),
+                BackupRepository(target, self._cluster, self._wall_clock, cache=self._cache),
             )
         return self._opened
 
 
-def carry_out(command: Command, target: Target, library: Library) -> Event:
+def carry_out(command: Command, target: Target, repository: BackupRepository) -> Event:
     """Do what `command` asks of the target, and say what came of it.  Raises TargetFailed."""
     match command:
         case ReadCatalogue():
-            return CatalogueRead(catalogue=library.catalogue())
+            return CatalogueRead(catalogue=repository.catalogue())
         case PrepareUpload():
-            name = library.new_name(command.origin, command.generation, command.epoch)
-            way = target.way_in(name + SNAPSHOT, size=command.size, seconds=command.seconds)
+            name = repository.new_name(command.origin, command.generation, command.epoch)
+            way = target.prepare_upload(name + SNAPSHOT, size=command.size, seconds=command.seconds)
             return UploadPrepared(name=name, taken_at=taken_at(name), way=way)
         case VerifyBackup(manifest=manifest):
             target.finish(manifest.name + SNAPSHOT, command.way, command.tags)
-            library.count(manifest, seconds=command.seconds)
+            repository.count(manifest, seconds=command.seconds)
             return BackupVerified(manifest=manifest)
         case SaveDrill(drill=drill):
-            library.save_drill(drill)
+            repository.save_drill(drill)
             return CommandDone(command=command)
         case MarkUninstalled(origin=origin):
-            library.mark_uninstalled(origin)
+            repository.mark_uninstalled(origin)
             return CommandDone(command=command)
         case SaveHash():
-            library.log.write_hash(command.backup, command.agreed)
+            repository.log.write_hash(command.backup, command.agreed)
             return CommandDone(command=command)
         case MarkSuspectLog():
-            for backup in library.log.with_later(command.backups):
-                library.log.mark(backup, command.suspect)
+            for backup in repository.log.with_later(command.backups):
+                repository.log.mark(backup, command.suspect)
             return CommandDone(command=command)
         case AbandonBackup(name=name):
             # Its being counted may have been given up by then, and done all the same.
@@ -119,5 +119,5 @@ def carry_out(command: Command, target: Target, library: Library) -> Event:
             return CommandDone(command=command)
         case _:
             assert isinstance(command, DeleteBackup)
-            library.delete(command.name)
+            repository.delete(command.name)
             return CommandDone(command=command)

@@ -43,7 +43,7 @@ from etcdmesos.adapters.http.client import (
     request,
 )
 from etcdmesos.adapters.http.pool import Pool
-from etcdmesos.foreign_text import printable
+from etcdmesos.untrusted_text import printable
 
 T = TypeVar("T")
 

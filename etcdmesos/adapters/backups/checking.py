@@ -18,7 +18,7 @@ from etcdmesos.backups.history import merged
 from etcdmesos.backups.log import path_of
 from etcdmesos.backups.manifest import LOG, Catalogue, NoKey
 from etcdmesos.backups.plan import Plan, Request, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.restorable import Fault, in_turn, key_fault, log_fault
 from etcdmesos.backups.source import NoSuchBackup, Unsound
 from etcdmesos.cluster.state.commands import CheckRestorable, ListLogs
@@ -104,7 +104,7 @@ class Checker:
     def _fault(self, command: CheckRestorable, catalogue: Catalogue, names: _Names) -> Fault | None:
         catalogue = evolve(catalogue, drills={})  # a failed drill has its own finding and backup
         try:
-            plan = plan_restore(Repository(catalogue, names), Request(origin=command.origin))
+            plan = plan_restore(RepositoryView(catalogue, names), Request(origin=command.origin))
         except (NoSuchBackup, Unsound) as refusal:
             return Fault(str(refusal))
         base, own_keys = plan.base, self._own_keys()

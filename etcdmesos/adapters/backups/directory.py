@@ -41,7 +41,7 @@ class DirectoryTarget:
         self._listings: dict[Path, Future[dict[str, bool]]] = {}
         """Those that timed out, by folder.  Shared with subfolders."""
 
-    def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
+    def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         with _failures():
             self._make_folder()
             left = os.statvfs(self._folder)

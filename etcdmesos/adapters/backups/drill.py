@@ -14,8 +14,8 @@ from attrs import frozen
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
-from etcdmesos.adapters.backups.library import Damaged, Library
 from etcdmesos.adapters.backups.rebuild import rebuild
+from etcdmesos.adapters.backups.repository import BackupRepository, Damaged
 from etcdmesos.adapters.backups.scratch_etcd import Scratch, private_folder, scratch_etcd
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.etcd.hashing import Hasher
@@ -25,7 +25,7 @@ from etcdmesos.backups.log import LogBroken
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.plan import Plan, Request, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.commands import DrillBackup
 from etcdmesos.cluster.state.events import BackupDrilled
@@ -79,7 +79,7 @@ class Tools:
 
 
 def rehearse(
-    library: Library,
+    repository: BackupRepository,
     manifest: Manifest,
     tools: Tools,
     cancelled: threading.Event,
@@ -103,9 +103,9 @@ def rehearse(
         nonlocal logged, broken
         try:
             if with_log:
-                logged, broken = _extended(library, manifest, path, seconds)
+                logged, broken = _extended(repository, manifest, path, seconds)
             else:
-                library.fetch(manifest, path, seconds=seconds)
+                repository.fetch(manifest, path, seconds=seconds)
         except Damaged as error:
             raise NotRestorable(str(error).removeprefix(f"{manifest.name} ")) from None
 
@@ -113,7 +113,7 @@ def rehearse(
         if scratch.revision < (expected := max(manifest.revision, logged)):
             raise NotRestorable(f"has revision {scratch.revision} instead of {expected}")
         hash_compared = _has_hash(scratch.hasher, manifest.data_hash)
-        later = library.log.newest_hash(manifest.name, logged) if logged else None
+        later = repository.log.newest_hash(manifest.name, logged) if logged else None
         try:
             log_matches: bool | None = _has_hash(scratch.hasher, later) or None
         except NotRestorable as error:
@@ -131,17 +131,19 @@ def rehearse(
         )
 
 
-def _extended(library: Library, manifest: Manifest, path: Path, seconds: float) -> tuple[int, str]:
+def _extended(
+    repository: BackupRepository, manifest: Manifest, path: Path, seconds: float
+) -> tuple[int, str]:
     """Write the snapshot with as much of the log as is sound.  Returns the revision that the log
     has led to or 0, and what is wrong with the rest."""
     request = Request(source=Source(name=manifest.name, at=END))
-    whole = plan_restore(Repository(library.catalogue(), library.log), request)
+    whole = plan_restore(RepositoryView(repository.catalogue(), repository.log), request)
     last, broken = whole.revision, ""
     while True:
         revision = last if last > manifest.revision else 0
         plan = Plan(base=manifest, log=whole.log, revision=revision, at=0.0)
         try:
-            made = rebuild(library, plan, path, seconds=seconds)
+            made = rebuild(repository, plan, path, seconds=seconds)
         except LogBroken as error:
             last, broken = min(error.last, last - 1), str(error)
         else:
@@ -225,7 +227,7 @@ class DrillPort(Port):
     ) -> None:
         """`opener` opens the folder of that cluster, and may raise TargetFailed."""
         super().__init__(post, OrderedWorker("drills"))
-        self._library: Callable[[], Library] = lambda: Library(
+        self._repository: Callable[[], BackupRepository] = lambda: BackupRepository(
             opener(), cluster, wall_clock, keys, cache
         )
         self._tools = tools
@@ -240,7 +242,7 @@ class DrillPort(Port):
         manifest, at, began = command.manifest, self._wall_clock(), time.monotonic()
         try:
             found = rehearse(
-                self._library(), manifest, self._tools, self._cancelled, command.seconds
+                self._repository(), manifest, self._tools, self._cancelled, command.seconds
             )
         except NotRestorable as error:
             seconds = round(time.monotonic() - began, 2)

@@ -17,8 +17,7 @@ from etcdmesos.backups.changes import Extent, Missed, Revision, Segment, Users
 from etcdmesos.backups.history import merged, reach
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.restorable import key_fault
-from etcdmesos.errors import EtcdMesosError
-from etcdmesos.follower.model import (
+from etcdmesos.change_log.model import (
     ChangesDiscarded,
     ChangesMissed,
     ChangesRead,
@@ -30,6 +29,7 @@ from etcdmesos.follower.model import (
     SegmentStored,
     StoreSegment,
 )
+from etcdmesos.errors import EtcdMesosError
 from etcdmesos.statemachine.step import Command, Event
 
 

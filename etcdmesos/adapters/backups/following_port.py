@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from etcdmesos.adapters.backups.following import Following, StartWatch, Watching
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch import Watch
 from etcdmesos.backups.changes import Revision
-from etcdmesos.follower.model import (
+from etcdmesos.change_log.model import (
     DiscardChanges,
     OpenLog,
     ReadChanges,
@@ -21,15 +21,26 @@ from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
 
-def watcher(*, user: EtcdUser | None, who: Who | None, who_outside: Who | None) -> StartWatch:
+def watcher(
+    *,
+    user: EtcdUser | None,
+    tls_identity: IdentityProvider | None,
+    external_tls_identity: IdentityProvider | None,
+) -> StartWatch:
     """Watches real members; the arguments are those of EtcdAdapter."""
 
     def start(
         command: ReadChanges, after: int, take: Callable[[Sequence[Revision]], None], ttls: TtlQueue
     ) -> Watching:
-        identity = (who_outside or who) if command.outside else who
+        identity = (external_tls_identity or tls_identity) if command.outside else tls_identity
         return Watch(
-            command.client_url, command.cluster_id, after, take, ttls, user=user, who=identity
+            command.client_url,
+            command.cluster_id,
+            after,
+            take,
+            ttls,
+            user=user,
+            tls_identity=identity,
         )
 
     return start

@@ -67,7 +67,7 @@ class HttpTarget:
         self._index_lock = threading.RLock()
         """One thread adds a backup while another deletes one."""
 
-    def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
+    def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         self._index_with(file)
         return UploadTarget(
             means=Means.PUT,

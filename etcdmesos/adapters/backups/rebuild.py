@@ -7,7 +7,7 @@ from pathlib import Path
 
 from attrs import Factory, evolve, frozen
 
-from etcdmesos.adapters.backups.library import Damaged, Library
+from etcdmesos.adapters.backups.repository import BackupRepository, Damaged
 from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.rewrite import (
     Compacted,
@@ -44,7 +44,9 @@ class Rebuilt:
         return caveat(self.doubts)
 
 
-def rebuild(library: Library, plan: Plan, path: Path, *, seconds: float, room: int = 0) -> Rebuilt:
+def rebuild(
+    repository: BackupRepository, plan: Plan, path: Path, *, seconds: float, room: int = 0
+) -> Rebuilt:
     """Write the snapshot that `plan` leads to; `path` gets its name only once it is complete.
 
     Each backup is fetched within `seconds`.  History is left out if the file would be larger than
@@ -52,15 +54,15 @@ def rebuild(library: Library, plan: Plan, path: Path, *, seconds: float, room: i
     """
     base = plan.base
     if not plan.revision:
-        library.fetch(base, path, seconds=seconds)
+        repository.fetch(base, path, seconds=seconds)
         return Rebuilt(revision=base.revision, size=base.size, sha256=base.sha256)
     with tempfile.TemporaryDirectory(prefix=".rebuild-", dir=path.parent) as folder:
         fetched, result = Path(folder) / "base.db", Path(folder) / "result.db"
-        library.fetch(base, fetched, seconds=seconds)
+        repository.fetch(base, fetched, seconds=seconds)
         try:
             facts, alarms = facts_of(fetched), _alarms_of(fetched)
             other_users = _other_users(plan, facts)
-            donor = _donor(library, plan, Path(folder), seconds) if other_users else None
+            donor = _donor(repository, plan, Path(folder), seconds) if other_users else None
             doubts = Doubts(
                 other_users=other_users and donor is None,
                 unknown_users=plan.users is not None and not plan.users.known,
@@ -123,14 +125,14 @@ def _other_users(plan: Plan, facts: Facts) -> bool:
     return plan.exact or plan.closed or newer
 
 
-def _donor(library: Library, plan: Plan, folder: Path, seconds: float) -> Path | None:
+def _donor(repository: BackupRepository, plan: Plan, folder: Path, seconds: float) -> Path | None:
     """Another snapshot of the cluster that has the users of that moment, if there is one."""
     path, base, users = folder / "users.db", plan.base, plan.users
     assert users is not None
     for other in plan.log.backups:
         if other != base and other.users == users:
             try:
-                library.fetch(other, path, seconds=seconds)
+                repository.fetch(other, path, seconds=seconds)
                 return None if users.differs_from(facts_of(path).users) else path
             except (Damaged, NotReadable):
                 continue

@@ -58,8 +58,8 @@ from etcdmesos.adapters.backups.target import (
 )
 from etcdmesos.adapters.http.client import Limits, Response
 from etcdmesos.backups.manifest import origin_in
-from etcdmesos.foreign_text import printable
 from etcdmesos.protocol.orders import Means, UploadTarget
+from etcdmesos.untrusted_text import printable
 
 log = logging.getLogger(__name__)
 
@@ -179,7 +179,7 @@ class S3Target:
         self._top = self
         """The cluster's folder, which holds the credentials for its subfolders, too."""
 
-    def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
+    def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         self._top._renew_for(seconds)
         with _cleaning_up():
             self._end_left_uploads(file)

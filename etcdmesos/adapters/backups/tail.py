@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.backups.changes import ClockStep, Extent, Revision, Segment, Ttl, Users, by_revision
-from etcdmesos.follower.model import SEGMENT_BYTES, TailState
+from etcdmesos.change_log.model import SEGMENT_BYTES, TailState
 
 TAIL_BYTES = 64 * 1024 * 1024
 UNWATCHED = 2.5

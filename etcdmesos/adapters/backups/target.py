@@ -51,7 +51,7 @@ class Target(Protocol):
     at once, the other methods from one at a time.  One more thread may delete other files.
     """
 
-    def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
+    def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         """How somebody without credentials sends `file`, of about `size` bytes, within `seconds`.
 
         `size` is a guess; the way takes a good deal more.

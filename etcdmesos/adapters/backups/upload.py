@@ -23,7 +23,7 @@ from typing import IO
 from attrs import field, frozen
 
 from etcdmesos.adapters.backups.refusals import may_pass, said, what_to_set
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotFailed
 from etcdmesos.adapters.http.client import BLOCK_BYTES, Limits, RequestFailed, request
@@ -198,7 +198,7 @@ class _Put:
         # Some servers copy all of a file before they answer.
         idle = self.limits.idle + length // COPIED
         limits = Limits(idle=idle, total=self.deadline - time.monotonic())
-        url, who = unpinned(url)
+        url, tls_identity = unpinned(url)
         with request(
             "PUT",
             url,
@@ -206,8 +206,8 @@ class _Put:
             body=blocks,
             length=length,
             limits=limits,
-            proxied=who is None,  # the scheduler is reached directly
-            who=who,
+            proxied=tls_identity is None,  # the scheduler is reached directly
+            tls_identity=tls_identity,
         ) as answer:
             if answer.status in (200, 201, 204):
                 answer.body(_ANSWER_BYTES)
@@ -313,10 +313,12 @@ class BackupUpload(Port):
     process = "executor"
     close_seconds = CLOSE_SECONDS
 
-    def __init__(self, post: Post[Event], *, sandbox: Path, who: Who | None = None) -> None:
-        """Kept snapshots are below `sandbox`.  An etcd with TLS is spoken to as `who`."""
+    def __init__(
+        self, post: Post[Event], *, sandbox: Path, tls_identity: IdentityProvider | None = None
+    ) -> None:
+        """Kept snapshots are below `sandbox`.  An etcd with TLS is spoken to as `tls_identity`."""
         super().__init__(post, OrderedWorker("backup"))
-        self._who = who
+        self._tls_identity = tls_identity
         self._sandbox = sandbox
         self._name = ""
         """Of the backup under way."""
@@ -352,7 +354,7 @@ class BackupUpload(Port):
         limits = Limits(idle=command.idle_seconds, total=command.seconds)
         if command.kept is not None:
             return self._send_kept(command, command.kept, limits, stop)
-        health = Gateway(command.client_url, limits.idle, who=self._who).status()
+        health = Gateway(command.client_url, limits.idle, tls_identity=self._tls_identity).status()
         if not health.serving_voter:
             raise UploadFailed("the member is not a voter, or has no leader")
         snapshot = LiveSnapshot(
@@ -360,7 +362,7 @@ class BackupUpload(Port):
             idle_seconds=limits.idle,
             seconds=limits.total,
             user_token=command.user_token,
-            who=self._who,
+            tls_identity=self._tls_identity,
         )
         with snapshot:
             tags = self._sent(command, snapshot, snapshot.size, limits, stop)

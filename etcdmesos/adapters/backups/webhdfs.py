@@ -82,9 +82,9 @@ class WebHdfsTarget:
         self._namenodes = namenode.split(",")
         self._folder = quote(folder)
         self._user, self._delegation = user, delegation
-        self._who = {"delegation": delegation} if delegation else {"user.name": user}
+        self._auth_query = {"delegation": delegation} if delegation else {"user.name": user}
         if not (user or delegation):
-            self._who = {}
+            self._auth_query = {}
         self._renew_at = time.monotonic() if delegation else float("inf")
         self._has_pages = True
         """Whether the server can list in pages, as Hadoop does since 2.8."""
@@ -92,7 +92,7 @@ class WebHdfsTarget:
         """The cluster's folder, which renews the token and knows the active NameNode for its
         subfolders, too."""
 
-    def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
+    def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         location = retried(partial(self._location, file, f"creating {file}"))
         return UploadTarget(means=Means.PUT, parts=(location,), part_bytes=ANY_SIZE)
 
@@ -243,7 +243,7 @@ class WebHdfsTarget:
         path = f"{self._folder}/{quote(file)}" if file else self._folder
         failures, busy = list[tuple[str, str]](), False
         for namenode in (namenodes := self._top._namenodes):
-            url = f"http://{namenode}/webhdfs/v1{path}?{urlencode({**query, **self._who})}"
+            url = f"http://{namenode}/webhdfs/v1{path}?{urlencode({**query, **self._auth_query})}"
             asked = answered(method, url, what, limits, welcome=welcome, explain=_unless_standby)
             with contextlib.ExitStack() as stack:
                 try:

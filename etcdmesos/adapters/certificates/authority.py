@@ -23,8 +23,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from etcdmesos.adapters.certificates.identity import (
     Identity,
+    IdentityProvider,
     TrialMember,
-    Who,
     certificates_in,
     check,
     key_in,
@@ -385,7 +385,7 @@ def trial_member(authority: Authority, framework: str) -> TrialMember:
 
 def signed_by_itself(
     authority: Authority, name: str, server_name: str, lifetime: float, clock: Callable[[], float]
-) -> Who:
+) -> IdentityProvider:
     """Who has the authority needs nobody to sign for him.  `clock` tells Unix time.
 
     The certificate is for `server_name`, as members' are: it opens their peer ports, where an etcd
@@ -394,7 +394,7 @@ def signed_by_itself(
     lock = threading.Lock()
     made_at, renew_at, identity = 0.0, 0.0, Identity(authorities=authority.certificates)
 
-    def who() -> Identity:
+    def tls_identity() -> Identity:
         nonlocal made_at, renew_at, identity
         with lock:
             if not made_at <= (now := clock()) < renew_at:  # it may have been put back
@@ -409,4 +409,4 @@ def signed_by_itself(
                 made_at, renew_at = now, now + lifetime * RENEWED_AFTER
             return identity
 
-    return who
+    return tls_identity

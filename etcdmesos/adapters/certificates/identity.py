@@ -95,7 +95,7 @@ def _offer_what_mesos_knows(context: ssl.SSLContext) -> None:
     context.set_ciphers(":".join(dict.fromkeys((*known, *_OF_MESOS))))
 
 
-Who = Callable[[], Identity]
+IdentityProvider = Callable[[], Identity]
 """Asked anew for every connection: certificates are renewed."""
 TrialMember = Callable[[str], Identity]
 """Makes an identity such as a new member at this address would get."""
@@ -148,7 +148,9 @@ def _seen_by_a_server(identity: Identity, asking: ssl.SSLContext) -> Any:
     return answers.getpeercert()
 
 
-def of_files(authorities: str, certificate: str, key: str, server_name: str = "") -> Who:
+def of_files(
+    authorities: str, certificate: str, key: str, server_name: str = ""
+) -> IdentityProvider:
     """Who these files make one, as they are at the moment: somebody may renew them.
 
     In the last tenth of its time it is logged, once a day, that the certificate expires: what
@@ -174,17 +176,17 @@ def of_files(authorities: str, certificate: str, key: str, server_name: str = ""
             known = found
         return known
 
-    def who() -> Identity:
+    def tls_identity() -> Identity:
         identity = read()
         if certificate:
             _remind(certificate, *_validity(identity.certificate))
         return identity
 
     read()
-    return who
+    return tls_identity
 
 
-def last_usable(load: Who) -> Who:
+def last_usable(load: IdentityProvider) -> IdentityProvider:
     """Like `load`, but keeps the previous identity while the files are only partly replaced."""
     usable = load()
 

@@ -47,7 +47,7 @@ class MemberIdentity(Port):
         if at_once:
             self._worker.do(self._make)
 
-    def who(self) -> Identity:
+    def tls_identity(self) -> Identity:
         """The member as it is now.  Raises NoIdentity."""
         if self._identity is None:
             raise NoIdentity("this member has no certificate yet")

@@ -19,7 +19,7 @@ from typing import Any, Self
 
 import grpc
 
-from etcdmesos.adapters.certificates.identity import Who, in_memory
+from etcdmesos.adapters.certificates.identity import IdentityProvider, in_memory
 from etcdmesos.adapters.etcd.gateway import GatewayError, Outcome, host_and_port
 from etcdmesos.adapters.etcd.interceptors import WITH_LEADER, Login, Members, WatchRefused
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -68,10 +68,10 @@ def client_of(
     timeout: float,
     user: str = "",
     password: str = "",
-    who: Who | None = None,
+    tls_identity: IdentityProvider | None = None,
 ) -> etcd3.Etcd3Client:
     """A client of the members at these URLs; `timeout` in seconds is for each request,
-    `who` for members with TLS.
+    `tls_identity` for members with TLS.
 
     Raises NoAddress, and BadUsage for what is no client URL.
     """
@@ -84,7 +84,7 @@ def client_of(
         addresses += [(str(address[0]), int(address[1])) for *_, address in found]
     if not addresses:
         raise NoAddress(f"no IPv4 address is known for any of {', '.join(client_urls)}")
-    with secured(client_urls[0], who, _OPTIONS) as told:
+    with secured(client_urls[0], tls_identity, _OPTIONS) as told:
         clients = [
             _Client(*_target(addresses[first:] + addresses[:first]), timeout=timeout, **told)
             for first in range(len(addresses))
@@ -152,7 +152,9 @@ class _Lock(etcd3.Lock):  # type: ignore[misc]  # python-etcd3 ships no types
 
 
 @contextmanager
-def secured(url: str, who: Who | None, options: tuple[Any, ...]) -> Iterator[dict[str, Any]]:
+def secured(
+    url: str, tls_identity: IdentityProvider | None, options: tuple[Any, ...]
+) -> Iterator[dict[str, Any]]:
     """What an Etcd3Client for `url` is made with, inside the `with`; `options` are gRPC's.
 
     It takes keys and certificates as files, and reads them at once.
@@ -162,9 +164,9 @@ def secured(url: str, who: Who | None, options: tuple[Any, ...]) -> Iterator[dic
     if not url.startswith("https://"):
         yield {"grpc_options": options}
         return
-    if who is None:
+    if tls_identity is None:
         raise BadUsage(f"{url} needs a client certificate, but none is configured")
-    identity = who()
+    identity = tls_identity()
     with ExitStack() as files:
         told = {"ca_cert": files.enter_context(in_memory(identity.authorities))}
         if identity.certificate:
@@ -237,20 +239,22 @@ class Watcher(etcd3.watch.Watcher):  # type: ignore[misc]  # python-etcd3 ships 
         super()._handle_response(answer)
 
 
-def client_of_one(client_url: str, timeout: float, who: Who | None) -> etcd3.Etcd3Client:
+def client_of_one(
+    client_url: str, timeout: float, tls_identity: IdentityProvider | None
+) -> etcd3.Etcd3Client:
     """A client of this member alone, also by IPv6.  Raises BadUsage."""
     host, port = host_and_port(client_url)
-    with secured(client_url, who, CHANNEL_OPTIONS) as told:
+    with secured(client_url, tls_identity, CHANNEL_OPTIONS) as told:
         return etcd3.Etcd3Client(bracketed(host), port, timeout=timeout, **told)
 
 
-def list_members(client_url: str, timeout: float, who: Who) -> MemberList:
+def list_members(client_url: str, timeout: float, tls_identity: IdentityProvider) -> MemberList:
     """The member list as a quorum has it, for who has a certificate as one of etcd's users.
 
     Raises GatewayError without a quorum.
     """
     rpc = etcd3.etcdrpc
-    with client_of_one(client_url, timeout, who) as client:
+    with client_of_one(client_url, timeout, tls_identity) as client:
         try:
             try:
                 client.kvstub.Range(rpc.RangeRequest(key=b"\0", count_only=True), timeout)
@@ -297,15 +301,16 @@ _REFUSED_BY_NETWORK = re.compile(
 
 
 def prove_progress(
-    client_url: str, timeout: float, token: str = "", who: Who | None = None
+    client_url: str, timeout: float, token: str = "", tls_identity: IdentityProvider | None = None
 ) -> None:
     """Return once a quorum has committed a proposal made through this member.
 
     The proposal is to revoke NO_LEASE.  That there is no such lease is found out when the committed
     proposal is applied; key space and revision stay as they are, and space is not needed.
-    `token` is a user's, `timeout` in seconds, `who` for https://.  Raises GatewayError or BadUsage.
+    `token` is a user's, `timeout` in seconds, `tls_identity` for https://.  Raises GatewayError or
+    BadUsage.
     """
-    with client_of_one(client_url, timeout, who) as client:
+    with client_of_one(client_url, timeout, tls_identity) as client:
         if token:
             client.metadata = (("token", token),)
         try:

@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.certificates.identity import TrialMember, Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider, TrialMember
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_call import CUT, NOT_GRPC
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import (
+    Deadline,
     GatewayError,
     Outcome,
-    Within,
     members_at,
     options_told_to_all,
     v2_told_to_all,
@@ -46,11 +46,11 @@ _NO_METRICS = "/metrics lacks etcd_server_quota_backend_bytes"
 
 @frozen
 class Finder:
-    """Asks as `user` and `who`; `timeout` in seconds is for each question."""
+    """Asks as `user` and `tls_identity`; `timeout` in seconds is for each question."""
 
     timeout: float = 5.0
     user: EtcdUser | None = None
-    who: Who | None = None
+    tls_identity: IdentityProvider | None = None
     trial: TrialMember | None = None
     """For handshakes at peer URLs; None if new members get no certificates."""
 
@@ -74,7 +74,7 @@ class Finder:
         )
 
     def _gateway(self, url: str) -> Gateway:
-        return GrpcGateway(url, self.timeout, self.user, self.who)
+        return GrpcGateway(url, self.timeout, self.user, self.tls_identity)
 
     def _status(self, url: str) -> MemberHealth | GatewayError:
         try:
@@ -112,7 +112,7 @@ class Finder:
         Old members may take the common name in -adopt-cert-file for a user.  New members are not
         shown that certificate, so name and password must work, too.
         """
-        anonymous = GrpcGateway(url, self.timeout, None, self.who)
+        anonymous = GrpcGateway(url, self.timeout, None, self.tls_identity)
         if not url.startswith("https:") or not _has_users(anonymous):
             return ""
 
@@ -151,20 +151,20 @@ class Finder:
         url, size = member.client_url, member.health.db_size
         try:
             quota = self._gateway(url).quota()
-            v2 = v2_told_to_all(url, Within.of(self.timeout), self.who)
+            v2 = v2_told_to_all(url, Deadline.of(self.timeout), self.tls_identity)
         except GatewayError as error:
             member = evolve(member, unmeasured=str(error))
         else:
             member = evolve(member, quota=quota, v2=v2, unmeasured="" if quota else _NO_METRICS)
         # Beyond the quota, even a rejected transaction makes etcd raise its alarm.
         full = 0 < member.quota <= size
-        limits = {} if full else Limits(url, self.timeout, self.who).as_options()
+        limits = {} if full else Limits(url, self.timeout, self.tls_identity).as_options()
         return evolve(member, options={**limits, **self._options(url)})
 
     def _options(self, url: str) -> Mapping[str, str]:
         """It tells them to whoever may ask at all."""
         with suppress(GatewayError, BadUsage, ValueError, KeyError, TypeError):
-            return options_told_to_all(url, Within.of(self.timeout), self.who)
+            return options_told_to_all(url, Deadline.of(self.timeout), self.tls_identity)
         return {}
 
     def _as_a_peer(self, member: FoundMember) -> FoundMember:
@@ -191,7 +191,7 @@ class Finder:
             return ""
         try:
             identity = self.trial(address)
-            members_at(url, Within.of(self.timeout), lambda: identity)
+            members_at(url, Deadline.of(self.timeout), lambda: identity)
         except (EtcdMesosError, ValueError) as error:
             return f"{url}: {error}"
         return ""

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from attrs import evolve, field, frozen
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.http import (
     ANSWER_BYTES_MAX,
+    Deadline,
     GatewayError,
     Outcome,
-    Within,
     ask,
     health_told_to_all,
     host_and_port,
@@ -86,7 +86,7 @@ class Gateway:
     client_url: str
     timeout: float = 2.0
     user: EtcdUser | None = field(default=None, repr=False, eq=False)
-    who: Who | None = field(default=None, repr=False, eq=False)
+    tls_identity: IdentityProvider | None = field(default=None, repr=False, eq=False)
     """For https://."""
     longest: int = ANSWER_BYTES_MAX
     """So many bytes of an answer are taken."""
@@ -109,9 +109,9 @@ class Gateway:
         return health
 
     def _status(self, token: str) -> MemberHealth:
-        within = Within.of(self.timeout)
+        deadline = Deadline.of(self.timeout)
         part = self._PART_WITH_TOKEN if token else _MOST
-        patience = Within(self.timeout, within.until - self.timeout * (1 - part))
+        patience = Deadline(self.timeout, deadline.until - self.timeout * (1 - part))
         try:
             return _health(self._ask("/v3/maintenance/status", {}, patience, token))
         except GatewayError as error:
@@ -120,7 +120,7 @@ class Gateway:
                 raise
             if self.user is not None:
                 self.user.is_refused(token, str(error))
-            health = health_told_to_all(self.client_url, within, error, self.who)
+            health = health_told_to_all(self.client_url, deadline, error, self.tls_identity)
             if not (error.lacks_access or token or health.defragmenting):
                 raise
             return health
@@ -131,32 +131,32 @@ class Gateway:
         With TLS an etcd with users tells it to them, its members and its scheduler alone; where
         `itself_will_do`, others get a list with this voter in it.
         """
-        within = Within.of(self.timeout)
+        deadline = Deadline.of(self.timeout)
         # 3.4 has no linearizable list, and JSON calls get a local one from 3.5 too unless they ask:
         # a linearizable read first makes the member catch up with all that was committed.
-        refusal = self._reads_with_quorum(within)
+        refusal = self._reads_with_quorum(deadline)
         try:
-            answer = self.call("/v3/cluster/member/list", {"linearizable": True}, within)
+            answer = self.call("/v3/cluster/member/list", {"linearizable": True}, deadline)
         except GatewayError as error:
             if not error.lacks_access:
                 raise
             alone = itself_will_do and self.client_url.startswith("https:")
             told_to_all = voter_told_to_all if alone else list_told_to_all
-            return told_to_all(self.client_url, within, error, self.who)
+            return told_to_all(self.client_url, deadline, error, self.tls_identity)
         return evolve(_member_list(answer), refusal=refusal)
 
     def confirm_quorum(self) -> None:
         """Return if a quorum answers, whoever asks.  Raises GatewayError."""
-        self._reads_with_quorum(Within.of(self.timeout))
+        self._reads_with_quorum(Deadline.of(self.timeout))
 
-    def read_nothing(self, within: Within | None = None) -> None:
+    def read_nothing(self, deadline: Deadline | None = None) -> None:
         """Return if a quorum lets this user read.  Raises GatewayError."""
-        self.call("/v3/kv/range", {"key": "AA==", "countOnly": True}, within)
+        self.call("/v3/kv/range", {"key": "AA==", "countOnly": True}, deadline)
 
-    def _reads_with_quorum(self, within: Within) -> str:
+    def _reads_with_quorum(self, deadline: Deadline) -> str:
         """With what the read was refused for who asked; "" if it was not.  Raises GatewayError."""
         try:
-            self.read_nothing(within)
+            self.read_nothing(deadline)
         except GatewayError as error:
             # etcd looks who reads only after a quorum has agreed on what is read.
             if not error.lacks_access:
@@ -166,7 +166,12 @@ class Gateway:
 
     def cluster_version(self) -> str:
         """etcd's cluster version; "" while there is none.  Raises GatewayError."""
-        answer = ask(self.client_url, "/version", Within.of(self.timeout / _PARTS), who=self.who)
+        answer = ask(
+            self.client_url,
+            "/version",
+            Deadline.of(self.timeout / _PARTS),
+            tls_identity=self.tls_identity,
+        )
         said = _read(lambda: str(json.loads(answer.body)["etcdcluster"]))
         return said if said[:1].isdigit() else ""
 
@@ -186,7 +191,9 @@ class Gateway:
         except GatewayError as refusal:
             if not refusal.lacks_access:
                 raise
-            return keys_told_to_all(self.client_url, Within.of(self.timeout), refusal, self.who)
+            return keys_told_to_all(
+                self.client_url, Deadline.of(self.timeout), refusal, self.tls_identity
+            )
 
     def add_learner(self, peer_urls: Sequence[str]) -> ListedMember:
         """Add a learner with these peer URLs; the answer holds its id.  Raises GatewayError."""
@@ -236,32 +243,32 @@ class Gateway:
     def quota(self) -> int:
         """The size in bytes at which this member refuses writes; 0 if it does not say.  Raises
         GatewayError."""
-        return quota_told_to_all(self.client_url, Within.of(self.timeout), self.who)
+        return quota_told_to_all(self.client_url, Deadline.of(self.timeout), self.tls_identity)
 
     def authenticate(self, name: str, password: str) -> tuple[str, str]:
         """A token for that user, and the id of the cluster where it is good; two "" while etcd's
         users are off.  Raises GatewayError."""
         request = {"name": name, "password": password}
         try:
-            answer = self._ask("/v3/auth/authenticate", request, Within.of(_LOGIN_SECONDS), "")
+            answer = self._ask("/v3/auth/authenticate", request, Deadline.of(_LOGIN_SECONDS), "")
         except GatewayError as error:
             if users_are_off(str(error)):
                 return "", ""
             raise
         return _read(lambda: (str(answer["token"]), _hexadecimal(answer["header"]["cluster_id"])))
 
-    def call(self, path: str, request: object, within: Within | None = None) -> dict[str, Any]:
+    def call(self, path: str, request: object, deadline: Deadline | None = None) -> dict[str, Any]:
         """The answer to `request`, asked as the user, if there is one.  Raises GatewayError."""
-        within = within or Within.of(self.timeout)
+        deadline = deadline or Deadline.of(self.timeout)
         if self.user is None:
-            return self._ask(path, request, within, "")
+            return self._ask(path, request, deadline, "")
         return self.user.speaking(
-            lambda token: self._ask(path, request, within, token),
+            lambda token: self._ask(path, request, deadline, token),
             self.authenticate,
-            within.until - time.monotonic(),
+            deadline.until - time.monotonic(),
         )
 
-    def _ask(self, path: str, request: object, within: Within, token: str) -> dict[str, Any]:
+    def _ask(self, path: str, request: object, deadline: Deadline, token: str) -> dict[str, Any]:
         headers = {"Content-Type": "application/json"}
         if token:
             headers["Authorization"] = token
@@ -269,10 +276,10 @@ class Gateway:
         answer = ask(
             self.client_url,
             path,
-            within,
+            deadline,
             body=body,
             headers=headers,
-            who=self.who,
+            tls_identity=self.tls_identity,
             longest=self.longest,
         )
         return _answer(answer.status, answer.body)

@@ -13,7 +13,7 @@ from collections.abc import Generator, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import host_and_port
 from etcdmesos.adapters.http.client import reason_of
 from etcdmesos.errors import EtcdMesosError
@@ -69,7 +69,7 @@ def messages(
     idle_seconds: float,
     seconds: float,
     user_token: str = "",
-    who: Who | None = None,
+    tls_identity: IdentityProvider | None = None,
     announced: int | None = None,
 ) -> Generator[bytes, None, None]:
     """The messages that answer `request`, a protobuf message, until etcd says that it was all.
@@ -79,7 +79,7 @@ def messages(
     """
     deadline = time.monotonic() + seconds
     try:
-        connection = connect(client_url, min(idle_seconds, seconds), who)
+        connection = connect(client_url, min(idle_seconds, seconds), tls_identity)
     except TimeoutError as error:
         raise NoConnection("no connection within the time limit") from error
     except OSError as error:
@@ -96,7 +96,9 @@ def messages(
             raise StreamFailed(reason_of(error)) from error
 
 
-def connect(client_url: str, seconds: float, who: Who | None) -> socket.socket:
+def connect(
+    client_url: str, seconds: float, tls_identity: IdentityProvider | None
+) -> socket.socket:
     """Raises BadUsage, StreamFailed and OSError."""
     if client_url.startswith(UNIX):
         return unix_socket(client_url, seconds)
@@ -104,7 +106,11 @@ def connect(client_url: str, seconds: float, who: Who | None) -> socket.socket:
     connection = socket.create_connection(address, seconds)
     # Or a request after a TLS handshake waits 40 ms for an acknowledgement.
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return _secured(connection, address[0], who) if client_url.startswith("https:") else connection
+    return (
+        _secured(connection, address[0], tls_identity)
+        if client_url.startswith("https:")
+        else connection
+    )
 
 
 def unix_socket(url: str, seconds: float) -> socket.socket:
@@ -115,12 +121,14 @@ def unix_socket(url: str, seconds: float) -> socket.socket:
         return connection.dup()
 
 
-def _secured(connection: socket.socket, host: str, who: Who | None) -> socket.socket:
+def _secured(
+    connection: socket.socket, host: str, tls_identity: IdentityProvider | None
+) -> socket.socket:
     """The connection with TLS.  Raises StreamFailed and OSError."""
-    if who is None:
+    if tls_identity is None:
         connection.close()
         raise NoConnection("it needs a client certificate, but none is configured")
-    identity = who()
+    identity = tls_identity()
     return identity.http2_context.wrap_socket(
         connection, server_hostname=identity.server_name or host
     )

@@ -23,7 +23,7 @@ from etcdmesos.adapters.etcd.grpc_call import (
     encoded,
     messages,
 )
-from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within
+from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 
 Fields = Mapping[str, tuple[int, Any]]
 """By JSON name, a field's number in rpc.proto and its type: int, bool, str, bytes, the names of an
@@ -94,11 +94,11 @@ class GrpcGateway(Gateway):
     _PART_WITH_TOKEN: ClassVar[float] = 1 / 2
     """Of the time for Status.  An external member may not serve the pages that stand in for it."""
 
-    def _ask(self, path: str, request: Any, within: Within, token: str) -> dict[str, Any]:
+    def _ask(self, path: str, request: Any, deadline: Deadline, token: str) -> dict[str, Any]:
         method, asked, answered = _CALLS[path]
-        seconds = round(within.until - time.monotonic(), 2)
+        seconds = round(deadline.until - time.monotonic(), 2)
         if seconds <= 0:
-            raise GatewayError(Outcome.UNREACHABLE, f"no answer within {within.seconds:g} s")
+            raise GatewayError(Outcome.UNREACHABLE, f"no answer within {deadline.seconds:g} s")
         try:
             sent = messages(
                 self.client_url,
@@ -107,7 +107,7 @@ class GrpcGateway(Gateway):
                 idle_seconds=seconds,
                 seconds=seconds,
                 user_token=token,
-                who=self.who,
+                tls_identity=self.tls_identity,
             )
             return _answer(Message(b"".join(sent)), {**_HEADER, **answered})
         except Rejected as error:

@@ -16,7 +16,7 @@ import time
 from collections.abc import Generator
 from typing import TYPE_CHECKING
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.grpc_call import (
     CUT,
     NOT_GRPC,
@@ -54,7 +54,7 @@ def batches(
     first_within: float,
     longest: int,
     user_token: str,
-    who: Who | None,
+    tls_identity: IdentityProvider | None,
     cancellation: Cancellation,
 ) -> Generator[list[bytes], None, None]:
     """The messages that answer `request`, of at most `longest` bytes each.
@@ -64,7 +64,10 @@ def batches(
     """
     try:
         deadline: float | None = time.monotonic() + first_within
-        with connect(client_url, first_within, who) as connection, cancellation.ends(connection):
+        with (
+            connect(client_url, first_within, tls_identity) as connection,
+            cancellation.ends(connection),
+        ):
             notice_who_vanished(connection)  # also keeps firewalls from dropping an idle stream
             reader = _Reader(connection, begin(connection, client_url, method, request, user_token))
             while not cancellation.cancelled:

@@ -16,7 +16,7 @@ from functools import partial
 
 from attrs import evolve, field, frozen
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.grpc_call import REFUSED, Message, StreamFailed, encoded, messages
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.etcd.errors import is_compacted
@@ -50,7 +50,7 @@ class Hasher:
     """Calls a function with a user's token, or with "", and returns its result."""
     cluster_id: str = ""
     """Answers of any other cluster are errors; "" accepts all."""
-    who: Who | None = field(default=None, repr=False)
+    tls_identity: IdentityProvider | None = field(default=None, repr=False)
 
     def warm_up(self, seconds: float) -> None:
         """Return once the member has read its whole database within so many seconds."""
@@ -163,7 +163,7 @@ class Hasher:
                 idle_seconds=self.seconds,
                 seconds=self.seconds,
                 user_token=token,
-                who=self.who,
+                tls_identity=self.tls_identity,
             )
             return Message(b"".join(sent))
         except StreamFailed as error:

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 from attrs import frozen
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import BadAnswer, Limits, NotConnected, RequestFailed, request
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.errors import lacks_access
@@ -28,7 +28,7 @@ from etcdmesos.etcd.members import (
     MemberList,
     V2Api,
 )
-from etcdmesos.foreign_text import cut
+from etcdmesos.untrusted_text import cut
 
 ANSWER_BYTES_MAX = 8 * 1024 * 1024
 
@@ -67,7 +67,7 @@ class GatewayError(EtcdMesosError):
 
 
 @frozen
-class Within:
+class Deadline:
     """The time that a call may take, all its requests together."""
 
     seconds: float
@@ -110,15 +110,15 @@ def host_and_port(client_url: str) -> tuple[str, int]:
 def ask(
     client_url: str,
     path: str,
-    within: Within,
+    deadline: Deadline,
     *,
     body: bytes | None = None,
     headers: Mapping[str, str] | None = None,
-    who: Who | None = None,
+    tls_identity: IdentityProvider | None = None,
     longest: int = ANSWER_BYTES_MAX,
 ) -> Answer:
-    """GET `path`, or POST `body` to it; over https:// as `who`.  Of an answer so many bytes are
-    taken.
+    """GET `path`, or POST `body` to it; over https:// as `tls_identity`.  Of an answer so many
+    bytes are taken.
 
     Raises BadUsage as `host_and_port` does, and GatewayError when no whole answer came.
     """
@@ -126,7 +126,12 @@ def ask(
     url, method = client_url.rstrip("/") + path, "GET" if body is None else "POST"
     try:
         with request(
-            method, url, limits=within.limits(), headers=headers, body=body or b"", who=who
+            method,
+            url,
+            limits=deadline.limits(),
+            headers=headers,
+            body=body or b"",
+            tls_identity=tls_identity,
         ) as answer:
             said = answer.body(longest)
             return Answer(status=answer.status, headers=answer.headers, body=said)
@@ -169,15 +174,20 @@ _CLIENT_URLS = "--advertise-client-urls"
 
 
 def health_told_to_all(
-    client_url: str, within: Within, refusal: GatewayError, who: Who | None = None
+    client_url: str,
+    deadline: Deadline,
+    refusal: GatewayError,
+    tls_identity: IdentityProvider | None = None,
 ) -> MemberHealth:
     """As Status has it, but of alarms the first alone.  Raises `refusal`, with which Status was
     refused, when not all of that is told."""
     try:
-        said = _variables(client_url, within, who)
+        said = _variables(client_url, deadline, tls_identity)
         raft = said["raft.status"]
-        listing = members_at(_option(said["cmdline"], _PEER_URLS)[0], within, who)
-        metrics, version = _metrics(ask(client_url, "/metrics", within, who=who).body)
+        listing = members_at(_option(said["cmdline"], _PEER_URLS)[0], deadline, tls_identity)
+        metrics, version = _metrics(
+            ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body
+        )
         member_id, leader = _id(raft["id"]), _id(raft["lead"])
         defragmenting = metrics.get("etcd_disk_defrag_inflight", 0) == 1
         entry = listing.entry(member_id)
@@ -194,7 +204,7 @@ def health_told_to_all(
             db_size_in_use=metrics["etcd_mvcc_db_total_size_in_use_in_bytes"],
             learner=entry is not None and entry.learner,
             # /health waits until it is defragmented.
-            alarms=() if defragmenting else _alarms(client_url, within, who),
+            alarms=() if defragmenting else _alarms(client_url, deadline, tls_identity),
             defragmenting=defragmenting,
         )
     except (GatewayError, BadUsage, ValueError, KeyError, TypeError, AttributeError) as error:
@@ -202,29 +212,44 @@ def health_told_to_all(
 
 
 def list_told_to_all(
-    client_url: str, within: Within, refusal: GatewayError, who: Who | None = None
+    client_url: str,
+    deadline: Deadline,
+    refusal: GatewayError,
+    tls_identity: IdentityProvider | None = None,
 ) -> MemberList:
     """The list as this member has applied it.  Raises `refusal`, with which the list was refused,
     when it is not told."""
     try:
-        [peer_url, *_] = _option(_variables(client_url, within, who)["cmdline"], _PEER_URLS)
-        listing = members_at(peer_url, within, who)
+        [peer_url, *_] = _option(
+            _variables(client_url, deadline, tls_identity)["cmdline"], _PEER_URLS
+        )
+        listing = members_at(peer_url, deadline, tls_identity)
     except (GatewayError, BadUsage, ValueError, KeyError, TypeError) as error:
         raise refusal from error
     return MemberList(cluster_id=listing.cluster_id, members=listing.members, refusal=str(refusal))
 
 
 def voter_told_to_all(
-    client_url: str, within: Within, refusal: GatewayError, who: Who | None = None
+    client_url: str,
+    deadline: Deadline,
+    refusal: GatewayError,
+    tls_identity: IdentityProvider | None = None,
 ) -> MemberList:
     """The list with this member alone in it, which is a voter.  Raises `refusal`, with which the
     whole list was refused, when that is not told, or it is a learner."""
     try:
         # A transaction of nothing needs no user; a learner refuses it.
         headers = {"Content-Type": "application/json"}
-        answer = ask(client_url, "/v3/kv/txn", within, body=b"{}", headers=headers, who=who)
+        answer = ask(
+            client_url,
+            "/v3/kv/txn",
+            deadline,
+            body=b"{}",
+            headers=headers,
+            tls_identity=tls_identity,
+        )
         header = json.loads(answer.body)["header"]
-        command_line = _variables(client_url, within, who)["cmdline"]
+        command_line = _variables(client_url, deadline, tls_identity)["cmdline"]
         itself = ListedMember(
             id=f"{int(header['member_id']):016x}",
             name=_option(command_line, "--name")[0],
@@ -239,29 +264,36 @@ def voter_told_to_all(
 
 
 def keys_told_to_all(
-    client_url: str, within: Within, refusal: GatewayError, who: Who | None = None
+    client_url: str,
+    deadline: Deadline,
+    refusal: GatewayError,
+    tls_identity: IdentityProvider | None = None,
 ) -> int:
     """How many keys there are.  Raises `refusal`, with which counting was refused, when that is not
     told."""
     try:
-        metrics, _ = _metrics(ask(client_url, "/metrics", within, who=who).body)
+        metrics, _ = _metrics(ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body)
         return metrics["etcd_debugging_mvcc_keys_total"]
     except (GatewayError, ValueError, KeyError) as error:
         raise refusal from error
 
 
-def quota_told_to_all(client_url: str, within: Within, who: Who | None = None) -> int:
+def quota_told_to_all(
+    client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
+) -> int:
     """The size in bytes at which this member refuses writes; 0 if it does not say.
 
     Raises GatewayError.
     """
-    metrics, _ = _metrics(ask(client_url, "/metrics", within, who=who).body)
+    metrics, _ = _metrics(ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body)
     return metrics.get("etcd_server_quota_backend_bytes", 0)
 
 
-def v2_told_to_all(client_url: str, within: Within, who: Who | None = None) -> V2Api:
+def v2_told_to_all(
+    client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
+) -> V2Api:
     """Whether this member serves the v2 API, and keys in it.  Raises GatewayError."""
-    answer = ask(client_url, "/v2/keys/", within, who=who)
+    answer = ask(client_url, "/v2/keys/", deadline, tls_identity=tls_identity)
     if answer.status == 404:
         return V2Api.OFF
     if answer.status in (401, 403):
@@ -272,32 +304,38 @@ def v2_told_to_all(client_url: str, within: Within, who: Who | None = None) -> V
         raise GatewayError(Outcome.NOT_ETCD, f"/v2/keys: HTTP status {answer.status}") from error
 
 
-def fsyncs_told_to_all(client_url: str, within: Within, who: Who | None = None) -> Fsyncs:
+def fsyncs_told_to_all(
+    client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
+) -> Fsyncs:
     """The fsyncs of this member's log since its start.  Raises GatewayError."""
-    found = dict(_FSYNCS.findall(ask(client_url, "/metrics", within, who=who).body))
+    found = dict(
+        _FSYNCS.findall(ask(client_url, "/metrics", deadline, tls_identity=tls_identity).body)
+    )
     if found.keys() != {b"sum", b"count"}:
         raise GatewayError(Outcome.NOT_ETCD, "/metrics lacks etcd_disk_wal_fsync_duration_seconds")
     return Fsyncs(count=int(float(found[b"count"])), seconds=float(found[b"sum"]))
 
 
 def options_told_to_all(
-    client_url: str, within: Within, who: Who | None = None
+    client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
 ) -> Mapping[str, str]:
     """What this etcd was given on its command line, by name.
 
     Raises GatewayError, and ValueError or KeyError when it does not tell.
     """
-    words = " ".join(_variables(client_url, within, who)["cmdline"][1:])
+    words = " ".join(_variables(client_url, deadline, tls_identity)["cmdline"][1:])
     pairs = re.findall(r"(?:^|\s)--?([a-z][a-z0-9-]*)(?:[= ]([^\s-]\S*))?", words)
     return {name: value or "true" for name, value in pairs}
 
 
-def members_at(peer_url: str, within: Within, who: Who | None = None) -> MemberList:
+def members_at(
+    peer_url: str, deadline: Deadline, tls_identity: IdentityProvider | None = None
+) -> MemberList:
     """Whom the member with this peer URL lists, as it has applied it; also without quorum.
 
     Raises GatewayError, BadUsage, and ValueError when what answers is no etcd.
     """
-    answer = ask(peer_url, "/members", within, who=who)
+    answer = ask(peer_url, "/members", deadline, tls_identity=tls_identity)
     if answer.status != 200:
         raise ValueError(f"answered {answer.status}")
     try:
@@ -310,16 +348,24 @@ def members_at(peer_url: str, within: Within, who: Who | None = None) -> MemberL
     )
 
 
-def _alarms(client_url: str, within: Within, who: Who | None) -> tuple[Alarm, ...]:
+def _alarms(
+    client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None
+) -> tuple[Alarm, ...]:
     """The first alarm of the cluster; who raised it is not told."""
     # `serializable`: no quorum is asked.
-    said = json.loads(ask(client_url, "/health?serializable=true", within, who=who).body)
+    said = json.loads(
+        ask(client_url, "/health?serializable=true", deadline, tls_identity=tls_identity).body
+    )
     found = _ALARM.fullmatch(str(said.get("reason", "")))
     return (Alarm(member_id=UNKNOWN, kind=found[1]),) if found else ()
 
 
-def _variables(client_url: str, within: Within, who: Who | None) -> Mapping[str, Any]:
-    said: Mapping[str, Any] = json.loads(ask(client_url, "/debug/vars", within, who=who).body)
+def _variables(
+    client_url: str, deadline: Deadline, tls_identity: IdentityProvider | None
+) -> Mapping[str, Any]:
+    said: Mapping[str, Any] = json.loads(
+        ask(client_url, "/debug/vars", deadline, tls_identity=tls_identity).body
+    )
     return said
 
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from attrs import frozen
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.grpc_call import Rejected, StreamFailed, encoded, messages
 from etcdmesos.etcd.members import MOST_TXN_OPS_MEASURED
 
@@ -28,7 +28,7 @@ class Limits:
 
     client_url: str
     timeout: float
-    who: Who | None
+    tls_identity: IdentityProvider | None
 
     def as_options(self) -> dict[str, str]:
         """The limits that could be measured, by the names of etcd's options."""
@@ -58,7 +58,7 @@ class Limits:
             request,
             idle_seconds=self.timeout,
             seconds=self.timeout,
-            who=self.who,
+            tls_identity=self.tls_identity,
             announced=announced,
         )
         try:

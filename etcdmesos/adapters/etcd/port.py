@@ -15,13 +15,13 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.adapters.certificates.identity import TrialMember, Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider, TrialMember
 from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
 from etcdmesos.adapters.etcd.finder import Finder, version_at
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
-from etcdmesos.adapters.etcd.http import GatewayError, Within, fsyncs_told_to_all
+from etcdmesos.adapters.etcd.http import Deadline, GatewayError, fsyncs_told_to_all
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.cluster.state.commands import (
     AddLearner,
@@ -58,31 +58,31 @@ log = logging.getLogger(__name__)
 
 
 class _ToMembers(Port):
-    """Asks members as `user`, and those with TLS as `who`."""
+    """Asks members as `user`, and those with TLS as `tls_identity`."""
 
     def __init__(
         self,
         post: Post[Event],
         worker: Worker,
         user: EtcdUser | None,
-        who: Who | None,
-        who_outside: Who | None,
+        tls_identity: IdentityProvider | None,
+        external_tls_identity: IdentityProvider | None,
     ) -> None:
-        """`who_outside` is for members that run outside; None for the same as here."""
+        """`external_tls_identity` is for members that run outside; None for the same as here."""
         super().__init__(post, worker)
         self._user = user
-        self._who = who
-        self._who_outside = who_outside or who
+        self._tls_identity = tls_identity
+        self._external_tls_identity = external_tls_identity or tls_identity
 
-    def _who_for(self, command: ToMember) -> Who | None:
-        return self._who_outside if command.outside else self._who
+    def _tls_identity_for(self, command: ToMember) -> IdentityProvider | None:
+        return self._external_tls_identity if command.outside else self._tls_identity
 
     def _gateway(self, command: ToMember, timeout: float) -> Gateway:
         return evolve(self._anonymous(command, timeout), user=self._user)
 
     def _anonymous(self, command: ToMember, timeout: float) -> Gateway:
         kind = GrpcGateway if command.outside else Gateway
-        return kind(command.client_url, timeout, None, self._who_for(command))
+        return kind(command.client_url, timeout, None, self._tls_identity_for(command))
 
 
 class EtcdAdapter(_ToMembers):
@@ -114,11 +114,11 @@ class EtcdAdapter(_ToMembers):
         change_timeout: float = 5.0,
         parallel: int = 24,
         user: EtcdUser | None = None,
-        who: Who | None = None,
-        who_outside: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
+        external_tls_identity: IdentityProvider | None = None,
         trial: TrialMember | None = None,
     ) -> None:
-        super().__init__(post, _Pool(parallel), user, who, who_outside)
+        super().__init__(post, _Pool(parallel), user, tls_identity, external_tls_identity)
         self._trial = trial
         self._probe_timeout = probe_timeout
         self._progress_timeout = progress_timeout
@@ -139,9 +139,9 @@ class EtcdAdapter(_ToMembers):
     def _carry_out(self, command: Command, /) -> Event:
         match command:
             case ProbeMember(member=member):
-                within = Within.of(self._probe_timeout / 2)
+                deadline = Deadline.of(self._probe_timeout / 2)
                 health = self._gateway(command, self._probe_timeout).status()
-                fsyncs = self._fsyncs(command, within) if command.with_fsyncs else None
+                fsyncs = self._fsyncs(command, deadline) if command.with_fsyncs else None
                 return MemberProbed(member=member, health=health, fsyncs=fsyncs)
             case ProbeProgress(member=member):
                 self._show_progress(command)
@@ -152,32 +152,34 @@ class EtcdAdapter(_ToMembers):
                 members = gateway.list_members()
                 return MembersListed(members=evolve(members, cluster_version=version_at(gateway)))
             case FindOutsiders(client_urls=urls):
-                finder = Finder(self._change_timeout, self._user, self._who_outside, self._trial)
+                finder = Finder(
+                    self._change_timeout, self._user, self._external_tls_identity, self._trial
+                )
                 return OutsidersFound(cluster=finder.find(urls))
             case _:
                 self._change(command)
                 return CommandDone(command=command)
 
-    def _fsyncs(self, command: ToMember, within: Within) -> Fsyncs | None:
+    def _fsyncs(self, command: ToMember, deadline: Deadline) -> Fsyncs | None:
         """None if they cannot be read in time: they must not fail the probe, or hold it up long."""
         try:
-            return fsyncs_told_to_all(command.client_url, within, self._who_for(command))
+            return fsyncs_told_to_all(command.client_url, deadline, self._tls_identity_for(command))
         except GatewayError:
             return None
 
     def _show_progress(self, command: ToMember) -> None:
         """Return once a quorum has shown that it serves.  Raises GatewayError and BadUsage."""
         timeout, prove = self._progress_timeout, _progress_probe()
-        client_url, who = command.client_url, self._who_for(command)
+        client_url, tls_identity = command.client_url, self._tls_identity_for(command)
         nobody = self._anonymous(command, timeout)
         try:
             if self._user is None:
-                prove(client_url, timeout, "", who)
+                prove(client_url, timeout, "", tls_identity)
                 return
 
             def prove_as_user(token: str) -> None:
-                prove(client_url, timeout, token, who)
-                if who is not None and not token:
+                prove(client_url, timeout, token, tls_identity)
+                if tls_identity is not None and not token:
                     # A certificate is enough to propose, and not for the snapshots that executors
                     # take with this token.
                     nobody.read_nothing()
@@ -225,7 +227,7 @@ class _Pool:
         wait(list(self._under_way), timeout=seconds)
 
 
-def _progress_probe() -> Callable[[str, float, str, Who | None], None]:
+def _progress_probe() -> Callable[[str, float, str, IdentityProvider | None], None]:
     # Not at the top: with gRPC this is a third of the scheduler's imports, and needed last.
     from etcdmesos.adapters.etcd.client import prove_progress
 
@@ -257,10 +259,12 @@ class EtcdMaintenance(_ToMembers):
         user: EtcdUser | None = None,
         patience: float = 1800.0,
         timeout: float = 10.0,
-        who: Who | None = None,
-        who_outside: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
+        external_tls_identity: IdentityProvider | None = None,
     ) -> None:
-        super().__init__(post, OrderedWorker("etcd-maintenance"), user, who, who_outside)
+        super().__init__(
+            post, OrderedWorker("etcd-maintenance"), user, tls_identity, external_tls_identity
+        )
         self._seconds = patience
         self._timeout = timeout
 
@@ -306,10 +310,12 @@ class EtcdHashing(_ToMembers):
         post: Post[Event],
         *,
         user: EtcdUser | None = None,
-        who: Who | None = None,
-        who_outside: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
+        external_tls_identity: IdentityProvider | None = None,
     ) -> None:
-        super().__init__(post, OrderedWorker("etcd-hashing"), user, who, who_outside)
+        super().__init__(
+            post, OrderedWorker("etcd-hashing"), user, tls_identity, external_tls_identity
+        )
 
     def _carry_out(self, command: Command) -> Event:
         assert isinstance(command, HashMembers)
@@ -320,8 +326,11 @@ class EtcdHashing(_ToMembers):
         )
 
     def _hasher(self, member: ToMember, command: HashMembers) -> Hasher:
-        login, who = partial(self._with_token, member, command.seconds), self._who_for(member)
-        return Hasher(member.client_url, command.seconds, login, command.cluster_id, who)
+        login, tls_identity = (
+            partial(self._with_token, member, command.seconds),
+            self._tls_identity_for(member),
+        )
+        return Hasher(member.client_url, command.seconds, login, command.cluster_id, tls_identity)
 
     def _with_token(self, member: ToMember, seconds: float, call: Callable[[str], Any]) -> Any:
         if self._user is None:

@@ -14,7 +14,7 @@ from collections.abc import Generator, Iterator
 from types import TracebackType
 from typing import Self
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.grpc_call import Message, StreamFailed, messages
 from etcdmesos.errors import EtcdMesosError
 
@@ -85,7 +85,7 @@ class LiveSnapshot:
         idle_seconds: float,
         seconds: float,
         user_token: str = "",
-        who: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
     ) -> None:
         """`idle_seconds` is how long etcd may send nothing, `seconds` how long all may take."""
         self.size = 0
@@ -99,7 +99,7 @@ class LiveSnapshot:
             idle_seconds=idle_seconds,
             seconds=seconds,
             user_token=user_token,
-            who=who,
+            tls_identity=tls_identity,
         )
         self._blobs = self._received()
         self._first = b""

@@ -14,10 +14,10 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.grpc_call import REFUSED, MessageTooLong, StreamFailed
 from etcdmesos.adapters.etcd.grpc_stream import batches
-from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within
+from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch_messages import Answers, Received, request_from
@@ -58,12 +58,12 @@ class Watch:
         ttls: TtlQueue | None = None,
         *,
         user: EtcdUser | None = None,
-        who: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
     ) -> None:
         """Returns at once."""
         self._client_url = client_url
         self._answers = Answers(cluster_id)
-        self._who = who
+        self._tls_identity = tls_identity
         self._take = take
         self._ttls = ttls
         self._after = max(1, after)
@@ -89,13 +89,13 @@ class Watch:
         Raises Missed if the next revision cannot be had, and another EtcdMesosError if the stream
         or the member has failed.  The watch is of no use after either.
         """
-        within = Within.of(LOOK_SECONDS)
+        deadline = Deadline.of(LOOK_SECONDS)
         if not self._started.wait(LOOK_SECONDS):
             raise WatchFailed(f"the watch did not start within {LOOK_SECONDS:g} s")
         self._raise_failure()
         assert self._member is not None
         try:
-            revision, users = self._member.look(within)
+            revision, users = self._member.look(deadline)
         except GatewayError:
             self._ended.wait(_LAST_REVISIONS_SECONDS)
             self._raise_failure()
@@ -129,7 +129,7 @@ class Watch:
             # Not at the top: gRPC takes long to import.
             from etcdmesos.adapters.etcd.watched_member import WatchedMember
 
-            member = WatchedMember(self._client_url, cluster_id, user, self._who)
+            member = WatchedMember(self._client_url, cluster_id, user, self._tls_identity)
             with contextlib.closing(member):
                 self._follow(member)
         except MessageTooLong:
@@ -167,7 +167,7 @@ class Watch:
             first_within=_START_SECONDS,
             longest=MESSAGE_BYTES_MAX,
             user_token=token,
-            who=self._who,
+            tls_identity=self._tls_identity,
             cancellation=self._closing,
         )
         with contextlib.ExitStack() as unless_accepted:

@@ -16,11 +16,11 @@ from typing import Any, TypeVar
 import grpc
 from cryptography import x509
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd import etcdrpc
 from etcdmesos.adapters.etcd.client import client_of_one
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
-from etcdmesos.adapters.etcd.http import GatewayError, Outcome, Within, ask
+from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome, ask
 from etcdmesos.adapters.etcd.ttl_queue import BATCH, TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch_messages import OTHER_CLUSTER
@@ -44,16 +44,20 @@ class WatchedMember:
     """`look` and `ask_for_ttls` may each be used from one thread."""
 
     def __init__(
-        self, client_url: str, cluster_id: str, user: EtcdUser | None, who: Who | None
+        self,
+        client_url: str,
+        cluster_id: str,
+        user: EtcdUser | None,
+        tls_identity: IdentityProvider | None,
     ) -> None:
         """Does not connect yet.  Raises BadUsage."""
         self._client_url = client_url
         self._cluster_id = int(cluster_id, 16)
         self._user = user
-        self._who = who
-        self._client = client_of_one(client_url, LEASE_SECONDS, who)
+        self._tls_identity = tls_identity
+        self._client = client_of_one(client_url, LEASE_SECONDS, tls_identity)
         self._has_metrics = False
-        self._may_be_root = who is not None and _names_a_user(who().certificate)
+        self._may_be_root = tls_identity is not None and _names_a_user(tls_identity().certificate)
         """Then a call that succeeds without a token does not show that authentication is off."""
         self._closed = threading.Event()
         self._users: tuple[int, Users] | None = None
@@ -72,30 +76,30 @@ class WatchedMember:
         """What `call` returns for the user's token.  Raises GatewayError."""
         if self._user is None:
             return call("")
-        anonymous = GrpcGateway(self._client_url, seconds, None, self._who)
+        anonymous = GrpcGateway(self._client_url, seconds, None, self._tls_identity)
         return self._user.speaking(call, anonymous.authenticate, seconds)
 
-    def look(self, within: Within) -> tuple[int, Users]:
+    def look(self, deadline: Deadline) -> tuple[int, Users]:
         """The revision and the users.  Uses no token, as a login needs a quorum.
 
         Raises GatewayError.
         """
         try:
-            answer = _call(self._client.maintenancestub.Status, rpc.StatusRequest(), within)
+            answer = _call(self._client.maintenancestub.Status, rpc.StatusRequest(), deadline)
         except GatewayError as error:
             if not error.lacks_access:
                 raise
             # Newer versions tell the status to users only.  An empty transaction needs none.
-            answer = _call(self._client.kvstub.Txn, rpc.TxnRequest(), within)
+            answer = _call(self._client.kvstub.Txn, rpc.TxnRequest(), deadline)
             self._check(answer)
-            return answer.header.revision, Users(self._auth_revision(within), enabled=True)
+            return answer.header.revision, Users(self._auth_revision(deadline), enabled=True)
         self._check(answer)
         if self._users is None or self._users[0] != answer.raftAppliedIndex:
-            self._users = answer.raftAppliedIndex, self._read_users(within)
+            self._users = answer.raftAppliedIndex, self._read_users(deadline)
         return answer.header.revision, self._users[1]
 
-    def _read_users(self, within: Within) -> Users:
-        refused, revision = self._needs_user(within), self._auth_revision(within)
+    def _read_users(self, deadline: Deadline) -> Users:
+        refused, revision = self._needs_user(deadline), self._auth_revision(deadline)
         if refused or not self._may_be_root:
             return Users(revision, refused)
         if not revision:
@@ -104,12 +108,14 @@ class WatchedMember:
         enabled = Users(revision, enabled=True)
         if self._users is not None and self._users[1] == enabled:
             return enabled
-        return Users(revision, self._takes_logins(within))
+        return Users(revision, self._takes_logins(deadline))
 
-    def _auth_revision(self, within: Within) -> int:
+    def _auth_revision(self, deadline: Deadline) -> int:
         """0 if unknown.  With --listen-client-http-urls, the client URL has no /metrics."""
         try:
-            metrics = ask(self._client_url, "/metrics", within, who=self._who).body
+            metrics = ask(
+                self._client_url, "/metrics", deadline, tls_identity=self._tls_identity
+            ).body
         except GatewayError as error:
             if self._has_metrics or error.outcome is Outcome.UNREACHABLE:
                 raise
@@ -118,22 +124,22 @@ class WatchedMember:
         self._has_metrics = found is not None
         return max(1, int(float(found[1]))) if found else 0
 
-    def _takes_logins(self, within: Within) -> bool | None:
+    def _takes_logins(self, deadline: Deadline) -> bool | None:
         """Tries a login without a name.  None if there is no answer, as without a quorum."""
         login = rpc.AuthStub(self._client.channel).Authenticate
         try:
-            _call(login, rpc.AuthenticateRequest(), within)
+            _call(login, rpc.AuthenticateRequest(), deadline)
         except GatewayError as error:
             if not error.lacks_access:
                 return False if users_are_off(str(error)) else None
         return True
 
-    def _needs_user(self, within: Within) -> bool:
+    def _needs_user(self, deadline: Deadline) -> bool:
         """Asks for the hash of a revision that does not exist: etcd checks the user first, and logs
         neither refusal.  AuthStatus goes through raft, and a refused read is logged as an error."""
         request = rpc.HashKVRequest(revision=_FUTURE_REVISION)
         try:
-            _call(self._client.maintenancestub.HashKV, request, within)
+            _call(self._client.maintenancestub.HashKV, request, deadline)
         except GatewayError as error:
             if error.lacks_access or "not found" in str(error):  # the certificate's user
                 return True
@@ -184,13 +190,13 @@ def _names_a_user(certificate: bytes) -> bool:
     return bool(subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME))
 
 
-def _call(method: Any, request: Any, within: Within) -> Any:
+def _call(method: Any, request: Any, deadline: Deadline) -> Any:
     """Raises GatewayError."""
     try:
-        return method(request, within.until - time.monotonic())
+        return method(request, deadline.until - time.monotonic())
     except grpc.RpcError as error:
         late = error.code() is grpc.StatusCode.DEADLINE_EXCEEDED
-        reason = f"no answer within {within.seconds:g} s" if late else error.details()
+        reason = f"no answer within {deadline.seconds:g} s" if late else error.details()
         raise GatewayError(Outcome.UNKNOWN, " ".join((reason or "no answer").split())) from error
     except ValueError as error:  # gRPC's error for a closed channel
         raise GatewayError(Outcome.UNREACHABLE, "the connection was closed") from error

@@ -23,7 +23,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 from attrs import field, frozen
 
-from etcdmesos.adapters.certificates.identity import Identity, Who, of_this_machine
+from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider, of_this_machine
 from etcdmesos.adapters.http import host_names
 from etcdmesos.adapters.http.pool import Connection, Pool
 from etcdmesos.errors import EtcdMesosError
@@ -152,7 +152,7 @@ def request(
     length: int | None = None,
     proxied: bool = False,
     cancellation: Cancellation | None = None,
-    who: Who | None = None,
+    tls_identity: IdentityProvider | None = None,
     pool: Pool | None = None,
 ) -> Iterator[Response]:
     """Send a request; inside the `with` the answer can be read.  Redirects are the caller's.
@@ -160,10 +160,10 @@ def request(
     With `proxied`, HTTPS_PROXY and NO_PROXY in the environment count for https://; http:// is what
     is near, and goes there directly.
 
-    With `who`, https:// is spoken as that one, and not by the system's certificates.
+    With `tls_identity`, https:// is spoken as that one, and not by the system's certificates.
 
     With `pool`, connections are reused.  The server may close one at any time, so the caller must
-    be able to retry.  It cannot be combined with `who` or `cancellation`.
+    be able to retry.  It cannot be combined with `tls_identity` or `cancellation`.
 
     A body that is not bytes must give `length` bytes altogether; what it raises goes through, and
     the server sees the connection cut.  Raises RequestFailed, as NotConnected when the request
@@ -178,11 +178,11 @@ def request(
     deadline = _Deadline(limits, cancellation or Cancellation())
     proxy = _proxy_to(target.netloc) if proxied and target.scheme == "https" else None
     server = target.scheme, target.netloc, proxy
-    assert pool is None or (who is None and cancellation is None)
+    assert pool is None or (tls_identity is None and cancellation is None)
     connection = pool.take(server) if pool else None
     if connection is None:
         opened = contextlib.ExitStack()
-        new = opened.enter_context(_connected(target, deadline, who, proxy))
+        new = opened.enter_context(_connected(target, deadline, tls_identity, proxy))
         connection = Connection(server, new, opened.close)
     reusable = False
     try:
@@ -222,11 +222,15 @@ def request(
 
 @contextlib.contextmanager
 def connected(
-    url: str, *, limits: Limits, who: Who | None = None, cancellation: Cancellation | None = None
+    url: str,
+    *,
+    limits: Limits,
+    tls_identity: IdentityProvider | None = None,
+    cancellation: Cancellation | None = None,
 ) -> Iterator[socket.socket]:
     """A connection to the server of `url`, for who speaks HTTP by himself.  Raises NotConnected."""
     deadline = _Deadline(limits, cancellation or Cancellation())
-    with _connected(_parsed(url), deadline, who, proxy=None) as connection:
+    with _connected(_parsed(url), deadline, tls_identity, proxy=None) as connection:
         yield connection
 
 
@@ -365,7 +369,10 @@ def _send(
 
 @contextlib.contextmanager
 def _connected(
-    target: SplitResult, deadline: _Deadline, who: Who | None, proxy: SplitResult | None
+    target: SplitResult,
+    deadline: _Deadline,
+    tls_identity: IdentityProvider | None,
+    proxy: SplitResult | None,
 ) -> Iterator[socket.socket]:
     """A connection to the server, through the proxy if one is between.  Raises NotConnected."""
     with contextlib.ExitStack() as opened:
@@ -378,7 +385,7 @@ def _connected(
                 connection = opened.enter_context(near)
                 _tunnel(connection, proxy, f"{target.hostname}:{port}", deadline)
             if target.scheme == "https":
-                identity = _known(who) if who is not None else None
+                identity = _known(tls_identity) if tls_identity is not None else None
                 context = identity.context if identity else of_this_machine()
                 name = identity.server_name if identity else ""
                 connection = opened.enter_context(
@@ -394,10 +401,10 @@ def _connected(
         yield connection
 
 
-def _known(who: Who) -> Identity:
+def _known(tls_identity: IdentityProvider) -> Identity:
     """Raises NotConnected when the files of it are damaged, say: somebody may renew them."""
     try:
-        return who()
+        return tls_identity()
     except EtcdMesosError as error:
         raise NotConnected(str(error)) from error
 
@@ -466,8 +473,8 @@ def _tunnel(
     client.sock = _Wire(connection, deadline)
     headers = {"Host": server}
     if proxy.username:
-        who = f"{unquote(proxy.username)}:{unquote(proxy.password or '')}"
-        headers["Proxy-Authorization"] = f"Basic {base64.b64encode(who.encode()).decode()}"
+        login = f"{unquote(proxy.username)}:{unquote(proxy.password or '')}"
+        headers["Proxy-Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
     client.request("CONNECT", server, headers=headers)
     answer = client.getresponse()
     if answer.status != http.client.OK:

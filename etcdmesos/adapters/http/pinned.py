@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from urllib.parse import quote, unquote
 
-from etcdmesos.adapters.certificates.identity import Identity, Who
+from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider
 
 _MARK = "#tls="
 
@@ -19,7 +19,7 @@ def pinned(url: str, certificate: bytes) -> str:
     return url + _MARK + quote(certificate) if certificate else url
 
 
-def unpinned(url: str) -> tuple[str, Who | None]:
+def unpinned(url: str) -> tuple[str, IdentityProvider | None]:
     """The URL to request, and whom to trust there; None if `url` carries no certificate."""
     plain, _, certificate = url.partition(_MARK)
     if not certificate:

@@ -30,8 +30,8 @@ from etcdmesos.adapters.http.connection import (
 )
 from etcdmesos.adapters.http.optional_tls import with_optional_tls
 from etcdmesos.errors import BadUsage, Unavailable
-from etcdmesos.foreign_text import printable
 from etcdmesos.mesos.json_text import legible
+from etcdmesos.untrusted_text import printable
 from etcdmesos.uvicorn_end import cut_connections, stop_accepting
 
 log = logging.getLogger(__name__)

@@ -21,7 +21,7 @@ from typing import Any
 from attrs import evolve, frozen
 from pymesos import MesosSchedulerDriver
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import Cancellation
 from etcdmesos.adapters.mesos.events import SubscriptionEvents
 from etcdmesos.adapters.mesos.framework import FrameworkDescription, MasterDetector
@@ -100,7 +100,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         credentials: Credentials | None,
         events: SubscriptionEvents,
         limits: Limits,
-        who: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
     ) -> None:
         # failover=True: pymesos tears the framework down at its end unless told so.
         super().__init__(
@@ -117,7 +117,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         self._basic_credential = self._authorization
         self._events = events
         self._limits = limits
-        self._who = who
+        self._tls_identity = tls_identity
         self._stop_reason: str | None = None
         self._subscribed = False
         self._heartbeat_seconds = _HEARTBEAT_SECONDS
@@ -247,7 +247,9 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             self._master, self._address = address.place, address
             assert self._wakeup_fds is not None
             wakeup = self._wakeup_fds[0]
-        with contextlib.closing(EventStream(address, self, self._who, self._calls)) as stream:
+        with contextlib.closing(
+            EventStream(address, self, self._tls_identity, self._calls)
+        ) as stream:
             poll = select.poll()
             poll.register(wakeup, select.POLLIN)
             poll.register(stream.fileno(), select.POLLIN | select.POLLOUT)
@@ -375,6 +377,6 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
             headers=headers,
             seconds=self._limits.call_seconds,
             cancellation=self._calls,
-            who=self._who,
+            tls_identity=self._tls_identity,
         )
         return {}

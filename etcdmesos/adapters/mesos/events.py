@@ -28,10 +28,10 @@ from etcdmesos.cluster.state.events import (
     Subscribed,
     TaskUpdated,
 )
-from etcdmesos.foreign_text import cut
 from etcdmesos.mesos.offers import InverseOffer, Offer
 from etcdmesos.mesos.tasks import TaskStatus
 from etcdmesos.statemachine.ports import Post
+from etcdmesos.untrusted_text import cut
 
 logger = logging.getLogger(__name__)
 

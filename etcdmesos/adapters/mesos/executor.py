@@ -26,7 +26,12 @@ from typing import Any
 from attrs import evolve, field, frozen
 from pymesos import MesosExecutorDriver
 
-from etcdmesos.adapters.certificates.identity import Identity, Who, certificates_in, key_in
+from etcdmesos.adapters.certificates.identity import (
+    Identity,
+    IdentityProvider,
+    certificates_in,
+    key_in,
+)
 from etcdmesos.adapters.http.client import Cancellation
 from etcdmesos.adapters.mesos.http import MasterAddress, NotSent, Refused, call
 from etcdmesos.adapters.mesos.stream import (
@@ -68,7 +73,7 @@ class Agent:
     address: MasterAddress
     headers: Mapping[str, str] = field(repr=False)
     """What every request proves itself with, if the agent demands it."""
-    who: Who | None = field(repr=False)
+    tls_identity: IdentityProvider | None = field(repr=False)
     """Who we are over HTTPS."""
 
 
@@ -81,7 +86,7 @@ def agent_of(environment: Mapping[str, str]) -> Agent:
     return Agent(
         address=evolve(address, secure=secure),
         headers={"Authorization": f"Bearer {token}"} if token else {},
-        who=partial(_identity, environment) if secure else None,
+        tls_identity=partial(_identity, environment) if secure else None,
     )
 
 
@@ -263,7 +268,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
         assert self._wakeup_fds is not None
         deadline = time.monotonic() + SUBSCRIBE_WITHIN
         agent = self._agent
-        opening = AgentStream(agent.address, self, agent.who, self._calls)
+        opening = AgentStream(agent.address, self, agent.tls_identity, self._calls)
         with contextlib.closing(opening) as stream:
             poll = select.poll()
             poll.register(self._wakeup_fds[0], select.POLLIN)
@@ -359,7 +364,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
             headers=self._agent.headers,
             seconds=CALL_WITHIN,
             cancellation=self._calls,
-            who=self._agent.who,
+            tls_identity=self._agent.tls_identity,
         )
         return {}
 

@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 from attrs import evolve, field, frozen
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http import client as http_client
 from etcdmesos.adapters.http.client import (
     Cancellation,
@@ -180,9 +180,9 @@ def call(
     headers: Mapping[str, str],
     seconds: float,
     cancellation: Cancellation,
-    who: Who | None = None,
+    tls_identity: IdentityProvider | None = None,
 ) -> None:
-    """Make a call of the v1 API; `peer` says who is there, `who` we are over HTTPS.
+    """Make a call of the v1 API; `peer` says who is there, `tls_identity` we are over HTTPS.
 
     Returns when it was taken.  Raises NotSent, as Refused when it never will be, and AnswerLost.
     """
@@ -195,7 +195,7 @@ def call(
             headers={**_JSON, **headers},
             body=json.dumps(message).encode(),
             cancellation=cancellation,
-            who=who,
+            tls_identity=tls_identity,
         ) as answer,
     ):
         if 200 <= answer.status < 300:

@@ -16,7 +16,7 @@ from urllib.parse import urlencode
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import (
     Cancellation,
     Limits,
@@ -102,11 +102,11 @@ class MasterReader:
         *,
         credentials: Credentials | None = None,
         limits: StateLimits | None = None,
-        who: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """`who` we are for masters with HTTPS."""
+        """`tls_identity` is for masters with HTTPS."""
         self._detector = detector
-        self._who = who
+        self._tls_identity = tls_identity
         self._limits = limits or StateLimits()
         self._credentials = credentials
         self._cancellation = Cancellation()
@@ -167,7 +167,7 @@ class MasterReader:
                     limits=limits,
                     headers={"Accept": "application/json", **_authorization(self._credentials)},
                     cancellation=self._cancellation,
-                    who=self._who,
+                    tls_identity=self._tls_identity,
                 ) as answer,
             ):
                 answered = True
@@ -240,13 +240,16 @@ class Sandboxes:
         detector: MasterDetector,
         *,
         credentials: Credentials | None = None,
-        who: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """`who` we are where Mesos speaks HTTPS."""
-        self._detector, self._who = detector, who
+        """`tls_identity` we are where Mesos speaks HTTPS."""
+        self._detector, self._tls_identity = detector, tls_identity
         self._credentials = credentials
         self._master = MasterReader(
-            detector, credentials=credentials, limits=StateLimits(seconds=SECONDS), who=who
+            detector,
+            credentials=credentials,
+            limits=StateLimits(seconds=SECONDS),
+            tls_identity=tls_identity,
         )
         self._cancellation = Cancellation()
 
@@ -289,7 +292,7 @@ class Sandboxes:
                 limits=DOWNLOAD,
                 headers=_authorization(self._credentials),
                 cancellation=self._cancellation,
-                who=self._who,
+                tls_identity=self._tls_identity,
             ) as answer:
                 _check(agent, answer)
                 yield from answer.blocks()
@@ -329,7 +332,7 @@ class Sandboxes:
                 limits=Limits(total=SECONDS),
                 headers={"Accept": "application/json", **_authorization(self._credentials)},
                 cancellation=self._cancellation,
-                who=self._who,
+                tls_identity=self._tls_identity,
             ) as answer:
                 _check(agent, answer)
                 # Agents pass on bytes that are no text.

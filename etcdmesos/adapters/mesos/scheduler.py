@@ -19,7 +19,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.mesos.connection import Limits, Subscription
 from etcdmesos.adapters.mesos.events import SubscriptionEvents
 from etcdmesos.adapters.mesos.framework import FrameworkDescription, MasterDetector
@@ -110,17 +110,20 @@ class MesosScheduler(Port):
         post: Post[Event],
         credentials: Credentials | None = None,
         limits: Limits | None = None,
-        who: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
     ) -> None:
-        """Connects to nothing yet: that takes a Subscribe.  `who` we are for masters with HTTPS."""
+        """Connects to nothing yet: that takes a Subscribe.  `tls_identity` is for masters with
+        HTTPS."""
         super().__init__(post, OrderedWorker("mesos-calls"))
-        self._who = who
+        self._tls_identity = tls_identity
         self._detector = detector
         self._framework = framework
         self._credentials = credentials
         self._limits = limits or Limits()
         reading = StateLimits(seconds=self._limits.call_seconds / 2)
-        self._reader = MasterReader(detector, credentials=credentials, limits=reading, who=who)
+        self._reader = MasterReader(
+            detector, credentials=credentials, limits=reading, tls_identity=tls_identity
+        )
         self._lock = threading.Lock()
         self._subscription: Subscription | None = None
         self._subscription_events: SubscriptionEvents | None = None
@@ -173,7 +176,7 @@ class MesosScheduler(Port):
             credentials=self._credentials,
             events=events,
             limits=self._limits,
-            who=self._who,
+            tls_identity=self._tls_identity,
         )
         with self._lock:
             superseded = self._subscription
@@ -393,15 +396,17 @@ class MasterStateReader(Port):
         role: str = "*",
         credentials: Credentials | None = None,
         limits: StateLimits | None = None,
-        who: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
     ) -> None:
         """`framework_name`: the frameworks of this name are what the state is read for.  `role`:
-        the one that gets offers.  `who` we are for masters with HTTPS."""
+        the one that gets offers.  `tls_identity` is for masters with HTTPS."""
         super().__init__(post, OrderedWorker("mesos-state"))
         self._framework_name = framework_name
         self._role = role
         self._limits = limits or StateLimits()
-        self._reader = MasterReader(detector, credentials=credentials, limits=self._limits, who=who)
+        self._reader = MasterReader(
+            detector, credentials=credentials, limits=self._limits, tls_identity=tls_identity
+        )
 
     def _break_off(self) -> None:
         self._reader.close()

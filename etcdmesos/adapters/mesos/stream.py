@@ -21,7 +21,7 @@ import pymesos
 from pymesos import process
 from pymesos.process import Connection
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.client import (
     BLOCK_BYTES,
     Cancellation,
@@ -107,10 +107,10 @@ class EventStream(Connection):  # type: ignore[misc]
         self,
         address: MasterAddress,
         reader: StreamReader,
-        who: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
         cancellation: Cancellation | None = None,
     ) -> None:
-        """Connect, over HTTPS as `who`.  Raises StreamEnded when that fails."""
+        """Connect, over HTTPS as `tls_identity`.  Raises StreamEnded when that fails."""
         self._address = address
         self._callback = reader
         self._parser = HttpParser()
@@ -120,7 +120,9 @@ class EventStream(Connection):  # type: ignore[misc]
         self._request = reader.gen_request()
         self.records = 0
         self._opened = contextlib.ExitStack()
-        opening = connected(address.url, limits=_CONNECTING, who=who, cancellation=cancellation)
+        opening = connected(
+            address.url, limits=_CONNECTING, tls_identity=tls_identity, cancellation=cancellation
+        )
         try:
             self._sock = self._opened.enter_context(opening)
         except RequestFailed as error:

@@ -15,9 +15,9 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.http import Within, members_at
+from etcdmesos.adapters.etcd.http import Deadline, members_at
 from etcdmesos.adapters.processes.child_process import (
     CannotStart,
     ChildProcess,
@@ -81,16 +81,16 @@ class EtcdProcess(Port):
         sandbox: Path,
         binary: str,
         inherited: Callable[[], Sequence[int]] = tuple,
-        who: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
     ) -> None:
         """`binary` is a path, relative to the sandbox if it is not absolute; `inherited` as in
-        ChildProcess.  `who` is for peers with TLS."""
+        ChildProcess.  `tls_identity` is for peers with TLS."""
         self._child = ChildProcess(
             "etcd", folder=sandbox, log_file=sandbox / LOG_FILE, inherited=inherited
         )
         super().__init__(post, self._child)
         self._sandbox = sandbox
-        self._who = who
+        self._tls_identity = tls_identity
         self._binary = str(sandbox / binary)
         self._version: str | CannotStart = CannotStart(
             "etcd's version could not be read: see the executor's log"
@@ -138,7 +138,7 @@ class EtcdProcess(Port):
             self._post(EtcdStarted(run=command.run, pid=pid))
 
         if command.after is not None:
-            _wait_for(command.after, self._who)
+            _wait_for(command.after, self._tls_identity)
         # etcd's runtime collects garbage more often when it comes near this.
         limit = {"GOMEMLIMIT": str(command.memory)} if command.memory else {}
         ended = self._child.run(command.run, [self._binary, *command.arguments], started, limit)
@@ -152,12 +152,12 @@ class EtcdProcess(Port):
         )
 
 
-def _wait_for(peer: AwaitedPeer, who: Who | None) -> None:
+def _wait_for(peer: AwaitedPeer, tls_identity: IdentityProvider | None) -> None:
     """Return when `peer` answers, or when the time is up."""
-    within = Within.of(peer.seconds)
-    while time.monotonic() < within.until:
+    deadline = Deadline.of(peer.seconds)
+    while time.monotonic() < deadline.until:
         with suppress(EtcdMesosError, ValueError):
-            members_at(peer.url, within, who)
+            members_at(peer.url, deadline, tls_identity)
             return
         time.sleep(ASK_PEER_EVERY)
     log.info("starting etcd although a peer does not answer yet", extra={"peer": peer.url})
@@ -321,12 +321,12 @@ class MemberProbe(Port):
     process = "executor"
     close_seconds = CLOSE_WITHIN
 
-    def __init__(self, post: Post[Event], who: Who | None = None) -> None:
-        """`who` is for members with TLS."""
+    def __init__(self, post: Post[Event], tls_identity: IdentityProvider | None = None) -> None:
+        """`tls_identity` is for members with TLS."""
         super().__init__(post, OrderedWorker("member-probe"))
-        self._who = who
+        self._tls_identity = tls_identity
 
     def _carry_out(self, command: Command) -> Event:
         assert isinstance(command, ProbeMember)
-        gateway = Gateway(command.client_url, PROBE_WITHIN, who=self._who)
+        gateway = Gateway(command.client_url, PROBE_WITHIN, tls_identity=self._tls_identity)
         return MemberProbed(run=command.run, health=gateway.status())

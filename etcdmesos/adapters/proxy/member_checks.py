@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from typing import Any
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.http import ANSWER_BYTES_MAX, host_and_port
 from etcdmesos.adapters.http.client import Limits, NotConnected, connected, one_line, reason_of
 from etcdmesos.etcd.errors import lacks_access
@@ -43,7 +43,7 @@ class MemberChecks(Functions):
     harmless = (CheckMember,)
     process = "proxy"
 
-    def __init__(self, post: Post[Event], identity: Who | None) -> None:
+    def __init__(self, post: Post[Event], identity: IdentityProvider | None) -> None:
         """`identity` is the client certificate for members that require TLS."""
         super().__init__(post, {CheckMember: self._check})
         self._identity = identity
@@ -77,7 +77,7 @@ class MemberChecks(Functions):
 class _Probe:
     """The connection to one member.  It is opened again after an error."""
 
-    def __init__(self, endpoint: Endpoint, identity: Who | None) -> None:
+    def __init__(self, endpoint: Endpoint, identity: IdentityProvider | None) -> None:
         self._endpoint = endpoint
         self._identity = identity
         self._opened = ExitStack()
@@ -114,7 +114,7 @@ class _Probe:
                 return Condition.REACHABLE
         if self._http.sock is None:
             self.close()
-            connection = connected(url, limits=limits, who=self._identity)
+            connection = connected(url, limits=limits, tls_identity=self._identity)
             self._http.sock = self._opened.enter_context(connection)
             self._http.sock.settimeout(TIMEOUT)
         if self._identified:

@@ -14,7 +14,7 @@ import time
 from collections import Counter
 from contextlib import ExitStack, suppress
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.http import host_and_port
 from etcdmesos.adapters.http import host_names
 from etcdmesos.adapters.http.client import reason_of
@@ -55,7 +55,7 @@ class TcpFront:
         post: Post[Event],
         *,
         listen: tuple[str, int],
-        identity: Who | None,
+        identity: IdentityProvider | None,
         max_connections: int,
         wait_seconds: float,
     ) -> None:

@@ -8,14 +8,14 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.pinned import pinned
 from etcdmesos.backups.change_stream import encode_stream
 from etcdmesos.backups.changes import Revision, Segment
 from etcdmesos.backups.log import Log, LogBroken
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.cluster.state.commands import FindChanges, FindStoredChanges, PublishChanges
 from etcdmesos.cluster.state.events import ChangesFound, ChangesPublished
 from etcdmesos.cluster.state.views import Continuation
@@ -34,10 +34,10 @@ def found_in_memory(command: FindChanges, recent: Segment | None) -> ChangesFoun
 
 
 def found_at_target(
-    command: FindStoredChanges, library: Library, recent: Segment | None
+    command: FindStoredChanges, repository: BackupRepository, recent: Segment | None
 ) -> ChangesFound:
     """Reads every segment that is needed.  Raises TargetFailed and NoKey."""
-    log, after = _log(command, library, recent), command.after
+    log, after = _log(command, repository, recent), command.after
     end, last, size, damage = max(after, log.end().revision), after, 0, ""
     try:
         for revision in log.revisions(after, end):
@@ -49,7 +49,7 @@ def found_at_target(
 
 
 def published_revisions(
-    command: PublishChanges, library: Callable[[], Library], recent: Segment | None
+    command: PublishChanges, repository: Callable[[], BackupRepository], recent: Segment | None
 ) -> Iterable[Revision]:
     """The revisions that `command` means.  The target is opened only if memory lacks some.
 
@@ -59,7 +59,7 @@ def published_revisions(
     remembered = _following(cluster_id, after, recent)
     if len(remembered) >= last - after:
         return remembered[: last - after]
-    return _log(command, library(), recent).revisions(after, last)
+    return _log(command, repository(), recent).revisions(after, last)
 
 
 def _in_memory(cluster_id: str, after: int, recent: Segment | None) -> Continuation:
@@ -77,10 +77,12 @@ def _following(cluster_id: str, after: int, recent: Segment | None) -> Sequence[
 
 
 def _log(
-    command: FindStoredChanges | PublishChanges, library: Library, recent: Segment | None
+    command: FindStoredChanges | PublishChanges,
+    repository: BackupRepository,
+    recent: Segment | None,
 ) -> Log:
-    repository = Repository(library.catalogue(), library.log, recent, command.suspect_logs)
-    return repository.log_of_cluster(command.cluster_id)
+    view = RepositoryView(repository.catalogue(), repository.log, recent, command.suspect_logs)
+    return view.log_of_cluster(command.cluster_id)
 
 
 class ChangesPort(Port):
@@ -121,7 +123,7 @@ class ChangesPort(Port):
         if isinstance(command, FindChanges):
             return found_in_memory(command, self._recent())
         if isinstance(command, FindStoredChanges):
-            return found_at_target(command, self._library(), self._recent())
+            return found_at_target(command, self._repository(), self._recent())
         assert isinstance(command, PublishChanges)
         path = self._relay.lend(lambda: self._read(command), seconds=command.seconds)
         url = pinned(self._address + path, self._certificate)
@@ -129,9 +131,9 @@ class ChangesPort(Port):
 
     @contextlib.contextmanager
     def _read(self, command: PublishChanges) -> Iterator[Iterator[bytes]]:
-        revisions = published_revisions(command, self._library, self._recent())
+        revisions = published_revisions(command, self._repository, self._recent())
         yield encode_stream(command.cluster_id, revisions)
 
-    def _library(self) -> Library:
+    def _repository(self) -> BackupRepository:
         """A new one each time: a target is used from one thread at a time."""
-        return Library(self._opener(), self._cluster, _wall_clock, self._keys, self._cache)
+        return BackupRepository(self._opener(), self._cluster, _wall_clock, self._keys, self._cache)

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from attrs import evolve
 
 from etcdmesos.adapters.backups.drill import Tools as Tools
-from etcdmesos.adapters.backups.library import Damaged, Library
 from etcdmesos.adapters.backups.rebuild import Rebuilt
+from etcdmesos.adapters.backups.repository import BackupRepository, Damaged
 from etcdmesos.adapters.backups.target import NotThere
 from etcdmesos.backups.changes import Segment
 from etcdmesos.backups.drill import NotRestorable
@@ -16,13 +16,13 @@ from etcdmesos.backups.log import LogBroken
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.plan import Plan, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import (
     NO_WHOLE,
     NoSuchBackup,
     Unsound,
 )
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.cluster.state.settings import SLOWEST
@@ -35,7 +35,7 @@ Builder = Callable[[Plan, float], Rebuilt]
 
 def checked(
     command: CheckBackup,
-    library: Library,
+    repository: BackupRepository,
     tried: Tester | None = None,
     built: Builder | None = None,
     recent: Segment | None = None,
@@ -48,7 +48,7 @@ def checked(
     source = command.source
     where = f"{source.folder}/" if source.folder else ""
     try:
-        point = _sound(command, library, tried, built, recent)
+        point = _sound(command, repository, tried, built, recent)
     except Unsound as error:
         name, reason = where + error.name, error.reason
         last = error.last if isinstance(error, LogBroken) else 0
@@ -62,32 +62,32 @@ def checked(
 
 def _sound(
     command: CheckBackup,
-    library: Library,
+    repository: BackupRepository,
     tried: Tester | None,
     built: Builder | None,
     recent: Segment | None,
-) -> Point:
+) -> RestorePoint:
     """Raises Unsound, NoSuchBackup and TargetFailed."""
-    repository = Repository(library.catalogue(), library.log, recent, command.suspect_logs)
+    view = RepositoryView(repository.catalogue(), repository.log, recent, command.suspect_logs)
     request = command.request
     if built is None:
         request = evolve(request, source=evolve(request.source, at=None), with_log=False)
-    plan = plan_restore(repository, request)
+    plan = plan_restore(view, request)
     base = plan.base
     seconds = command.seconds + base.size / SLOWEST
     try:
         if plan.revision and built is not None:
             return moved(plan, built(plan, seconds))
         if tried is None or not tried(base, seconds):
-            library.check(base, seconds=seconds)
+            repository.check(base, seconds=seconds)
     except NotThere as error:  # an index may name what somebody has deleted
         raise Unsound(base.name, NO_WHOLE) from error
     except (Damaged, NotRestorable) as error:
         raise Unsound(base.name, str(error).removeprefix(f"{base.name} ")) from error
-    return evolve(point_of(base), without_alarms=base.name in library.with_alarms)
+    return evolve(point_of(base), without_alarms=base.name in repository.with_alarms)
 
 
-def moved(plan: Plan, made: Rebuilt) -> Point:
+def moved(plan: Plan, made: Rebuilt) -> RestorePoint:
     """What a restore goes by, of a snapshot that was made with the change log."""
     return evolve(
         point_of(plan.base),
@@ -101,9 +101,9 @@ def moved(plan: Plan, made: Rebuilt) -> Point:
     )
 
 
-def point_of(manifest: Manifest) -> Point:
+def point_of(manifest: Manifest) -> RestorePoint:
     """What a restore goes by, of a backup."""
-    return Point(
+    return RestorePoint(
         name=manifest.name,
         revision=manifest.revision,
         taken_at=manifest.taken_at,

@@ -22,8 +22,8 @@ from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.decrypted_file import in_plaintext
 from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.drill import Tools as Tools
-from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.rebuild import NotInSnapshot, move_back
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.etcd.bbolt_reader import Reader
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
 from etcdmesos.adapters.etcd.stored_alarms import alarms_in
@@ -34,7 +34,7 @@ from etcdmesos.adapters.sandbox.data_copy import snapshot_of_copy
 from etcdmesos.backups.manifest import SNAPSHOT, Manifest, is_name
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Request, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.restored import Doubts, caveat
 from etcdmesos.backups.source import (
     LATEST,
@@ -42,7 +42,7 @@ from etcdmesos.backups.source import (
     Source,
     Unsound,
 )
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.errors import EtcdMesosError
 
 STATUS_SECONDS = 120.0
@@ -60,7 +60,7 @@ class NotSaved(EtcdMesosError):
 class Snapshot:
     """One that can be read, as often as is wanted."""
 
-    point: Point
+    point: RestorePoint
     content: IO[bytes]
 
     @contextlib.contextmanager
@@ -80,10 +80,10 @@ def backup_at(path: Path, wall_clock: Callable[[], float], request: Request) -> 
     source = source_at(path)
     if source is None:
         return None
-    library = Library(DirectoryTarget(path.parent), path.parent.name, wall_clock)
+    repository = BackupRepository(DirectoryTarget(path.parent), path.parent.name, wall_clock)
     request = evolve(request, source=source, with_log=False)
     try:
-        return plan_restore(Repository(library.catalogue(), library.log), request).base
+        return plan_restore(RepositoryView(repository.catalogue(), repository.log), request).base
     except (NoSuchBackup, Unsound):
         if source.newest:
             raise
@@ -135,7 +135,7 @@ def _of_file(path: Path, content: IO[bytes], revision: int) -> Snapshot:
         found.take(block)
     if not found.sound:
         raise NotSaved("is not a complete snapshot: its integrity hash is missing or wrong")
-    point = Point(
+    point = RestorePoint(
         name=str(path),
         revision=revision,
         taken_at=path.stat().st_mtime,
@@ -159,7 +159,7 @@ def _of_directory(path: Path, etcd: Path, cancelled: threading.Event) -> Snapsho
         finally:
             programs.close()
         content = file.open("rb")  # it is nameless when the folder is gone
-    point = Point(
+    point = RestorePoint(
         name=str(path),
         revision=saved.revision,
         taken_at=taken_at,

@@ -17,8 +17,8 @@ from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.drill import Tools, rehearse, try_snapshot
-from etcdmesos.adapters.backups.library import Library, named
 from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild, strip
+from etcdmesos.adapters.backups.repository import BackupRepository, named
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.http.artifacts import Reading
@@ -41,7 +41,7 @@ from etcdmesos.backups.source import (
     Source,
     Unsound,
 )
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.cluster.state.settings import SLOWEST
@@ -99,7 +99,9 @@ class Snapshots:
             point = self._stripped(point, command.seconds, command.room).point
         return evolve(answer, point=point)
 
-    def reading(self, point: Point, seconds: float, room: int) -> tuple[Point, Reading]:
+    def reading(
+        self, point: RestorePoint, seconds: float, room: int
+    ) -> tuple[RestorePoint, Reading]:
         """How to read the snapshot of `point`.  If another scheduler has checked it, it is built
         again, and the returned point may have another size and hash."""
         if not (point.path or point.moment is not None or _is_stripped(point)):
@@ -110,7 +112,7 @@ class Snapshots:
         return evolve(saved.point, closed=point.closed), saved.read
 
     @contextlib.contextmanager
-    def copy(self, point: Point, seconds: float, room: int) -> Iterator[Path]:
+    def copy(self, point: RestorePoint, seconds: float, room: int) -> Iterator[Path]:
         """The snapshot of `point` as a file, in a temporary folder with space for another."""
         point, read = self.reading(point, seconds + point.size / SLOWEST, room)
         with private_folder(self._tools.folder, point.size) as folder:
@@ -119,7 +121,7 @@ class Snapshots:
                 file.writelines(blocks)
             yield path
 
-    def _stripped(self, point: Point, seconds: float, room: int) -> Snapshot:
+    def _stripped(self, point: RestorePoint, seconds: float, room: int) -> Snapshot:
         original = evolve(point, without_leased=False, without_alarms=False)
         with self.copy(original, seconds, room) as whole:
             path = whole.with_name("stripped.db")
@@ -148,18 +150,22 @@ class Snapshots:
             folder = source.folder
             cluster = unquote(folder).rpartition("/")[2] or self._cluster
             cache = None if folder else self._cache
-            library = Library(self._target(folder), cluster, _wall_clock, self._keys, cache)
-            answer = self._check_in(library, command)
+            repository = BackupRepository(
+                self._target(folder), cluster, _wall_clock, self._keys, cache
+            )
+            answer = self._check_in(repository, command)
         except (NoSuchBackup, BadUsage) as error:
             return BackupDamaged(source=source, name="", reason=str(error))
         self._call_it(answer)
         return answer
 
-    def _check_in(self, library: Library, command: CheckBackup) -> BackupChecked | BackupDamaged:
+    def _check_in(
+        self, repository: BackupRepository, command: CheckBackup
+    ) -> BackupChecked | BackupDamaged:
         self._keep(None)
-        tried = partial(self._try_backup, command, library)
-        built = partial(self._build, command, library)
-        return checked(command, library, tried, built, self._recent())
+        tried = partial(self._try_backup, command, repository)
+        built = partial(self._build, command, repository)
+        return checked(command, repository, tried, built, self._recent())
 
     def _call_it(self, answer: BackupChecked | BackupDamaged) -> None:
         """Know the snapshot that was made by the point that the controller will ask for."""
@@ -169,14 +175,14 @@ class Snapshots:
     def _build(
         self,
         command: CheckBackup,
-        library: Library,
+        repository: BackupRepository,
         plan: Plan,
         seconds: float,
     ) -> Rebuilt:
         base = plan.base
         with private_folder(self._tools.folder, base.size) as folder:
             path = folder / "snapshot.db"
-            made = rebuild(library, plan, path, seconds=seconds, room=command.room)
+            made = rebuild(repository, plan, path, seconds=seconds, room=command.room)
             saved = Snapshot(point=moved(plan, made), content=path.open("rb"))
         self._keep(saved)
         expected = base.data_hash if command.source.newest and not plan.exact else None
@@ -187,13 +193,13 @@ class Snapshots:
         return made
 
     def _try_backup(
-        self, command: CheckBackup, library: Library, manifest: Manifest, seconds: float
+        self, command: CheckBackup, repository: BackupRepository, manifest: Manifest, seconds: float
     ) -> bool:
         if not command.source.newest:
             # An operator who names a backup may want it although its data differs.
             manifest = evolve(manifest, data_hash=None)
         trial = partial(
-            rehearse, library, manifest, self._tools, self._cancelled, seconds, with_log=False
+            rehearse, repository, manifest, self._tools, self._cancelled, seconds, with_log=False
         )
         return self._try(command, manifest.etcd_version, trial)
 
@@ -251,11 +257,13 @@ class Snapshots:
         source, there = command.source, source_at(file)
         if there is None or not command.with_log or (source.at is None and not there.newest):
             return None
-        library = Library(DirectoryTarget(file.parent), file.parent.name, _wall_clock, self._keys)
-        backups = [one for one in library.catalogue().backups if there.name in ("", one.name)]
-        if not (backups and (source.at or library.log.folders())):
+        repository = BackupRepository(
+            DirectoryTarget(file.parent), file.parent.name, _wall_clock, self._keys
+        )
+        backups = [one for one in repository.catalogue().backups if there.name in ("", one.name)]
+        if not (backups and (source.at or repository.log.folders())):
             return None
-        answer = self._check_in(library, command)
+        answer = self._check_in(repository, command)
         if isinstance(answer, BackupDamaged):
             name = answer.name + SNAPSHOT if is_name(answer.name) else answer.name
             return evolve(answer, name=name and str(file.parent / name))
@@ -285,7 +293,7 @@ class Snapshots:
             self._keep(opened)
         return opened
 
-    def _made_again(self, point: Point, seconds: float, room: int) -> Snapshot:
+    def _made_again(self, point: RestorePoint, seconds: float, room: int) -> Snapshot:
         if _is_stripped(point):
             return self._stripped(point, seconds, room)
         if point.moment is None:
@@ -304,10 +312,10 @@ class Snapshots:
             before.content.close()
 
 
-def _is_stripped(point: Point) -> bool:
+def _is_stripped(point: RestorePoint) -> bool:
     return point.without_leased or point.without_alarms
 
 
-def _recipe(point: Point) -> tuple[str, Moment | None, bool, bool]:
+def _recipe(point: RestorePoint) -> tuple[str, Moment | None, bool, bool]:
     """What decides the content of a snapshot."""
     return point.name, point.moment, point.without_leased, point.without_alarms

@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 
 from attrs import frozen
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.bbolt_reader import Reader, last_transaction
 from etcdmesos.adapters.etcd.facts import facts_in
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
@@ -71,7 +71,7 @@ def save_snapshot(
     file: Path,
     status: MemberHealth,
     user_token: str = "",
-    who: Who | None = None,
+    tls_identity: IdentityProvider | None = None,
     data: Path | None = None,
 ) -> Saved:
     """Write a snapshot of the etcd there, whose Status was `status`.  `data` is its data directory.
@@ -86,7 +86,7 @@ def save_snapshot(
         idle_seconds=IDLE_WITHIN,
         seconds=SNAPSHOT_WITHIN,
         user_token=user_token,
-        who=who,
+        tls_identity=tls_identity,
     )
     if data is not None:
         with live():
@@ -129,7 +129,7 @@ def snapshot_of_copy(
     file: Path,
     ports: Sequence[int] = (),
     tls: Sequence[str] = (),
-    who: Who | None = None,
+    tls_identity: IdentityProvider | None = None,
     link: bool = False,
 ) -> Saved:
     """Write a snapshot of `data`, with its whole log applied, to `file`.  etcd runs on a copy at
@@ -137,7 +137,7 @@ def snapshot_of_copy(
 
     It is the copy's database as etcd left it, and the hash that a snapshot ends in: etcd itself
     would give one to its users alone, if those are on.  `ports` and `tls` are as in
-    `Programs.copy_of`, and `who` asks.
+    `Programs.copy_of`, and `tls_identity` asks.
 
     Raises CannotStart, Cancelled, NotInSandbox, UnreadableLog and OSError.
     """
@@ -147,7 +147,9 @@ def snapshot_of_copy(
         copy_committed(data, target, programs.go_on, link=link)
         with programs.copy_of(etcd, str(target), name, ports, tls) as running:
             within = COPY_SERVES_WITHIN + size_of(data) / COPIED
-            status = _serving(running.client_url, running.ended, programs.go_on, who, within)
+            status = _serving(
+                running.client_url, running.ended, programs.go_on, tls_identity, within
+            )
             running.stop()
         return _seal(target / DATABASE, file, status.revision)
     finally:
@@ -172,12 +174,12 @@ def _serving(
     client_url: str,
     ended: Callable[[float], str],
     go_on: Callable[[], None],
-    who: Who | None,
+    tls_identity: IdentityProvider | None,
     within: float,
 ) -> MemberHealth:
     """The copy's Status once it leads its cluster of one."""
     deadline = time.monotonic() + within
-    gateway = Gateway(client_url, STATUS_WITHIN, who=who)
+    gateway = Gateway(client_url, STATUS_WITHIN, tls_identity=tls_identity)
     while time.monotonic() < deadline:
         try:
             if (status := gateway.status()).leader:
@@ -308,9 +310,9 @@ def _snapshot(
 def relayed(what: str, address: str, seconds: float, idle_seconds: float) -> Generator[bytes]:
     """The blocks that the scheduler serves at that secret address.  Raises NotInSandbox."""
     limits = Limits(idle=idle_seconds, total=seconds)
-    url, who = unpinned(address)
+    url, tls_identity = unpinned(address)
     try:
-        with request("GET", url, limits=limits, who=who) as answer:
+        with request("GET", url, limits=limits, tls_identity=tls_identity) as answer:
             if answer.status != 200:
                 raise NotInSandbox(f"the scheduler answered {answer.told()}")
             yield from answer.blocks()

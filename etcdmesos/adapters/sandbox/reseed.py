@@ -19,7 +19,7 @@ from pathlib import Path
 
 from attrs import evolve
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
 from etcdmesos.adapters.mesos.executor import agent_of
@@ -173,7 +173,9 @@ def disk_enforced() -> bool | None:
     try:
         agent = agent_of(os.environ)
         url, headers = f"{agent.address.url}/flags", agent.headers
-        with request("GET", url, limits=_LIMITS, headers=headers, who=agent.who) as answer:
+        with request(
+            "GET", url, limits=_LIMITS, headers=headers, tls_identity=agent.tls_identity
+        ) as answer:
             flags = json.loads(answer.body(_FLAGS_BYTES_MAX))["flags"]
             return flags["enforce_container_disk_quota"] == "true" and "disk" in flags["isolation"]
     except (RequestFailed, BadUsage, OSError, ValueError, KeyError, TypeError):
@@ -212,11 +214,11 @@ class Reseed(Port):
         *,
         sandbox: Path,
         binary: str,
-        who: Who | None = None,
+        tls_identity: IdentityProvider | None = None,
         inherited: Callable[[], Sequence[int]] = tuple,
     ) -> None:
         """`binary` is etcd's path, relative to the sandbox if it is not absolute.  With TLS it is
-        spoken to as `who`, and `inherited` is as in ChildProcess."""
+        spoken to as `tls_identity`, and `inherited` is as in ChildProcess."""
         running = OrderedWorker("running-member")
         others = {
             SaveSnapshot: running,
@@ -225,7 +227,7 @@ class Reseed(Port):
             ReadCopy: OrderedWorker("read-copy"),
         }
         super().__init__(post, OrderedWorker("reseed-disk"), others)
-        self._who = who
+        self._tls_identity = tls_identity
         self._sandbox = sandbox
         self._etcd = str(sandbox / binary)
         self._cancelled = threading.Event()
@@ -296,12 +298,14 @@ class Reseed(Port):
     # The running member
 
     def _save(self, command: SaveSnapshot) -> Event:
-        gateway = Gateway(command.client_url, STATUS_WITHIN, who=self._who)
+        gateway = Gateway(command.client_url, STATUS_WITHIN, tls_identity=self._tls_identity)
         before = gateway.status()
         path = self._sandbox / command.path
         self._room.need(before.db_size, command.room)
         data = self._sandbox / command.data_directory if command.data_directory else None
-        saved = save_snapshot(command.client_url, path, before, command.user_token, self._who, data)
+        saved = save_snapshot(
+            command.client_url, path, before, command.user_token, self._tls_identity, data
+        )
         after = gateway.status()
         if (before.revision, before.applied_index) != (after.revision, after.applied_index):
             raise NotInSandbox("the data changed while the snapshot was taken")
@@ -341,7 +345,7 @@ class Reseed(Port):
             self._sandbox / command.path,
             command.ports,
             command.tls,
-            self._who,
+            self._tls_identity,
             link=True,
         )
         snapshot = _as_told(saved, command.applied_index, command.path)

@@ -34,7 +34,7 @@ from kazoo.handlers.threading import KazooTimeoutError, SequentialThreadingHandl
 from kazoo.protocol.serialization import Connect
 from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 
-from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.adapters.http import host_names
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
@@ -52,24 +52,24 @@ class ZooKeeperTls:
 
     def options(self) -> dict[str, Any]:
         """For a KazooClient.  Raises BadUsage."""
-        who = of_files(self.ca_file, self.cert_file, self.key_file)
-        return {"use_ssl": True, "handler": _Handler(who)}
+        tls_identity = of_files(self.ca_file, self.cert_file, self.key_file)
+        return {"use_ssl": True, "handler": _Handler(tls_identity)}
 
 
 class _Handler(SequentialThreadingHandler):  # type: ignore[misc]
     """Connects as all else here does, which kazoo would not: it takes files as they are, an
     authority only if nobody has signed it, and whomever this machine trusts beside it."""
 
-    def __init__(self, who: Who) -> None:
+    def __init__(self, tls_identity: IdentityProvider) -> None:
         super().__init__()
-        self._who = who
+        self._tls_identity = tls_identity
 
     def create_connection(
         self, address: tuple[str, int], hostname: str, timeout: float, **_: Any
     ) -> ssl.SSLSocket:
         """Raises OSError."""
         try:
-            context = self._who().context
+            context = self._tls_identity().context
         except BadUsage as error:  # somebody may renew the files
             raise OSError(errno.EINVAL, str(error)) from error
         connection = socket.create_connection(address, timeout)
@@ -176,8 +176,8 @@ class ZooKeeperUrl:
         )
 
     def __str__(self) -> str:
-        who = f"{self.user}:***@" if self.user else ""
-        return f"zk://{who}{','.join(self.hosts)}{self.path}"
+        login = f"{self.user}:***@" if self.user else ""
+        return f"zk://{login}{','.join(self.hosts)}{self.path}"
 
 
 def _host(text: str, shown: str) -> str:

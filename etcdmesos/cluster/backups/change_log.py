@@ -6,6 +6,8 @@ from attrs import evolve
 
 from etcdmesos.backups.history import Window
 from etcdmesos.backups.purpose import FOR_CHANGE_LOG
+from etcdmesos.change_log.controller import controller
+from etcdmesos.change_log.model import RequestBackup, Situation, Watched
 from etcdmesos.cluster.backups.schedule import ask_for_backup, plan_look
 from etcdmesos.cluster.corruption.comparing import suspected
 from etcdmesos.cluster.corruption.suspect_log import plan_marks
@@ -19,8 +21,6 @@ from etcdmesos.cluster.safety.copies import (
 from etcdmesos.cluster.state.commands import SaveHash
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.follower.controller import controller
-from etcdmesos.follower.model import RequestBackup, Situation, Watched
 from etcdmesos.statemachine.context import changed
 from etcdmesos.statemachine.step import Command, CommandDone, Event, TimerFired
 

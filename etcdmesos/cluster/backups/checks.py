@@ -10,6 +10,7 @@ from etcdmesos.backups.manifest import Catalogue, is_newer, origin_of
 from etcdmesos.backups.purpose import AFTER_FAILED_CHECK
 from etcdmesos.backups.restorable import Fault, in_turn, lacks
 from etcdmesos.backups.source import NO_WHOLE
+from etcdmesos.change_log.model import OpenLog
 from etcdmesos.cluster.backups.listed import with_catalogue
 from etcdmesos.cluster.backups.schedule import ask_for_backup, chosen, size_of
 from etcdmesos.cluster.health.assessment import assess
@@ -25,7 +26,6 @@ from etcdmesos.cluster.state.commands import (
 )
 from etcdmesos.cluster.state.events import RestorableChecked
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.follower.model import OpenLog
 from etcdmesos.statemachine.context import event_of
 
 EVERY, RETRY = 60.0, 15.0

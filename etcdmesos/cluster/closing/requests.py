@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from etcdmesos.change_log.controller import expire_reads, why_backup
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.closing.alarm import is_closing
 from etcdmesos.cluster.closing.decisions import CLOSURE, CloseOrdered, ReopenForced, ReopenOrdered
@@ -19,7 +20,6 @@ from etcdmesos.cluster.safety.acts import BeginClosing
 from etcdmesos.cluster.safety.operations import closed
 from etcdmesos.cluster.state.events import CloseAsked, ReopenAsked
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.follower.controller import expire_reads, why_backup
 from etcdmesos.statemachine.context import event_of
 
 NO_LOG = "there is no change log: set -backup-url, and a -change-log-interval above 0"

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
+from etcdmesos.change_log.controller import marked, unmarked, why_backup
 from etcdmesos.cluster.closing import decisions as d
 from etcdmesos.cluster.closing.alarm import closing_alarm, is_closing
 from etcdmesos.cluster.closing.record import Closure, ClosureStage
@@ -18,7 +19,6 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.etcd.errors import lacks_access
 from etcdmesos.etcd.members import Alarm, MemberHealth
-from etcdmesos.follower.controller import marked, unmarked, why_backup
 from etcdmesos.statemachine.context import SOON, event_of
 
 

@@ -11,7 +11,7 @@ from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.leftovers.known import returned
 from etcdmesos.cluster.reseed.members import candidate_of
 from etcdmesos.cluster.reseed.record import Reseed
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.safety import copies
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover, Member
@@ -42,7 +42,7 @@ def _may_be_newer(model: Model, reseed: Reseed, member: Member) -> bool:
     return longer or not position.commit_index or position.ahead_of(chosen.position)
 
 
-def after_restore(model: Model, point: Point, now: float) -> tuple[Leftover, ...]:
+def after_restore(model: Model, point: RestorePoint, now: float) -> tuple[Leftover, ...]:
     """The new leftovers once the member that restored `point` is the cluster."""
     record, name = model.record, parts_of(point.name)
     related = (name.origin, name.generation) == (origin_of(record.framework_id), record.generation)

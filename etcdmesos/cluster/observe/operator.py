@@ -38,9 +38,9 @@ from etcdmesos.cluster.state.events import RolloutAsked
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import BY_OPERATOR, Pause, Step
 from etcdmesos.cluster.state.settings import RollingUpdate
-from etcdmesos.foreign_text import cut
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.units import iso
+from etcdmesos.untrusted_text import cut
 
 
 def refuse(context: Context) -> Context:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from attrs import evolve
 
+from etcdmesos.change_log.model import DiscardChanges, OpenLog, ReadChanges, StoreSegment
 from etcdmesos.cluster.backups.change_log import take_hash_outcome, tell_follower
 from etcdmesos.cluster.backups.checks import take_check_failure
 from etcdmesos.cluster.backups.drills import take_drill_outcome
@@ -29,7 +30,6 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, MemberView, StoreLink
 from etcdmesos.etcd.errors import refuses
-from etcdmesos.follower.model import DiscardChanges, OpenLog, ReadChanges, StoreSegment
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.statemachine.asking import doubling

@@ -30,13 +30,13 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, still_known, without
 from etcdmesos.cluster.state.record import BY_DRAIN, NOWHERE, Member, Step
-from etcdmesos.foreign_text import cut_name
 from etcdmesos.mesos.containers import with_work_dir
 from etcdmesos.mesos.tasks import ALIVE, REFUSED, TaskState, TaskStatus
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import DOWN, DRAINING, said_with
 from etcdmesos.protocol.orders import BadMessage, CopyReport, ExecutorState, LogReport, Report
 from etcdmesos.statemachine.context import event_of
+from etcdmesos.untrusted_text import cut_name
 
 FORMER_TASKS = 20
 """Tasks of members that were replaced, whose logs can still be asked for."""

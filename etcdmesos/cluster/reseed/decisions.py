@@ -18,7 +18,7 @@ from etcdmesos.cluster.membership.changes import dismiss
 from etcdmesos.cluster.reseed.members import Candidate, candidates, held, report_of
 from etcdmesos.cluster.reseed.record import Chosen, Reseed, Reseeded, ReseedStage
 from etcdmesos.cluster.reseed.safety import quorum_is_back, stop_watching
-from etcdmesos.cluster.restore.record import Point, Restored
+from etcdmesos.cluster.restore.record import Restored, RestorePoint
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.state.model import Context, Model, ProgressView, without
 from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member
@@ -37,7 +37,7 @@ class Begun(Decision):
     by_operator: bool
     member: str = ""
     """The member that the operator wants as the seed; "" for the best one."""
-    point: Point | None = None
+    point: RestorePoint | None = None
     """The backup that the cluster, which is alive, is to be set back to."""
     before: str = ""
     """The backup of it that was taken first."""
@@ -108,7 +108,7 @@ class CandidateFailed(Decision):
 class BackupPreferred(Decision):
     """A sound backup is newer than every survivor."""
 
-    point: Point
+    point: RestorePoint
 
 
 @frozen(kw_only=True)
@@ -231,7 +231,9 @@ def _told(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
     )
 
 
-def _set_back(model: Model, reseed: Reseed, point: Point, seed: Member, now: float) -> Restored:
+def _set_back(
+    model: Model, reseed: Reseed, point: RestorePoint, seed: Member, now: float
+) -> Restored:
     assert reseed.chosen is not None
     return Restored(
         generation=reseed.generation,

@@ -18,7 +18,7 @@ from etcdmesos.cluster.reseed.members import (
 )
 from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.restore.permission import room
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.safety import change_log, gate
 from etcdmesos.cluster.state.model import Context, Model, OrderSent
 from etcdmesos.cluster.state.record import Member
@@ -80,7 +80,7 @@ def order_for(model: Model, member: Member, now: float) -> Order | None:
 
 
 def fetching(
-    model: Model, member: Member, point: Point, seconds: float
+    model: Model, member: Member, point: RestorePoint, seconds: float
 ) -> orders.FetchBackup | None:
     """The order to fetch the snapshot of `point` within `seconds`; None until it has an address."""
     if not model.restoring.url:

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from attrs import frozen
 
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.etcd.raft_log import LogPosition, Tail
 
 
@@ -83,7 +83,7 @@ class Reseed:
     chosen: Chosen | None = None
     proven: bool = False
     """When the seed was chosen, no second cluster could serve."""
-    point: Point | None = None
+    point: RestorePoint | None = None
     """The backup that the seed restores instead of its own data: the one that a living cluster is
     set back to, or one that is newer than every survivor."""
     before: str = ""

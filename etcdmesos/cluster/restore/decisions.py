@@ -15,9 +15,9 @@ from etcdmesos.cluster.reseed.decisions import RESEED, ClusterRestored
 from etcdmesos.cluster.restore.record import (
     CLOSED,
     NOT_CLOSED,
-    Point,
     Restore,
     Restored,
+    RestorePoint,
     RestoreStage,
     with_caveat,
     with_refused,
@@ -45,7 +45,7 @@ class Begun(Decision):
 class BackupChosen(Decision):
     """This backup was read back, and is sound."""
 
-    point: Point
+    point: RestorePoint
 
 
 @frozen(kw_only=True)
@@ -149,7 +149,7 @@ def _told(context: Context, restore: Restore, seed: Member) -> Restored:
     )
 
 
-def _former(model: Model, point: Point) -> str:
+def _former(model: Model, point: RestorePoint) -> str:
     """Whether the cluster that a new one is restored from was closed."""
     if model.record.served:
         return ""

@@ -13,7 +13,7 @@ from attrs import evolve
 from etcdmesos.backups.history import described
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.plan import Request, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound, shown
 from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.backups.survey import unlisted_logs
@@ -21,7 +21,7 @@ from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.membership.newcomers import backup_unfit
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.restore.record import Point, Restore, RestoreStage
+from etcdmesos.cluster.restore.record import Restore, RestorePoint, RestoreStage
 from etcdmesos.cluster.rollout.given import quota_of
 from etcdmesos.cluster.safety.copies import backups
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, UnpublishSnapshot
@@ -116,7 +116,7 @@ def known_backup(model: Model, source: Source, *, living: bool = False) -> Manif
         with_log=False,
         living=living,
     )
-    repository = Repository(catalogue)
+    repository = RepositoryView(catalogue)
     origins = {line.origin for line in repository.timelines if line.may_belong_to(request.owner)}
     if len(origins) > 1 and not (source.name or request.origin):
         return None
@@ -141,7 +141,9 @@ def outside_the_log(model: Model, source: Source, now: float) -> str:
     if at is None or not source.own or not found or unlisted_logs(model):
         return ""
     catalogue, origin = model.backups.catalogue, origin_of(model.record.framework_id)
-    if catalogue and any(line.origin != origin for line in Repository(catalogue).lineage(origin)):
+    if catalogue and any(
+        line.origin != origin for line in RepositoryView(catalogue).lineage(origin)
+    ):
         return ""  # the follower does not list the logs of earlier installations
     # A cluster that answers has moved on since the follower last looked.
     tail, live = follower.tail, follower.situation.member is not None
@@ -172,7 +174,7 @@ def awaits_answer(model: Model) -> bool:
     return model.under_way(CheckBackup, PublishSnapshot) is not None
 
 
-def lend(context: Context, point: Point, ends_at: float) -> Context:
+def lend(context: Context, point: RestorePoint, ends_at: float) -> Context:
     """Create an address; those of earlier schedulers have ended with them."""
     view = context.model.restoring
     if awaits_answer(context.model) or view.url:

@@ -33,7 +33,7 @@ class RestoreStage(enum.Enum):
 
 
 @frozen(kw_only=True)
-class Point:
+class RestorePoint:
     """The snapshot that is restored."""
 
     name: str
@@ -73,7 +73,7 @@ class Restore:
     by_operator: bool = False
     older: bool = False
     """Whether an older backup may be used if the newest is damaged."""
-    point: Point | None = None
+    point: RestorePoint | None = None
     bump: int = 0
     """By how much revisions are raised."""
     generation: int = 0
@@ -120,7 +120,7 @@ CLOSED, NOT_CLOSED = "closed", "not closed"
 MOVED, CAVEAT, SKIPPED = " (point in time)", "; warning: ", "; skipped: "
 
 
-def with_caveat(why: str, point: Point) -> str:
+def with_caveat(why: str, point: RestorePoint) -> str:
     """`why`, followed by whether the change log was used, and how `point` differs from the cluster
     at its moment.  They have no fields in `Restored`, which earlier versions have to read."""
     moved = MOVED if point.moment is not None else ""

@@ -28,7 +28,7 @@ from etcdmesos.cluster.restore.permission import (
     room,
     unable,
 )
-from etcdmesos.cluster.restore.record import Point, with_caveat, with_refused
+from etcdmesos.cluster.restore.record import RestorePoint, with_caveat, with_refused
 from etcdmesos.cluster.rollout.given import programs, quota_of
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreOverLiving
@@ -151,7 +151,7 @@ def _save(context: Context, order: SettingBack) -> Context:
     return context.update(setting_back=order, backups=evolve(view, asked=True))
 
 
-def stop_members(context: Context, point: Point, before: str) -> Context:
+def stop_members(context: Context, point: RestorePoint, before: str) -> Context:
     """Begin to make the cluster anew out of `point`; the backup `before` leads back."""
     order = context.model.setting_back
     moment = f" at {point.moment}" if point.moment is not None else ""
@@ -165,7 +165,7 @@ def stop_members(context: Context, point: Point, before: str) -> Context:
 # What is heard of the backup
 
 
-def take_point(context: Context, point: Point) -> Context:
+def take_point(context: Context, point: RestorePoint) -> Context:
     """The backup was read back, and is sound."""
     order = context.model.restore_prepared()
     assert order is not None
@@ -176,7 +176,7 @@ def take_point(context: Context, point: Point) -> Context:
     return context.update(setting_back=evolve(order, point=point))
 
 
-def _outgrown(model: Model, point: Point) -> str:
+def _outgrown(model: Model, point: RestorePoint) -> str:
     """Why members can't restore the backup, although new ones could: they go on with the quota and
     the etcd that they have.  "" when they can."""
     for member in model.record.members:

@@ -39,7 +39,7 @@ from etcdmesos.cluster.restore.permission import (
     unable,
     unfit,
 )
-from etcdmesos.cluster.restore.record import Point, Restore, RestoreStage
+from etcdmesos.cluster.restore.record import Restore, RestorePoint, RestoreStage
 from etcdmesos.cluster.restore.setting_back import objection_to_setting_back
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreLost, Wait
@@ -285,7 +285,7 @@ def _check_backup(context: Context, restore: Restore) -> Context:
 # What is heard of the backup
 
 
-def chosen(context: Context, restore: Restore, point: Point) -> Context:
+def chosen(context: Context, restore: Restore, point: RestorePoint) -> Context:
     """`point` was read back, and is sound."""
     return decide(RESTORE, context.update_record(restore=restore), d.BackupChosen(point=point))
 
@@ -402,7 +402,7 @@ def take_published(context: Context) -> Context:
     return context.update_restore(point=event.point)
 
 
-def _to_fetch(context: Context) -> Point | None:
+def _to_fetch(context: Context) -> RestorePoint | None:
     """The backup that a member is to fetch."""
     reseed, restore = context.model.record.reseed, _at(context, RestoreStage.FETCHING)
     if reseed is None:

@@ -19,7 +19,7 @@ from etcdmesos.backups.plan import Request
 from etcdmesos.backups.source import Source, last_parts
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.certificates.contents import Contents
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm
 from etcdmesos.mesos.resources import Resource
@@ -509,7 +509,7 @@ class PublishSnapshot(Paced):
     """Create an address at which an executor can fetch this snapshot within `seconds`; earlier
     addresses become invalid.  Ends in SnapshotPublished or a failure."""
 
-    point: Point
+    point: RestorePoint
     seconds: float
     room: int = field(default=0, eq=False, repr=False)
     """As in CheckBackup."""

@@ -16,17 +16,17 @@ from etcdmesos.backups.manifest import Catalogue, Manifest
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.restorable import Fault
 from etcdmesos.backups.source import LATEST, Source
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.change_log.model import ChangesDiscarded as ChangesDiscarded
+from etcdmesos.change_log.model import ChangesMissed as ChangesMissed
+from etcdmesos.change_log.model import ChangesRead as ChangesRead
+from etcdmesos.change_log.model import LogOpened as LogOpened
+from etcdmesos.change_log.model import ReadingFailed as ReadingFailed
+from etcdmesos.change_log.model import SegmentStored as SegmentStored
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.views import Continuation, Defragmented
 from etcdmesos.etcd.hashes import DataHash, Position
 from etcdmesos.etcd.members import FoundCluster, Fsyncs, MemberHealth, MemberList
-from etcdmesos.follower.model import ChangesDiscarded as ChangesDiscarded
-from etcdmesos.follower.model import ChangesMissed as ChangesMissed
-from etcdmesos.follower.model import ChangesRead as ChangesRead
-from etcdmesos.follower.model import LogOpened as LogOpened
-from etcdmesos.follower.model import ReadingFailed as ReadingFailed
-from etcdmesos.follower.model import SegmentStored as SegmentStored
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
 from etcdmesos.mesos.tasks import TaskStatus
@@ -360,7 +360,7 @@ class BackupChecked(Event):
 
     ends = c.CheckBackup
     source: Source
-    point: Point
+    point: RestorePoint
 
 
 @frozen(kw_only=True)
@@ -385,7 +385,7 @@ class SnapshotPublished(Event):
     """
 
     ends = c.PublishSnapshot
-    point: Point
+    point: RestorePoint
     url: str = field(repr=False)
 
 

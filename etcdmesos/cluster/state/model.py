@@ -11,6 +11,7 @@ from typing import Any, Self, TypeVar
 
 from attrs import evolve, field, frozen
 
+from etcdmesos.change_log.model import Follower
 from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.placement.selection import AgentFailures, Attempts
 from etcdmesos.cluster.reason import Reason
@@ -37,7 +38,6 @@ from etcdmesos.cluster.state.views import (
     UnreadBackup,
 )
 from etcdmesos.etcd.members import MemberHealth, MemberList
-from etcdmesos.follower.model import Follower
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
 from etcdmesos.mesos.tasks import ALIVE, TaskState, TaskStatus

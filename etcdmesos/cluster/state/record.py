@@ -21,7 +21,7 @@ from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.cluster.closing.record import Closure
 from etcdmesos.cluster.moving.record import LeftOutside, Move, MoveStage, Outside
 from etcdmesos.cluster.reseed.record import Chosen, Reseed, Reseeded
-from etcdmesos.cluster.restore.record import Point, Restore, Restored
+from etcdmesos.cluster.restore.record import Restore, Restored, RestorePoint
 from etcdmesos.errors import RecordTooNew, RecordUnreadable
 from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.mesos import json_text
@@ -589,9 +589,9 @@ _converter.register_unstructure_hook(
     Source, make_dict_unstructure_fn(Source, _converter, at=_later, without_leased=_later)
 )
 _converter.register_unstructure_hook(
-    Point,
+    RestorePoint,
     make_dict_unstructure_fn(
-        Point,
+        RestorePoint,
         _converter,
         moment=_later,
         closed=_later,

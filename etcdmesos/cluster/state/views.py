@@ -13,7 +13,7 @@ from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Catalogue, Manifest
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.reason import Reason
-from etcdmesos.cluster.restore.record import Point, RestoreStage
+from etcdmesos.cluster.restore.record import RestorePoint, RestoreStage
 from etcdmesos.etcd.hashes import Comparison, DataHash
 from etcdmesos.etcd.members import Alarm, FoundCluster
 from etcdmesos.etcd.users import Users
@@ -299,7 +299,7 @@ class SettingBack:
     """When this was last looked after."""
     refused: Mapping[str, str] = {}
     """By backup: why it can't be restored."""
-    point: Point | None = None
+    point: RestorePoint | None = None
     """The backup, once it was read back and is sound."""
     saving_since: float | None = None
     """When a backup of the cluster as it is was asked for."""

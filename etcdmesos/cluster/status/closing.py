@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from etcdmesos.change_log.controller import why_backup
 from etcdmesos.cluster.closing.alarm import is_closing
 from etcdmesos.cluster.closing.record import ClosureStage
 from etcdmesos.cluster.closing.requests import NO_LOG, TWO_CLUSTERS
@@ -13,7 +14,6 @@ from etcdmesos.cluster.health.assessment import assess, undecided
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
-from etcdmesos.follower.controller import why_backup
 from etcdmesos.units import iso
 
 _CODES = {

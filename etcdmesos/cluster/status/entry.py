@@ -11,7 +11,7 @@ from typing import Any
 
 from attrs import field, frozen
 
-from etcdmesos.foreign_text import cut
+from etcdmesos.untrusted_text import cut
 
 
 class HistoryKind(enum.Enum):

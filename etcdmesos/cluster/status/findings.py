@@ -258,9 +258,9 @@ def _of_alarms(model: Model, state: Assessment) -> Iterator[Finding]:
             name = by_id.get(alarm.member_id, "")
             full = code is Code.ALARM_NOSPACE
             unnamed = "a member" if full else ""
-            who = name or (unnamed if unknown else f"former member {alarm.member_id}")
+            member_name = name or (unnamed if unknown else f"former member {alarm.member_id}")
             step = remedy(model) if full else next_step(model)
-            yield _finding(kind, Reason(code, member=who, remedy=(step,)), name)
+            yield _finding(kind, Reason(code, member=member_name, remedy=(step,)), name)
 
 
 def _of_corruption(model: Model) -> Iterator[Finding]:

@@ -23,9 +23,9 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.cluster.status.recovery import of_a_reseeding, of_a_restore
 from etcdmesos.cluster.volumes import with_abandoned
-from etcdmesos.foreign_text import cut, printable
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.step import Event, Step
+from etcdmesos.untrusted_text import cut, printable
 
 ROUNDED = 1.0
 """The record stores times in whole seconds."""

@@ -33,9 +33,9 @@ from etcdmesos.cluster.restore.record import (
     MOVED,
     NOT_CLOSED,
     SKIPPED,
-    Point,
     Restore,
     Restored,
+    RestorePoint,
     RestoreStage,
 )
 from etcdmesos.cluster.safety import change_log, gate
@@ -308,7 +308,7 @@ def _point(restore: Restore) -> dict[str, str | int]:
     return {} if restore.point is None else _of_the_point(restore.point)
 
 
-def _of_the_point(point: Point) -> dict[str, str | int]:
+def _of_the_point(point: RestorePoint) -> dict[str, str | int]:
     return {"backup": point.name, "revision": point.revision}
 
 
@@ -444,11 +444,11 @@ def restore_stats(model: Model) -> dict[str, Any]:
     }
 
 
-def _leases(restored: Source | Point) -> dict[str, Any]:
+def _leases(restored: Source | RestorePoint) -> dict[str, Any]:
     return {"without_leased": True} if restored.without_leased else {}
 
 
-def _as_of(point: Point | None) -> dict[str, str]:
+def _as_of(point: RestorePoint | None) -> dict[str, str]:
     """When the cluster had the chosen revision, and how the result will differ from it."""
     return {} if point is None else {"as_of": iso_ms(point.taken_at), "caveat": point.caveat}
 

@@ -192,8 +192,8 @@ def _reconfiguring(model: Model, now: float) -> Iterator[Reason]:
     loss = of_the_loss(model, now)
     yield from loss[:1]
     if change is not None:
-        who = change.member or f"member {change.id}"
-        yield Reason(_CHANGES[change.kind], member=who, said=said)
+        member_name = change.member or f"member {change.id}"
+        yield Reason(_CHANGES[change.kind], member=member_name, said=said)
     elif (joining := learner(model.record)) is not None:
         yield Reason(Code.WAITING_FOR_LEARNER, member=joining.name, said=said)
     yield _counted(model, state, now)

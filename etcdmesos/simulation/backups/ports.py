@@ -18,14 +18,15 @@ from etcdmesos.adapters.backups.backup_port import carry_out
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.checking import Checker
 from etcdmesos.adapters.backups.checking import CheckPort as RealCheckPort
-from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.log_clock import LogClock
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import SHORT, TargetFailed
 from etcdmesos.adapters.restore.changes import found_at_target, found_in_memory, published_revisions
 from etcdmesos.backups.changes import Revision, Segment
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.change_log.model import DiscardChanges, OpenLog, ReadChanges, StoreSegment
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state.commands import (
     CheckBackup,
     FindChanges,
@@ -43,7 +44,6 @@ from etcdmesos.cluster.state.events import (
     SnapshotPublished,
 )
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.follower.model import DiscardChanges, OpenLog, ReadChanges, StoreSegment
 from etcdmesos.simulation.backups.rebuild import find_moment
 from etcdmesos.simulation.backups.storage import CLUSTER, Loan, TargetFrom
 from etcdmesos.simulation.backups.watch import Watch, is_silent
@@ -109,7 +109,7 @@ class _TargetPort:
         self._storage = storage = process.world.storage
         self._clock = process.clock
         self._target = TargetFrom(storage, process.party)
-        self._library = Library(
+        self._repository = BackupRepository(
             self._target, CLUSTER, lambda: storage.unix_time, cache=process.cache
         )
         self._waiting: deque[Command] = deque()
@@ -174,9 +174,9 @@ class BackupPort(_TargetPort):
     reads = (VerifyBackup,)
 
     def _answer(self, command: Command) -> Event:
-        event = carry_out(command, self._target, self._library)
+        event = carry_out(command, self._target, self._repository)
         if isinstance(event, CatalogueRead):
-            self._library.save_index()
+            self._repository.save_index()
         return event
 
 
@@ -277,10 +277,10 @@ class ChangesPort(_TargetPort):
     def _read(self, command: PublishChanges) -> Iterable[Revision]:
         return published_revisions(command, self._open, self._recent())
 
-    def _open(self) -> Library:
+    def _open(self) -> BackupRepository:
         if self._storage.stalled or self._storage.cutting:
             raise TargetFailed("the connection was cut")
-        return self._library
+        return self._repository
 
 
 class RestorePort(_TargetPort):
@@ -293,7 +293,7 @@ class RestorePort(_TargetPort):
         """`recent` gives the part of the change log that is in memory."""
         super().__init__(process)
         self._recent = recent
-        self._made: tuple[Point, Snapshot] | None = None
+        self._made: tuple[RestorePoint, Snapshot] | None = None
 
     def submit(self, command: Command, /) -> None:
         """An address is made invalid at once."""
@@ -317,7 +317,7 @@ class RestorePort(_TargetPort):
         self._made = None
         if self._storage.cutting:
             raise TargetFailed("the connection was cut")
-        answer, made = find_moment(self._process.world, command, self._library, self._recent())
+        answer, made = find_moment(self._process.world, command, self._repository, self._recent())
         if made is not None and isinstance(answer, BackupChecked):
             self._made = answer.point, made
         return answer
@@ -327,7 +327,7 @@ class RestorePort(_TargetPort):
         url = self._process.lend(point.name, command.seconds, made=made)
         return SnapshotPublished(point=point, url=url)
 
-    def _moved(self, command: PublishSnapshot) -> tuple[Point, Snapshot]:
+    def _moved(self, command: PublishSnapshot) -> tuple[RestorePoint, Snapshot]:
         """The snapshot of a moment.  If another scheduler has checked it, it is made again."""
         point, known = command.point, self._made[0] if self._made is not None else None
         if known is None or (known.name, known.moment) != (point.name, point.moment):

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve
 
-from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.rebuild import Rebuilt
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.backups.changes import Segment
 from etcdmesos.backups.manifest import SNAPSHOT
 from etcdmesos.backups.moment import Moment
@@ -25,13 +25,13 @@ __all__ = ["find_moment"]
 
 
 def find_moment(
-    world: World, command: CheckBackup, library: Library, recent: Segment | None = None
+    world: World, command: CheckBackup, repository: BackupRepository, recent: Segment | None = None
 ) -> tuple[BackupChecked | BackupDamaged, Snapshot | None]:
     """The real answer to `command`, and the snapshot that was made for it with the change log, if
     one was.  Raises TargetFailed."""
     assert world.storage is not None
-    builder = _Builder(world.storage, library)
-    answer = world.cores.checked(command, library, built=builder, recent=recent)
+    builder = _Builder(world.storage, repository)
+    answer = world.cores.checked(command, repository, built=builder, recent=recent)
     world.observer.log.checked(command, answer, builder.made)
     return answer, builder.made
 
@@ -39,15 +39,15 @@ def find_moment(
 class _Builder:
     """A Builder.  The users stay as they are in the backup."""
 
-    def __init__(self, storage: Storage, library: Library) -> None:
+    def __init__(self, storage: Storage, repository: BackupRepository) -> None:
         self._storage = storage
-        self._library = library
+        self._repository = repository
         self.made: Snapshot | None = None
 
     def __call__(self, plan: Plan, seconds: float) -> Rebuilt:
         """Raises Damaged, LogBroken, NoSuchBackup and TargetFailed."""
         base, storage = plan.base, self._storage
-        self._library.check(base, seconds=seconds)
+        self._repository.check(base, seconds=seconds)
         self.made = snapshot = storage.snapshot(storage.content(base.name + SNAPSHOT))
         revision = plan.revision if plan.exact else max(plan.revision, snapshot.revision)
         if revision == snapshot.revision:

@@ -316,7 +316,7 @@ class TargetFrom:
     storage: Storage
     party: str
 
-    def way_in(self, file: str, *, size: int, seconds: float) -> UploadTarget:
+    def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         self.storage.reach(self.party)
         return UploadTarget(means=Means.PUT, parts=(f"http://{PARTY}/{file}",), part_bytes=1 << 40)
 

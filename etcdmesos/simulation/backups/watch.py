@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from etcdmesos.backups.changes import Missed, Revision, Users
+from etcdmesos.change_log.model import ReadChanges
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.follower.model import ReadChanges
 from etcdmesos.simulation.backups.segments import revision_of
 from etcdmesos.simulation.clock import ProcessClock
 from etcdmesos.simulation.etcd import EtcdProcess

@@ -130,8 +130,8 @@ def _call(container: Container, call: ExecutorCall, done: Any) -> None:
 
 def _body(container: Container, kind: str, body: Json) -> Json:
     framework_id, executor_id = {"value": container.framework_id}, {"value": container.executor_id}
-    who = {"framework_id": framework_id, "executor_id": executor_id}
-    return {**who, "type": kind, kind.lower(): body}
+    ids = {"framework_id": framework_id, "executor_id": executor_id}
+    return {**ids, "type": kind, kind.lower(): body}
 
 
 def _status(container: Container, update: Update) -> Json:

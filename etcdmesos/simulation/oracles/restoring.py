@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.restore.record import Point, Restore, RestoreStage
+from etcdmesos.cluster.restore.record import Restore, RestorePoint, RestoreStage
 from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.protocol.member_spec import MemberSpec
@@ -106,7 +106,7 @@ def only_what_was_read_back_is_restored(books: Books, fact: Stored) -> Iterator[
         yield f"{point.name} is chosen for a restore, but {restore.source.name} was requested"
 
 
-def _has(books: Books, made: Manifest, point: Point) -> bool:
+def _has(books: Books, made: Manifest, point: RestorePoint) -> bool:
     """Whether the point has the manifest's revision, or the one that the snapshot really has."""
     built = books.log.built.get(point.sha256)
     return point.revision in (made.revision, built.revision if built is not None else None)
@@ -370,7 +370,7 @@ def _begins(before: Record | None, after: Record) -> bool:
     return under_way(before) is None and under_way(after) is not None
 
 
-def _chosen_now(before: Record | None, after: Record) -> Point | None:
+def _chosen_now(before: Record | None, after: Record) -> RestorePoint | None:
     """What the write says is to be restored, if it is the one that says so."""
     restore = under_way(after)
     known: Restore | None = under_way(before)

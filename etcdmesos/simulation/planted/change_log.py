@@ -12,12 +12,12 @@ from etcdmesos.adapters.backups.following import Following
 from etcdmesos.adapters.restore.checking import checked
 from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.moment import Moment
+from etcdmesos.change_log import controller as follower
+from etcdmesos.change_log.model import OpenLog, ReadChanges
 from etcdmesos.cluster.closing import stages as closing
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
-from etcdmesos.follower import controller as follower
-from etcdmesos.follower.model import OpenLog, ReadChanges
 from etcdmesos.simulation.options import Cores, real_cores
 from etcdmesos.simulation.planted.registry import planted, replacing
 from etcdmesos.statemachine.step import Event

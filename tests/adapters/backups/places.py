@@ -10,8 +10,8 @@ from functools import cache
 from pathlib import Path
 
 from etcdmesos.adapters.backups import s3
-from etcdmesos.adapters.backups.choose import Access, TargetUrl, opener
 from etcdmesos.adapters.backups.target import Target
+from etcdmesos.adapters.backups.target_url import Access, TargetUrl, opener
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.protocol.orders import Means, UploadTarget
 from tests import real_swift

@@ -11,14 +11,14 @@ from attrs import Factory, define
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.following import Following
-from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.log_clock import LogClock
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.etcd.bbolt_writer import Writer
 from etcdmesos.adapters.etcd.grpc_call import encoded
 from etcdmesos.backups.changes import Change, Revision, Users
 from etcdmesos.backups.manifest import Branch, Encryption, Manifest, encrypted
+from etcdmesos.change_log.model import OpenLog, ReadChanges, StoreSegment
 from etcdmesos.etcd import buckets
-from etcdmesos.follower.model import OpenLog, ReadChanges, StoreSegment
 from tests.age_keys import Key
 
 KEYS = (Key.new(), Key.new())
@@ -33,9 +33,9 @@ class Site:
         self.target = DirectoryTarget(self.folder)
         self.now = 1_795_000_000.0
 
-    def library(self, keys: tuple[Key, ...] = KEYS) -> Library:
+    def repository(self, keys: tuple[Key, ...] = KEYS) -> BackupRepository:
         private = age.PrivateKeys(read=lambda: [key.private for key in keys])
-        return Library(self.target, "shop", lambda: self.now, private)
+        return BackupRepository(self.target, "shop", lambda: self.now, private)
 
     def is_complete(self, backup: Manifest) -> bool:
         return all((self.folder / (backup.name + suffix)).exists() for suffix in (".db", ".json"))
@@ -116,7 +116,7 @@ class Scheduler:
 
     def __init__(self, site: Site, cluster: Cluster, key: Key | None, epoch: int = 1) -> None:
         self.site, self.cluster, self.epoch = site, cluster, epoch
-        self.library = site.library(keys=())
+        self.repository = site.repository(keys=())
         self.stored_revision, self.stored_at = 0, site.now
         self._recipients = (key.public,) if key else ()
         self._following = Following(
@@ -144,7 +144,7 @@ class Scheduler:
         history is compacted, so that it cannot make up for the log."""
         site, cluster = self.site, self.cluster
         site.now += 1
-        name = self.library.new_name(cluster.origin, cluster.generation, self.epoch)
+        name = self.repository.new_name(cluster.origin, cluster.generation, self.epoch)
         taken_at, compacted = site.now, cluster.revision
         self.write(busy)
         content = cluster.snapshot(site.work / "snapshot.db", compacted)
@@ -171,7 +171,7 @@ class Scheduler:
         if busy:
             self.write(1)
             self.store()
-        self.library.count(manifest, seconds=60)
+        self.repository.count(manifest, seconds=60)
         cluster.backups.append(manifest)
         self.follow(manifest.revision)
 

@@ -6,7 +6,7 @@ import pytest
 
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.directory import DirectoryTarget
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.backups import drill, manifest
 from etcdmesos.backups.index import INDEX
 from tests.cluster import backed_up
@@ -34,13 +34,13 @@ class Folder(DirectoryTarget):
         return name
 
     def as_scheduler(self, cache=None):
-        library = Library(self, "c", float, cache=cache)
-        library.catalogue()
-        library.save_index()
+        repository = BackupRepository(self, "c", float, cache=cache)
+        repository.catalogue()
+        repository.save_index()
 
     def catalogue(self, cache=None):
         self.reads.clear()
-        return Library(self, "c", float, cache=cache).catalogue()
+        return BackupRepository(self, "c", float, cache=cache).catalogue()
 
     def without_index(self):
         (self.path / INDEX).unlink()

@@ -10,8 +10,8 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.drill import DrillPort, Tools
-from etcdmesos.adapters.backups.library import Library
 from etcdmesos.adapters.backups.log_clock import LogClock
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.tail import Tail
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.watch import Watch
@@ -51,8 +51,8 @@ class Source:
     def target(self):
         return DirectoryTarget(self.folder / "backups")
 
-    def library(self):
-        return Library(self.target(), CLUSTER, time.time)
+    def repository(self):
+        return BackupRepository(self.target(), CLUSTER, time.time)
 
     def backup(self, user="", **fields):
         file = self.folder / "backups" / f"{NAME}.db"
@@ -67,7 +67,7 @@ class Source:
             data_hash=self.hash,
             **fields,
         )
-        self.library().count(manifest, seconds=PATIENCE)
+        self.repository().count(manifest, seconds=PATIENCE)
         return manifest
 
     def drill(self, manifest, **tools):
@@ -106,7 +106,7 @@ def _log(source, *values):
             revision = put(source.url, "later", value)
             until(lambda wanted=revision: tail.state().last == wanted, "the change")
             segment = tail.next_segment()
-            source.library().log.write(NAME, segment)
+            source.repository().log.write(NAME, segment)
             tail.mark_stored(segment)
     return manifest, sorted((source.folder / "backups" / f"{NAME}.log").iterdir())
 
@@ -124,8 +124,8 @@ def test_restores_the_change_log_too_and_names_a_bad_segment(source):
     drill = source.drill(manifest)
     assert (drill.passed, drill.log_revision) == (True, 0)
     assert "is missing" in drill.log_failure
-    library = source.library()
-    library.delete(NAME)
+    repository = source.repository()
+    repository.delete(NAME)
     assert not list((source.folder / "backups").iterdir())
 
 
@@ -134,12 +134,12 @@ def test_compares_the_change_log_with_a_later_hash(source, kept):
     manifest, _ = _log(source, "a", "b", "balance=0400")
     for revision in (manifest.revision + 1, manifest.revision + 3 - kept):
         Gateway(source.url, PATIENCE).compact(revision)
-    source.library().log.write_hash(NAME, hashed(source.cluster).hashes["m0"])
+    source.repository().log.write_hash(NAME, hashed(source.cluster).hashes["m0"])
     drill = source.drill(manifest)
     assert (drill.flawless, drill.hash_compared, drill.log_matches) == (True, True, True)
     next(source.folder.rglob("*.hash")).unlink()
     overwrite(source.database, b"balance=0400", b"balance=0900")
-    source.library().log.write_hash(NAME, hashed(source.cluster).hashes["m0"])
+    source.repository().log.write_hash(NAME, hashed(source.cluster).hashes["m0"])
     drill = source.drill(manifest)
     assert (drill.passed, drill.log_matches) == (True, False)
     assert "its change log differs from the members' data" in drill.result
@@ -182,9 +182,9 @@ def test_does_not_blame_the_backup_for_this_machine(source):
 def test_the_result_is_stored_and_deleted_with_its_backup(source):
     source.backup()
     drill = Drill(backup=NAME, at=1.0, seconds=2.0, failure="does not restore")
-    source.library().save_drill(drill)
-    library = source.library()
-    assert library.catalogue().drills == {NAME: drill}
+    source.repository().save_drill(drill)
+    repository = source.repository()
+    assert repository.catalogue().drills == {NAME: drill}
     for garbage in (
         b"",
         b"[]",
@@ -192,7 +192,7 @@ def test_the_result_is_stored_and_deleted_with_its_backup(source):
         b'{"backup": "%s", "at": NaN, "seconds": 1}' % NAME.encode(),
     ):
         (source.folder / "backups" / f"{NAME}.drill").write_bytes(garbage)
-        library = source.library()
-        assert (library.catalogue().drills, len(library.catalogue().backups)) == ({}, 1)
-    library.delete(NAME)
+        repository = source.repository()
+        assert (repository.catalogue().drills, len(repository.catalogue().backups)) == ({}, 1)
+    repository.delete(NAME)
     assert not list((source.folder / "backups").iterdir())

@@ -18,7 +18,7 @@ from starlette.applications import Starlette
 from etcdmesos.adapters.backups import age, s3, upload
 from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.forwarding import ForwardingBackupPort
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.certificates.authority import self_signed
 from etcdmesos.adapters.http.artifacts import Relay
@@ -157,7 +157,7 @@ def test_a_missing_or_wrong_key_is_a_failure_and_no_damage(folder: Target, tmp_p
             assert failed.reason.startswith(f"{made.name} is encrypted and needs a private key for")
             assert KEY.public in failed.reason
     with pytest.raises(age.NoKey):
-        Library(folder, CLUSTER, lambda: NOW).fetch(made, tmp_path / "x.db", seconds=60.0)
+        BackupRepository(folder, CLUSTER, lambda: NOW).fetch(made, tmp_path / "x.db", seconds=60.0)
     assert not list(tmp_path.glob("*x.db*"))
 
 
@@ -199,7 +199,7 @@ def test_a_backup_that_the_target_does_not_keep_does_not_count(fault, value, rea
             failed = here.verify(prepared, sent)
             assert isinstance(failed, CommandFailed)
             assert reason in failed.reason
-            assert Library(target, CLUSTER, lambda: NOW).catalogue().backups == ()
+            assert BackupRepository(target, CLUSTER, lambda: NOW).catalogue().backups == ()
 
 
 def test_a_snapshot_that_changed_on_the_way_does_not_count(folder: Target) -> None:

@@ -11,8 +11,8 @@ import threading
 import pytest
 
 from etcdmesos.adapters.backups import directory
-from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.target import Target, TargetFailed
+from etcdmesos.adapters.backups.target_url import opener
 from etcdmesos.adapters.backups.upload import UploadFailed, send
 from etcdmesos.adapters.http.client import Limits
 from etcdmesos.cli import backup_flags, scheduler_flags
@@ -36,7 +36,7 @@ def test_members_can_write_to_a_folder_that_a_scheduler_of_root_made(tmp_path) -
     before = os.umask(0o077)
     try:
         theirs, ours = (
-            target(f"file://{tmp_path}/new", name, user).way_in("x.db", size=1, seconds=1.0)
+            target(f"file://{tmp_path}/new", name, user).prepare_upload("x.db", size=1, seconds=1.0)
             for name, user in (("theirs", "nobody"), ("ours", "root"))
         )
     finally:
@@ -54,7 +54,9 @@ def test_members_can_write_to_a_folder_that_a_scheduler_of_root_made(tmp_path) -
 
 def test_an_agent_that_does_not_share_the_folder_makes_none_of_its_own(tmp_path) -> None:
     """It would keep each snapshot on its own disk, where nobody finds or deletes it."""
-    way = target(f"file://{tmp_path}/mounted", "demo", "").way_in("x.db", size=1, seconds=1.0)
+    way = target(f"file://{tmp_path}/mounted", "demo", "").prepare_upload(
+        "x.db", size=1, seconds=1.0
+    )
     (tmp_path / "mounted").rename(tmp_path / "elsewhere")
     with pytest.raises(UploadFailed, match="do this agent and the scheduler share this folder"):
         send(iter([b"x"]), 1, way, LIMITS)

@@ -14,8 +14,8 @@ from typing import ClassVar
 import pytest
 from attrs import define, field
 
-from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.target import Target, TargetFailed
+from etcdmesos.adapters.backups.target_url import opener
 from etcdmesos.adapters.backups.upload import send
 from etcdmesos.cli import backup_flags
 from tests.adapters.backups.peers import USER, FileServer, Handler, WebHdfsHandler, file_server
@@ -93,7 +93,7 @@ def address(*servers: FileServer) -> str:
 
 def goes_round(target: Target, file: str) -> None:
     """A snapshot is sent, listed, read and deleted."""
-    way = target.way_in(file, size=len(SENT), seconds=60.0)
+    way = target.prepare_upload(file, size=len(SENT), seconds=60.0)
     target.finish(file, way, send(iter([SENT]), len(SENT), way, LIMITS))
     assert file in target.files()
     with target.read(file, seconds=60.0) as blocks:

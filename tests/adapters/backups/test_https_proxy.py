@@ -87,7 +87,7 @@ def proxy(server: FileServer, monkeypatch: pytest.MonkeyPatch) -> Iterator[Proxy
 def test_scheduler_and_executors_go_through_it(proxy: Proxy) -> None:
     target = target_of(access(f"https://{NAME}/etcd", TOKEN, UPLOAD_TOKEN))
     sent = snapshot_like(300_000)
-    way = target.way_in("x.db", size=len(sent), seconds=60.0)
+    way = target.prepare_upload("x.db", size=len(sent), seconds=60.0)
     send(iter([sent]), len(sent), way, LIMITS)
     with target.read("x.db", seconds=60.0) as blocks:
         assert b"".join(blocks) == sent
@@ -106,7 +106,7 @@ def test_virtual_addressing_names_the_bucket_in_the_host(proxy: Proxy, server: F
     server.RequestHandlerClass = Bucket
     place = access("s3://store/etcd", "key:secret", endpoint="https://test")
     target = target_of(evolve(place, s3_addressing="virtual"))
-    send(iter([b"x"]), 1, target.way_in("x.db", size=1, seconds=60.0), LIMITS)
+    send(iter([b"x"]), 1, target.prepare_upload("x.db", size=1, seconds=60.0), LIMITS)
     assert set(proxy.asked) == {f"{NAME}:443"}
     assert [line.partition("?")[0] for line in server.requests] == ["GET /", "PUT /etcd/demo/x.db"]
 

@@ -118,7 +118,7 @@ def scheduler(server: FileServer) -> Iterator[Scheduler]:
     made.port.close()
 
 
-def test_from_the_way_in_to_a_backup_that_counts(scheduler: Scheduler) -> None:
+def test_from_the_upload_target_to_a_backup_that_counts(scheduler: Scheduler) -> None:
     """And to its end; another process sees the same."""
     assert scheduler.catalogue().backups == ()
     first, second = scheduler.backed_up(), scheduler.backed_up()

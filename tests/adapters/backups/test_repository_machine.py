@@ -27,7 +27,7 @@ from etcdmesos.backups.index import INDEX
 from etcdmesos.backups.manifest import Branch, Manifest, NoKey, origin_of
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Plan, Request, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.retention import Keep, expired
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound
 from etcdmesos.backups.timelines import never_ended
@@ -52,13 +52,13 @@ class Reader:
     """A process that has just started, such as etcd-mesos-ctl."""
 
     def __init__(self, site: Site, keys=KEYS) -> None:
-        self.site, self.library = site, site.library(keys)
-        self.repository = Repository(self.library.catalogue(), self.library.log)
+        self.site, self.repository = site, site.repository(keys)
+        self.view = RepositoryView(self.repository.catalogue(), self.repository.log)
         self._restored: set[tuple[str, int, int]] = set()
 
     def windows(self, cluster: Cluster) -> list[Window]:
-        ours = (line for line in self.repository.timelines if line.cluster_id == cluster.id)
-        return [window for timeline in ours for window in self.repository.windows(timeline)]
+        ours = (line for line in self.view.timelines if line.cluster_id == cluster.id)
+        return [window for timeline in ours for window in self.view.windows(timeline)]
 
     def shown_times(self, cluster: Cluster) -> set[float]:
         windows = self.windows(cluster)
@@ -66,12 +66,12 @@ class Reader:
         return ends | covered(windows, times_of(cluster))
 
     def plan(self, moment: Moment, **asker: str) -> Plan:
-        return plan_restore(self.repository, Request(source=Source(at=moment), **asker))
+        return plan_restore(self.view, Request(source=Source(at=moment), **asker))
 
     def latest(self, request: Request) -> Plan:
         """As `restore -older` does."""
         try:
-            plan = plan_restore(self.repository, request)
+            plan = plan_restore(self.view, request)
             list(plan.log.revisions(plan.base.revision, plan.revision))
         except Unsound as damaged:
             return self.latest(evolve(request, refused=(*request.refused, damaged.name)))
@@ -81,7 +81,7 @@ class Reader:
         assert plan.base.cluster_id == cluster.id
         if (restore := (plan.base.name, plan.revision, revision)) not in self._restored:
             path = self.site.work / "restored.db"
-            assert rebuild(self.library, plan, path, seconds=60).revision == revision
+            assert rebuild(self.repository, plan, path, seconds=60).revision == revision
             with Database(path) as database:
                 assert {e.key: e.value for e in database.newest(b"")} == cluster.held[revision]
             self._restored.add(restore)
@@ -168,8 +168,8 @@ class SharedRepository(RuleBasedStateMachine):
             self.write(owner, min(writes, 1), stored=True)
             self.site.now += INTERVAL
             scheduler.back_up(busy=writes > 1)
-        scheduler.library.catalogue()
-        scheduler.library.save_index()
+        scheduler.repository.catalogue()
+        scheduler.repository.save_index()
         self.indexes += map(Path.read_bytes, self.site.folder.glob(INDEX))
         if keep:
             self.apply_retention(owner, keep)
@@ -193,7 +193,7 @@ class SharedRepository(RuleBasedStateMachine):
 
     def _uninstall(self, owner: str) -> None:
         scheduler = self.running[owner]
-        scheduler.library.mark_uninstalled(scheduler.cluster.origin)
+        scheduler.repository.mark_uninstalled(scheduler.cluster.origin)
         self.uninstalled.add(scheduler.cluster.origin)
 
     @rule(
@@ -268,7 +268,7 @@ class SharedRepository(RuleBasedStateMachine):
         for backup in picked(self._complete_backups(), pick, count):
             (self.site.folder / f"{backup.name}.db").write_bytes(b"damaged")
             drill = Drill(backup=backup.name, at=self.site.now, seconds=1, failure="is damaged")
-            self.site.library().save_drill(drill)
+            self.site.repository().save_drill(drill)
             self.failed.add(backup.name)
 
     @rule(pick=st.none() | PICK)
@@ -297,14 +297,16 @@ class SharedRepository(RuleBasedStateMachine):
 
     @rule(owner=OWNER, keep=st.sampled_from(list(PROMISED)))
     def apply_retention(self, owner, keep):
-        library, origin = self.running[owner].library, self.running[owner].cluster.origin
+        repository, origin = self.running[owner].repository, self.running[owner].cluster.origin
         start, before = self.site.now - PROMISED[keep], Reader(self.site)
         promised = {
             cluster: covered(before.windows(cluster), {start, *times_of(cluster)})
             for cluster in self.clusters
         }
-        for name in expired(library.catalogue(), Keep.parse(keep), origin, 3 * INTERVAL, INTERVAL):
-            library.delete(name)
+        for name in expired(
+            repository.catalogue(), Keep.parse(keep), origin, 3 * INTERVAL, INTERVAL
+        ):
+            repository.delete(name)
         after = Reader(self.site)
         for cluster, times in promised.items():
             lost = times - covered(after.windows(cluster), times)
@@ -312,7 +314,7 @@ class SharedRepository(RuleBasedStateMachine):
 
     def check_everything(self) -> None:
         reader = Reader(self.site)
-        catalogue = reader.repository.catalogue
+        catalogue = reader.view.catalogue
         assert set(catalogue.backups) == set(self._complete_backups())
         for cluster in self.clusters:
             self._check_revisions(reader, cluster)

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.backups import s3
-from etcdmesos.adapters.backups.choose import Access
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target, TargetFailed
+from etcdmesos.adapters.backups.target_url import Access
 from etcdmesos.adapters.backups.upload import UploadFailed, send
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.protocol.orders import UploadTarget
@@ -68,11 +68,11 @@ def test_uploads_in_parts_are_ended_without_being_listed(front: S3Front, place: 
     """MinIO lists them by the object's exact name alone.  One that a scheduler has left when it
     died is ended by the next one of its framework, and by no other."""
     target = target_of(place)
-    left = target.way_in(f"{NAME}.db", size=len(LARGE), seconds=60.0)
+    left = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
     theirs = NAME.replace(origin_of("framework"), origin_of("another"))
-    other = target.way_in(f"{theirs}.db", size=len(LARGE), seconds=60.0)
+    other = target.prepare_upload(f"{theirs}.db", size=len(LARGE), seconds=60.0)
     next_one = f"{NAME[:-1]}2.db"
-    way = target_of(place).way_in(next_one, size=len(LARGE), seconds=60.0)
+    way = target_of(place).prepare_upload(next_one, size=len(LARGE), seconds=60.0)
     target.finish(next_one, way, sent(way, LARGE))
     assert content(target, next_one) == LARGE
     with pytest.raises(UploadFailed, match="NoSuchUpload"):
@@ -91,7 +91,7 @@ def test_a_bucket_with_object_lock_takes_everything(
     front.ways.object_lock = True
     backups = Backups(target_of(place))
     backups.target.write("x.json", b"{}")
-    way = backups.target.way_in(f"{NAME}.db", size=size, seconds=60.0)
+    way = backups.target.prepare_upload(f"{NAME}.db", size=size, seconds=60.0)
     backups.target.finish(f"{NAME}.db", way, sent(way, LARGE[:size]))
     assert content(backups.target, f"{NAME}.db") == LARGE[:size]
 
@@ -101,11 +101,11 @@ def test_a_bucket_that_forbids_deletes_takes_large_backups(front: S3Front, place
     """Unfinished uploads are still aborted, and what cannot be deleted adds no requests."""
     front.ways.append_only = True
     target, requests = target_of(place), set()
-    left = target.way_in(f"{NAME}.db", size=len(LARGE), seconds=60.0)
+    left = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
     files = tuple(f"{NAME}{n}.db" for n in range(3))
     for file in files:
         front.ways.asked.clear()
-        way = target.way_in(file, size=len(LARGE), seconds=60.0)
+        way = target.prepare_upload(file, size=len(LARGE), seconds=60.0)
         target.finish(file, way, sent(way, LARGE[:1000]))
         requests.add(len(front.ways.asked))
     assert (target.files(), len(requests)) == (files, 1)
@@ -116,7 +116,7 @@ def test_a_bucket_that_forbids_deletes_takes_large_backups(front: S3Front, place
 def test_a_refusal_says_what_the_store_says(front: S3Front, place: Access) -> None:
     """To the scheduler, and to an executor: the code, the message, and nothing else."""
     target = target_of(place)
-    way = target.way_in(f"{NAME}.db", size=1000, seconds=60.0)
+    way = target.prepare_upload(f"{NAME}.db", size=1000, seconds=60.0)
     front.ways.object_lock = True
     streamed = UploadTarget(means=way.means, parts=way.parts, part_bytes=1 << 40)
     with pytest.raises(UploadFailed, match=re.escape(f"400 (InvalidRequest: {NO_CHECKSUM})")):
@@ -130,7 +130,7 @@ def test_a_refusal_says_what_the_store_says(front: S3Front, place: Access) -> No
 def test_a_store_that_is_busy_for_a_moment_costs_no_backup(front: S3Front, place: Access) -> None:
     """A part that it has read to its end and refused is sent again, as it was."""
     target = target_of(place)
-    way = target.way_in(f"{NAME}.db", size=len(LARGE), seconds=60.0)
+    way = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
     front.ways.busy = 1
     target.finish(f"{NAME}.db", way, sent(way, LARGE))
     assert content(target, f"{NAME}.db") == LARGE
@@ -143,7 +143,7 @@ def test_a_snapshot_that_turns_out_to_be_bad_is_not_sent_to_its_end(
     """What was wrong is told, although parts are read while others are sent; and so it is when the
     target refuses one."""
     target = target_of(place)
-    way = target.way_in(f"{NAME}.db", size=len(LARGE), seconds=60.0)
+    way = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
 
     def bad() -> Iterator[bytes]:
         yield LARGE[: 2 * PART]
@@ -161,7 +161,7 @@ def test_a_snapshot_that_turns_out_to_be_bad_is_not_sent_to_its_end(
 def test_putting_parts_together_may_take_long(front: S3Front, place: Access) -> None:
     """Longer than any other answer."""
     target = target_of(place)
-    way = target.way_in(f"{NAME}.db", size=len(LARGE), seconds=60.0)
+    way = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
     tags = sent(way, LARGE)
     front.ways.completing = 11.0
     target.finish(f"{NAME}.db", way, tags)
@@ -201,12 +201,12 @@ def test_the_documented_policy_allows_what_is_asked_and_nothing_more(
     """In the life of a backup: taken in one part and in several, given up, read, deleted."""
     target = target_of(place)
     for size in (1000, len(LARGE)):
-        abandoned = target.way_in("x.db", size=size, seconds=60.0)
+        abandoned = target.prepare_upload("x.db", size=size, seconds=60.0)
         target.abandon("x.db", abandoned)
         made = Backups(target).add(LARGE[:size] if size > PART else snapshot_like(size))
-        library = Library(target, CLUSTER, lambda: 0.0)
-        library.check(made, seconds=60.0)
-        library.delete(made.name)
+        repository = BackupRepository(target, CLUSTER, lambda: 0.0)
+        repository.check(made, seconds=60.0)
+        repository.delete(made.name)
     prefix = place.url.path.strip("/")
     allowed = {
         (action, pattern)

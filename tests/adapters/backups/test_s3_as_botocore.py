@@ -88,7 +88,7 @@ def test_keys_that_were_changed_in_the_file_of_the_aws_tools_are_taken(
         text = f"[default]\naws_access_key_id = {key}\naws_secret_access_key = s\n"
         (aws / "credentials").write_text(text)
         target.files()
-        url = target.way_in("x.db", size=1, seconds=60.0).parts[0]
+        url = target.prepare_upload("x.db", size=1, seconds=60.0).parts[0]
         return parse_qs(urlsplit(url).query)["X-Amz-Credential"][0].partition("/")[0]
 
     (aws / "credentials").write_text("[default]\naws_access_key_id=a\naws_secret_access_key=s\n")
@@ -108,7 +108,7 @@ def test_keys_that_are_changed_during_an_upload_are_taken(
     write("first")
     monkeypatch.setattr(s3, "RENEW_EVERY", 0.0)
     target = s3.S3Target(s3.account(store, "eu-west-1", "", ""), "b", "x")
-    target.way_in("x.db", size=1, seconds=60.0)
+    target.prepare_upload("x.db", size=1, seconds=60.0)
     write("second")
     SIGNED_BY.clear()
     target.write("x.json", b"{}")
@@ -138,7 +138,7 @@ def test_a_token_lasts_as_long_as_the_upload(store: str, aws: Path) -> None:
         answer.write_text(json.dumps({"Version": 1, "Expiration": ends, **keys}))
 
     def token_for(seconds: float) -> str:
-        way = target.way_in("x.db", size=1, seconds=seconds)
+        way = target.prepare_upload("x.db", size=1, seconds=seconds)
         return parse_qs(urlsplit(way.parts[0]).query)["X-Amz-Security-Token"][0]
 
     offer("first", 30)

@@ -10,8 +10,8 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.backups import s3
-from etcdmesos.adapters.backups.choose import Access, opener
 from etcdmesos.adapters.backups.target import NotThere, Target, TargetFailed
+from etcdmesos.adapters.backups.target_url import Access, opener
 from tests.adapters.backups.peers import TOKEN, WebHdfsHandler, file_server
 from tests.adapters.backups.places import CLUSTER, PLACES, access, s3_place, target_of
 from tests.adapters.backups.s3_front import S3Front, s3_front
@@ -86,16 +86,16 @@ def test_deleting_a_subfolder_deletes_nothing_else(place: Access) -> None:
 def test_two_schedulers_write_to_one_subfolder(place: Access) -> None:
     logs = [target_of(place).below(LOG) for _ in range(2)]
 
-    def write(who: int) -> None:
+    def write(writer_index: int) -> None:
         for n in range(8):
-            logs[who].write(f"{who}-{n}.seg", b"segment")
+            logs[writer_index].write(f"{writer_index}-{n}.seg", b"segment")
 
     logs[0].write("first.seg", b"segment")
     with ThreadPoolExecutor(2) as pool:
         list(pool.map(write, range(2)))
-    for who, log in enumerate(logs):
-        log.write(f"{who}-8.seg", b"segment")
-    expected = {f"{who}-{n}.seg" for who in range(2) for n in range(9)}
+    for writer_index, log in enumerate(logs):
+        log.write(f"{writer_index}-8.seg", b"segment")
+    expected = {f"{writer_index}-{n}.seg" for writer_index in range(2) for n in range(9)}
     assert set(target_of(place).below(LOG).files()) == {"first.seg", *expected}
 
 

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.backups import s3
-from etcdmesos.adapters.backups.choose import Access, opener
 from etcdmesos.adapters.backups.directory import DirectoryTarget
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target, TargetFailed
+from etcdmesos.adapters.backups.target_url import Access, opener
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.events import BackupDamaged
@@ -69,14 +69,14 @@ def manifest(name: str, sent: bytes, **changes: object) -> Manifest:
     return Manifest(**{**fields, **changes})  # type: ignore[arg-type]
 
 
-def backup(target: Target, library: Library, sent: bytes) -> Manifest:
+def backup(target: Target, repository: BackupRepository, sent: bytes) -> Manifest:
     """One that counts."""
-    name = library.new_name(ORIGIN, 1, 1)
+    name = repository.new_name(ORIGIN, 1, 1)
     file = name + ".db"
-    way = target.way_in(file, size=len(sent), seconds=60.0)
+    way = target.prepare_upload(file, size=len(sent), seconds=60.0)
     target.finish(file, way, send(way, sent))
     made = manifest(name, sent)
-    library.count(made, seconds=60.0)
+    repository.count(made, seconds=60.0)
     return made
 
 
@@ -97,17 +97,17 @@ def test_a_file_that_is_not_there_cannot_be_read(target: Target) -> None:
         content(target, "nothing.db")
 
 
-def test_whoever_has_the_way_in_sends_a_snapshot(target: Target) -> None:
+def test_whoever_has_the_upload_target_sends_a_snapshot(target: Target) -> None:
     sent = snapshot_like(300_000)
-    way = target.way_in("x.db", size=len(sent), seconds=60.0)
+    way = target.prepare_upload("x.db", size=len(sent), seconds=60.0)
     target.finish("x.db", way, send(way, sent))
     assert content(target, "x.db") == sent
 
 
 def test_what_was_abandoned_leaves_nothing(target: Target) -> None:
-    way = target.way_in("x.db", size=1000, seconds=60.0)
+    way = target.prepare_upload("x.db", size=1000, seconds=60.0)
     target.abandon("x.db", way)
-    send(target.way_in("x.db", size=1000, seconds=60.0), snapshot_like(1000))
+    send(target.prepare_upload("x.db", size=1000, seconds=60.0), snapshot_like(1000))
     target.abandon("x.db", way)
     with pytest.raises(TargetFailed):
         content(target, "x.db")
@@ -115,30 +115,30 @@ def test_what_was_abandoned_leaves_nothing(target: Target) -> None:
 
 def test_what_is_sent_after_it_was_abandoned_is_found_and_deleted(target: Target) -> None:
     """By an executor that the scheduler could not reach."""
-    library = Library(target, CLUSTER, lambda: NOW)
-    name = library.new_name(ORIGIN, 1, 1)
-    way = target.way_in(name + ".db", size=1000, seconds=60.0)
+    repository = BackupRepository(target, CLUSTER, lambda: NOW)
+    name = repository.new_name(ORIGIN, 1, 1)
+    way = target.prepare_upload(name + ".db", size=1000, seconds=60.0)
     target.abandon(name + ".db", way)
     send(way, snapshot_like(1000))
-    assert [name for name, _ in library.catalogue().unfinished] == [name]
-    library.delete(name)
+    assert [name for name, _ in repository.catalogue().unfinished] == [name]
+    repository.delete(name)
     assert target.files() == ()
 
 
 def test_a_backup_counts_once_it_was_read_back(target: Target) -> None:
-    library = Library(target, CLUSTER, lambda: NOW)
-    made = backup(target, library, snapshot_like(100_000))
-    for reader in (library, Library(target, CLUSTER, lambda: NOW)):
+    repository = BackupRepository(target, CLUSTER, lambda: NOW)
+    made = backup(target, repository, snapshot_like(100_000))
+    for reader in (repository, BackupRepository(target, CLUSTER, lambda: NOW)):
         catalogue = reader.catalogue()
         assert catalogue.backups == (made,)
         assert catalogue.unfinished == ()
 
 
 def test_a_snapshot_without_a_manifest_does_not_count(target: Target) -> None:
-    library = Library(target, CLUSTER, lambda: NOW)
-    name = library.new_name(ORIGIN, 1, 1)
-    send(target.way_in(name + ".db", size=1000, seconds=60.0), snapshot_like(1000))
-    catalogue = library.catalogue()
+    repository = BackupRepository(target, CLUSTER, lambda: NOW)
+    name = repository.new_name(ORIGIN, 1, 1)
+    send(target.prepare_upload(name + ".db", size=1000, seconds=60.0), snapshot_like(1000))
+    catalogue = repository.catalogue()
     assert catalogue.backups == ()
     assert [name for name, _ in catalogue.unfinished] == [name]
     assert catalogue.unfinished[0][1] == NOW
@@ -146,43 +146,43 @@ def test_a_snapshot_without_a_manifest_does_not_count(target: Target) -> None:
 
 @pytest.mark.parametrize("wrong", ["truncated", "changed", "another"])
 def test_what_comes_back_otherwise_never_counts(target: Target, wrong: str) -> None:
-    library = Library(target, CLUSTER, lambda: NOW)
+    repository = BackupRepository(target, CLUSTER, lambda: NOW)
     sent = snapshot_like(100_000)
     stored = {
         "truncated": sent[:-1000],
         "changed": sent[:500] + b"!" + sent[501:],
         "another": snapshot_like(100_001),
     }[wrong]
-    name = library.new_name(ORIGIN, 1, 1)
-    way = target.way_in(name + ".db", size=len(sent), seconds=60.0)
+    name = repository.new_name(ORIGIN, 1, 1)
+    way = target.prepare_upload(name + ".db", size=len(sent), seconds=60.0)
     target.finish(name + ".db", way, send(way, stored))
     with pytest.raises(TargetFailed, match="damaged"):
-        library.count(manifest(name, sent), seconds=60.0)
-    assert library.catalogue().backups == ()
+        repository.count(manifest(name, sent), seconds=60.0)
+    assert repository.catalogue().backups == ()
 
 
 def test_deleting_a_backup_leaves_nothing_of_it(target: Target) -> None:
-    library = Library(target, CLUSTER, lambda: NOW)
-    made = backup(target, library, snapshot_like(1000))
+    repository = BackupRepository(target, CLUSTER, lambda: NOW)
+    made = backup(target, repository, snapshot_like(1000))
     target.write("operators-own.txt", b"mine")
-    library.delete(made.name)
-    assert library.catalogue().backups == ()
+    repository.delete(made.name)
+    assert repository.catalogue().backups == ()
     assert target.files() == ("operators-own.txt",)
 
 
 def test_a_manifest_that_says_nonsense_is_not_counted_and_not_touched(target: Target) -> None:
-    library = Library(target, CLUSTER, lambda: NOW)
-    name = library.new_name(ORIGIN, 1, 1)
+    repository = BackupRepository(target, CLUSTER, lambda: NOW)
+    name = repository.new_name(ORIGIN, 1, 1)
     target.write(name + ".db", snapshot_like(100))
     target.write(name + ".json", b"{")
-    catalogue = library.catalogue()
+    catalogue = repository.catalogue()
     assert catalogue.backups == ()
     assert catalogue.unfinished == ()
 
 
 def test_clusters_do_not_see_each_other(place: Access, target: Target) -> None:
     other = opener(place, CLUSTER + "-2")()
-    backup(target, Library(target, CLUSTER, lambda: NOW), snapshot_like(100))
+    backup(target, BackupRepository(target, CLUSTER, lambda: NOW), snapshot_like(100))
     assert other.files() == ()
 
 
@@ -194,9 +194,9 @@ def test_large_ones_go_to_s3_in_parts(target: Target, monkeypatch: pytest.Monkey
     monkeypatch.setattr(s3, "ONE_PART_BYTES", 1)
     monkeypatch.setattr(s3, "SMALLEST_PARTS", 5 * 1024 * 1024)
     sent = snapshot_like(11 * 1024 * 1024)
-    abandoned = target.way_in("x.db", size=len(sent), seconds=60.0)
+    abandoned = target.prepare_upload("x.db", size=len(sent), seconds=60.0)
     assert len(abandoned.parts) == 5
-    way = target.way_in("y.db", size=len(sent), seconds=60.0)
+    way = target.prepare_upload("y.db", size=len(sent), seconds=60.0)
     tags = send(way, sent)
     assert len(tags) == 3
     assert target.files() == ()
@@ -291,29 +291,29 @@ def test_a_manifest_that_nobody_gives_us_hides_no_other(tmp_path: Path) -> None:
     none can be read, credentials are what is wrong, and there being no backup would be a lie."""
     with file_server(tmp_path) as server:
         target = target_of(access(f"{server.url}/etcd", TOKEN))
-        library = Library(target, CLUSTER, wall_clock=lambda: NOW)
-        old = backup(target, library, snapshot_like(2000))
-        library.catalogue()  # so that the next one has another name
-        new = backup(target, library, snapshot_like(3000))
+        repository = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW)
+        old = backup(target, repository, snapshot_like(2000))
+        repository.catalogue()  # so that the next one has another name
+        new = backup(target, repository, snapshot_like(3000))
         server.faults.withhold = 403
         server.faults.suffix = f"{old.name}.json"
-        told = Library(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
+        told = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
         assert ([one.name for one in told.backups], told.broken) == ([new.name], (old.name,))
         assert told.unfinished == ()
         server.faults.suffix = "-e1.json"
         with pytest.raises(TargetFailed, match="403"):
-            Library(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
+            BackupRepository(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
 
 
 def test_backups_that_are_ignored_are_logged_in_one_line(target: Target, caplog) -> None:
     """A rule of the store archives each after a month, and they are looked at every hour."""
-    library = Library(target, CLUSTER, wall_clock=lambda: NOW)
+    repository = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW)
     for _ in range(3):
-        made = backup(target, library, snapshot_like(2000))
-        library.catalogue()
+        made = backup(target, repository, snapshot_like(2000))
+        repository.catalogue()
         target.write(f"{made.name}.json", b"{")
     caplog.clear()
-    assert len(Library(target, CLUSTER, wall_clock=lambda: NOW).catalogue().broken) == 3
+    assert len(BackupRepository(target, CLUSTER, wall_clock=lambda: NOW).catalogue().broken) == 3
     assert [one.count for one in caplog.records] == [3]
 
 
@@ -345,7 +345,7 @@ def test_what_is_restored_comes_as_it_was_sent(
         assert (point.name, point.revision, point.size) == (newest.name, 9, len(sent))
         saved = fetched(fetch_of(here.lends(point)), tmp_path)
         assert (tmp_path / saved.path).read_bytes() == sent
-        way = target.way_in(f"{newest.name}.db", size=len(sent), seconds=60.0)
+        way = target.prepare_upload(f"{newest.name}.db", size=len(sent), seconds=60.0)
         target.finish(f"{newest.name}.db", way, send(way, sent[:-100]))
         assert here.checks() == BackupDamaged(
             source=Source(),
@@ -358,8 +358,8 @@ def test_what_is_restored_comes_as_it_was_sent(
 def test_a_clock_that_was_put_back_gives_no_name_twice(tmp_path: Path) -> None:
     """What counts would be written over."""
     target = DirectoryTarget(tmp_path / "backups")
-    made = backup(target, Library(target, CLUSTER, lambda: NOW), snapshot_like(1000))
-    again = Library(target, CLUSTER, lambda: NOW)
+    made = backup(target, BackupRepository(target, CLUSTER, lambda: NOW), snapshot_like(1000))
+    again = BackupRepository(target, CLUSTER, lambda: NOW)
     again.catalogue()
     assert again.new_name(ORIGIN, 1, 1) > made.name
 
@@ -367,22 +367,22 @@ def test_a_clock_that_was_put_back_gives_no_name_twice(tmp_path: Path) -> None:
 def test_what_is_fetched_to_a_file_is_for_its_user_alone(tmp_path: Path) -> None:
     """A snapshot holds everything that is in etcd.  What a killed one has left is in no way."""
     target = DirectoryTarget(tmp_path / "backups")
-    library = Library(target, CLUSTER, lambda: NOW)
-    made = backup(target, library, snapshot_like(1000))
+    repository = BackupRepository(target, CLUSTER, lambda: NOW)
+    made = backup(target, repository, snapshot_like(1000))
     file = tmp_path / "fetched.db"
     (tmp_path / ".fetched.db.partial").touch(0o644)
-    library.fetch(made, file, seconds=60.0)
+    repository.fetch(made, file, seconds=60.0)
     assert file.stat().st_mode & 0o777 == 0o600
 
 
 def test_what_a_killed_executor_has_begun_is_found_and_deleted(tmp_path: Path) -> None:
     """Its scheduler may have died with it, as in a power cut, so that nobody abandons it."""
     target = DirectoryTarget(tmp_path)
-    library = Library(target, CLUSTER, lambda: NOW)
-    name = library.new_name(ORIGIN, 1, 1)
+    repository = BackupRepository(target, CLUSTER, lambda: NOW)
+    name = repository.new_name(ORIGIN, 1, 1)
     (tmp_path / f".{name}.db.partial").touch()
-    assert [name for name, _ in library.catalogue().unfinished] == [name]
-    library.delete(name)
+    assert [name for name, _ in repository.catalogue().unfinished] == [name]
+    repository.delete(name)
     assert not list(tmp_path.iterdir())
 
 
@@ -399,12 +399,12 @@ def test_a_manifest_that_the_index_names_and_nobody_has_hides_no_other(tmp_path:
     """A scheduler was killed between the file and the index, or somebody deleted it by hand."""
     with PLACES["http"](tmp_path) as place:
         target = target_of(place)
-        library = Library(target, CLUSTER, wall_clock=lambda: NOW)
-        old = backup(target, library, snapshot_like(2000))
-        library.catalogue()  # so that the next one has another name
-        new = backup(target, library, snapshot_like(3000))
+        repository = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW)
+        old = backup(target, repository, snapshot_like(2000))
+        repository.catalogue()  # so that the next one has another name
+        new = backup(target, repository, snapshot_like(3000))
         (lost,) = tmp_path.glob(f"*{old.name}.json")
         lost.unlink()
-        told = Library(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
+        told = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
         assert [one.name for one in told.backups] == [new.name]
         assert [name for name, _ in told.unfinished] == [old.name]

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.adapters.backups.upload import BackupUpload, send
 from etcdmesos.adapters.http.client import Limits
@@ -96,7 +96,7 @@ def server(tmp_path: Path) -> Iterator[FileServer]:
 
 def way_of(server: FileServer) -> tuple[Target, UploadTarget]:
     target = target_of(access(f"{server.url}/planted-path", TOKEN, UPLOAD_TOKEN))
-    return target, target.way_in(FILE, size=1, seconds=60.0)
+    return target, target.prepare_upload(FILE, size=1, seconds=60.0)
 
 
 # It works
@@ -110,13 +110,13 @@ def test_what_arrives_is_a_snapshot_by_etcds_own_word(
     """Whole, with every key, of the size and hash that were told."""
     with PLACES[kind](tmp_path / "place") as place:
         target = target_of(place)
-        way = target.way_in(FILE, size=VALUES << 19, seconds=60.0)
+        way = target.prepare_upload(FILE, size=VALUES << 19, seconds=60.0)
         executor.send(etcd, way)
         sent = executor.end()
         assert isinstance(sent, BackupSent), sent
         assert sent.revision == VALUES + 1
         target.finish(FILE, way, sent.tags)
-        content = Library(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
+        content = BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
         assert (content.size, content.sha256) == (sent.size, sent.sha256)
         with target.read(FILE, seconds=WITHIN) as blocks:
             (tmp_path / "snapshot.db").write_bytes(b"".join(blocks))
@@ -130,7 +130,7 @@ def test_what_arrives_is_a_snapshot_by_etcds_own_word(
 
 
 @pytest.mark.real
-def test_parts_are_as_long_as_the_way_in_says(
+def test_parts_are_as_long_as_the_upload_target_says(
     etcd: EtcdCluster, executor: Executor, server: FileServer
 ) -> None:
     """And only as many of them are used as are needed.  How many that are depends on how busy etcd
@@ -175,7 +175,7 @@ def test_a_target_that_fails_gets_no_backup_and_the_next_one_is_whole(
     _, way = way_of(server)
     executor.send(etcd, way)
     assert isinstance(executor.end(), BackupSent)
-    Library(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
+    BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
 
 
 def test_a_server_may_put_a_large_one_away_before_it_answers(server: FileServer) -> None:
@@ -198,7 +198,7 @@ def test_a_target_that_keeps_less_than_it_says_is_found_out(
     executor.send(etcd, way)
     assert isinstance(executor.end(), BackupSent)
     with pytest.raises(TargetFailed, match="damaged"):
-        Library(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
+        BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
 
 
 @pytest.mark.real
@@ -219,7 +219,7 @@ def test_one_that_is_stopped_ends_at_once(
 
 
 @pytest.mark.real
-def test_what_is_larger_than_the_way_in_is_not_begun(
+def test_what_is_larger_than_the_upload_target_is_not_begun(
     etcd: EtcdCluster, executor: Executor, server: FileServer
 ) -> None:
     _, way = way_of(server)
@@ -270,7 +270,7 @@ def test_a_kept_snapshot_is_sent_without_etcd(executor: Executor, server: FileSe
     sent = executor.end()
     assert isinstance(sent, BackupSent), sent
     assert (sent.size, sent.sha256, sent.revision, sent.term) == (1_000_000, kept.sha256, 7, 3)
-    content = Library(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
+    content = BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=WITHIN)
     assert (content.size, content.sha256) == (sent.size, sent.sha256)
 
 

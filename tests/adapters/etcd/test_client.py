@@ -18,7 +18,7 @@ from etcdmesos import discovery
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.etcd.client import client_of, list_members
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.http import Within, ask
+from etcdmesos.adapters.etcd.http import Deadline, ask
 from etcdmesos.adapters.etcd.user import EtcdUser
 from tests.real_etcd import (
     PATIENCE,
@@ -219,7 +219,7 @@ def set_password(cluster: EtcdCluster, old: str, new: str) -> None:
 
 def _logins(cluster: EtcdCluster) -> int:
     """How many times etcd had to compute a slow hash."""
-    said = ask(cluster.members[0].client_url, "/metrics", Within.of(PATIENCE)).body.decode()
+    said = ask(cluster.members[0].client_url, "/metrics", Deadline.of(PATIENCE)).body.decode()
     return sum(
         int(line.split()[-1])
         for line in said.splitlines()

@@ -122,9 +122,11 @@ def test_maintenance_over_grpc(tmp_path: Path) -> None:
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_certificate_with_a_common_name(tmp_path: Path, version: str) -> None:
     """It is accepted, but new members will need the password, too."""
-    options, who = old_tls(tmp_path)
-    with old_member(tmp_path, version, *options, "--bcrypt-cost=4", who=who) as member:
-        finder, urls = Finder(PATIENCE, who=who), [member.client_url]
+    options, tls_identity = old_tls(tmp_path)
+    with old_member(
+        tmp_path, version, *options, "--bcrypt-cost=4", tls_identity=tls_identity
+    ) as member:
+        finder, urls = Finder(PATIENCE, tls_identity=tls_identity), [member.client_url]
         assert finder.find(urls).refusal == ""
         one = found(member, finder)
         assert (one.quota, one.v2, one.unmeasured) == (2 << 30, V2Api.OFF, "")
@@ -156,16 +158,21 @@ def test_trial_handshake(
     tmp_path: Path, old_trust_new: bool, new_trust_old: bool, option: str, said: str | None
 ) -> None:
     """How a refusal reads depends on whether the TLS alert arrives before the reset."""
-    options, who = old_tls(tmp_path)
+    options, tls_identity = old_tls(tmp_path)
     authority = new_ca(tmp_path, "new")
     both = tmp_path / "both.crt"
-    both.write_bytes(authority.certificates + who().authorities)
+    both.write_bytes(authority.certificates + tls_identity().authorities)
     if new_trust_old:
         authority = Authority.read(str(both), f"{tmp_path}/new.key")
     if old_trust_new:
         options = (*options, f"--peer-trusted-ca-file={both}")
-    with old_member(tmp_path, VERSIONS[-1], *options, *option.split(), who=who) as member:
-        one = found(member, Finder(PATIENCE, who=who, trial=trial_member(authority, "etcd-new")))
+    with old_member(
+        tmp_path, VERSIONS[-1], *options, *option.split(), tls_identity=tls_identity
+    ) as member:
+        one = found(
+            member,
+            Finder(PATIENCE, tls_identity=tls_identity, trial=trial_member(authority, "etcd-new")),
+        )
         assert one.peer_failure == ""
         if said is None:
             assert one.peer_refusal == ""

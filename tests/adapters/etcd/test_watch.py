@@ -13,7 +13,7 @@ import pytest
 
 from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.backups.tail import Tail
-from etcdmesos.adapters.certificates.identity import Who, of_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.adapters.etcd import etcdrpc, watch
 from etcdmesos.adapters.etcd.client import client_of_one, grpc
 from etcdmesos.adapters.etcd.database import Database
@@ -43,12 +43,19 @@ def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
 class Etcd:
     """One member, its client, and the watches on it."""
 
-    def __init__(self, process: EtcdProcess, who: Who | None, stack: ExitStack) -> None:
-        self.process, self.url, self.who, self._stack = process, process.client_url, who, stack
-        self.gateway = Gateway(self.url, PATIENCE, None, who)
+    def __init__(
+        self, process: EtcdProcess, tls_identity: IdentityProvider | None, stack: ExitStack
+    ) -> None:
+        self.process, self.url, self.tls_identity, self._stack = (
+            process,
+            process.client_url,
+            tls_identity,
+            stack,
+        )
+        self.gateway = Gateway(self.url, PATIENCE, None, tls_identity)
         until(lambda: self.gateway.status().leader, "a leader", ignoring=(GatewayError,))
         self.cluster_id = self.gateway.status().cluster_id
-        self.client = stack.enter_context(client_of_one(self.url, PATIENCE, who))
+        self.client = stack.enter_context(client_of_one(self.url, PATIENCE, tls_identity))
         self.auth = rpc.AuthStub(self.client.channel)
         self.token = ""
         self.taken: list[Revision] = []
@@ -77,7 +84,7 @@ class Etcd:
             after,
             self.taken.extend,
             user=EtcdUser(lambda: (user, "secret")) if user else None,
-            who=self.who,
+            tls_identity=self.tls_identity,
         )
         return self._stack.enter_context(closing(made))
 
@@ -87,7 +94,7 @@ class Etcd:
     def stored(self, bucket: bytes) -> list[tuple[bytes, bytes]]:
         """The bucket's entries in a snapshot."""
         path = self.process.folder / "snapshot.db"
-        options: dict[str, Any] = {"user_token": self.token, "who": self.who}
+        options: dict[str, Any] = {"user_token": self.token, "tls_identity": self.tls_identity}
         with LiveSnapshot(self.url, idle_seconds=LIMIT, seconds=LIMIT, **options) as snapshot:
             path.write_bytes(b"".join(snapshot))
         with Database(path) as database:
@@ -193,7 +200,17 @@ def test_knows_the_ttl_of_each_lease_that_still_exists(etcd: Etcd) -> None:
         return [lease for revision in tail.whole().revisions for lease in revision.leases]
 
     expected = [*((n, 600 + n) for n in range(1, 120)), (120, 0), (2**64 - 5, 595)]
-    with closing(Watch(etcd.url, etcd.cluster_id, 1, tail.add, tail.ttls, user=user, who=etcd.who)):
+    with closing(
+        Watch(
+            etcd.url,
+            etcd.cluster_id,
+            1,
+            tail.add,
+            tail.ttls,
+            user=user,
+            tls_identity=etcd.tls_identity,
+        )
+    ):
         assert ttls(etcd.put("unleased")) == expected
         etcd.client.revoke_lease(7)
         last = etcd.put("again", lease=etcd.client.lease(3600, lease_id=7).id)
@@ -202,7 +219,9 @@ def test_knows_the_ttl_of_each_lease_that_still_exists(etcd: Etcd) -> None:
 
 def test_a_root_certificate_does_not_hide_authentication(etcd: Etcd, certificates: Path) -> None:
     root = of_files(*(str(certificates / name) for name in ("ca.crt", "root.crt", "root.key")))
-    with closing(Watch(etcd.url, etcd.cluster_id, 1, etcd.taken.extend, who=root)) as following:
+    with closing(
+        Watch(etcd.url, etcd.cluster_id, 1, etcd.taken.extend, tls_identity=root)
+    ) as following:
         assert following.look()[1] == Users(4, enabled=False)
         etcd.enable_users()
         assert following.look()[1] == Users(4, enabled=True)
@@ -213,7 +232,7 @@ def test_a_root_certificate_does_not_hide_authentication(etcd: Etcd, certificate
 @pytest.mark.parametrize("tls", [False, True])
 def test_goes_on_without_metrics(tmp_path: Path, certificates: Path, tls: bool) -> None:
     ca, certificate, key = (str(certificates / name) for name in ("ca.crt", "m.crt", "m.key"))
-    scheme, who = ("https", of_files(ca, certificate, key)) if tls else ("http", None)
+    scheme, tls_identity = ("https", of_files(ca, certificate, key)) if tls else ("http", None)
     options = [f"--cert-file={certificate}", f"--key-file={key}"] * tls
     options.append(f"--listen-client-http-urls={scheme}://127.0.0.1:0")
     with etcd_cluster("3.5.30", 0, tmp_path) as cluster:
@@ -221,9 +240,11 @@ def test_goes_on_without_metrics(tmp_path: Path, certificates: Path, tls: bool) 
         cluster.members.append(member)
         url = member.client_url = member.client_url.replace("http", scheme)
         member.start(f"m={member.peer_url}", options=options)
-        with client_of_one(url, PATIENCE, who) as client:
+        with client_of_one(url, PATIENCE, tls_identity) as client:
             header = until(lambda: client.put("a", "b"), "a write", ignoring=(Exception,)).header
-        with closing(Watch(url, f"{header.cluster_id:x}", 1, lambda _: None, who=who)) as following:
+        with closing(
+            Watch(url, f"{header.cluster_id:x}", 1, lambda _: None, tls_identity=tls_identity)
+        ) as following:
             assert following.look() == (header.revision, Users(0, enabled=False))
 
 
@@ -300,7 +321,9 @@ def test_fails_when_revisions_stop_arriving(etcd: Etcd, monkeypatch: pytest.Monk
     """An idle stream is no failure."""
     monkeypatch.setattr(watch, "STALL_SECONDS", 0.0)
     go_on = threading.Event()
-    stuck = Watch(etcd.url, etcd.cluster_id, 1, lambda _: go_on.wait(LIMIT), who=etcd.who)
+    stuck = Watch(
+        etcd.url, etcd.cluster_id, 1, lambda _: go_on.wait(LIMIT), tls_identity=etcd.tls_identity
+    )
     with closing(stuck):
         assert stuck.look() == stuck.look() == stuck.look()
         etcd.put("a")

@@ -55,7 +55,7 @@ def test_everybody_has_a_cipher_in_common_with_mesos(certificate, monkeypatch) -
         "LIBPROCESS_SSL_VERIFY_SERVER_CERT": "true",
         "LIBPROCESS_SSL_CA_FILE": certificate,
     }
-    executor = agent_of(environment).who
+    executor = agent_of(environment).tls_identity
     assert executor is not None
     for context in (of_files(certificate, "", "")().context, of_this_machine(), executor().context):
         master = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

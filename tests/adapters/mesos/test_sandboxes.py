@@ -80,13 +80,16 @@ def mesos(content: bytes, status: int = 200, agent: str = "agent-1", tls: Path |
     with ThreadingHTTPServer(("127.0.0.1", 0), Answers) as server, ExitStack() as closing:
         Thread(target=server.serve_forever, daemon=True).start()
         closing.callback(server.shutdown)
-        port, who = server.server_port, None
+        port, tls_identity = server.server_port, None
         if tls is not None:
             front = closing.enter_context(tls_front(f"127.0.0.1:{port}", tls, places=["localhost"]))
-            port, who = front.port, of_files(front.ca_file, front.cert_file, front.key_file)
+            port, tls_identity = (
+                front.port,
+                of_files(front.ca_file, front.cert_file, front.key_file),
+            )
         credentials = Credentials(principal="etcd", secret="of the test")
         master = FixedMaster(f"localhost:{port}", secure=tls is not None)
-        yield Sandboxes(master, credentials=credentials, who=who)
+        yield Sandboxes(master, credentials=credentials, tls_identity=tls_identity)
 
 
 def test_the_end_of_a_file_is_read():

@@ -12,7 +12,7 @@ from typing import Any
 from attrs import evolve, frozen
 from starlette.applications import Starlette
 
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.server import HttpServer
@@ -21,7 +21,7 @@ from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.adapters.sandbox.data_copy import download
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.restore.record import Point
+from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot
 from etcdmesos.cluster.state.events import BackupChecked, SnapshotPublished
 from etcdmesos.executor.commands import FetchSnapshot
@@ -61,13 +61,13 @@ class Scheduler:
             CheckBackup(source=wanted, origin=origin, refused=refused, seconds=SECONDS)
         )
 
-    def sound(self, source: Source | None = None, *refused: str) -> Point:
+    def sound(self, source: Source | None = None, *refused: str) -> RestorePoint:
         """The point that is found."""
         event = self.checks(source, *refused)
         assert isinstance(event, BackupChecked), event
         return event.point
 
-    def lends(self, point: Point, seconds: float = SECONDS) -> SnapshotPublished:
+    def lends(self, point: RestorePoint, seconds: float = SECONDS) -> SnapshotPublished:
         event = self.asks(PublishSnapshot(point=point, seconds=seconds))
         assert isinstance(event, SnapshotPublished), event
         return event
@@ -120,12 +120,12 @@ class Backups:
     def __init__(self, target: Target) -> None:
         self.target = target
         self._now = 1_795_000_000.0
-        self.library = Library(target, CLUSTER, lambda: self._now)
+        self.repository = BackupRepository(target, CLUSTER, lambda: self._now)
 
     def add(self, content: bytes, origin: str = ORIGIN, revision: int = 7) -> Manifest:
         self._now += 1.0
-        name = self.library.new_name(origin, 1, 1)
-        way = self.target.way_in(name + ".db", size=len(content), seconds=60.0)
+        name = self.repository.new_name(origin, 1, 1)
+        way = self.target.prepare_upload(name + ".db", size=len(content), seconds=60.0)
         self.target.finish(name + ".db", way, send(way, content))
         made = Manifest(
             name=name,
@@ -141,5 +141,5 @@ class Backups:
             sha256=hashlib.sha256(content).hexdigest(),
             tool="test",
         )
-        self.library.count(made, seconds=10.0)
+        self.repository.count(made, seconds=10.0)
         return made

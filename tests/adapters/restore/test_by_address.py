@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.backups.choose import opener
 from etcdmesos.adapters.backups.target import Target
+from etcdmesos.adapters.backups.target_url import opener
 from etcdmesos.backups.source import Source
 from etcdmesos.cli import backup_flags
 from etcdmesos.cli import scheduler_flags as flags

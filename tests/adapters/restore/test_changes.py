@@ -96,7 +96,7 @@ def stored(folder: Path, *segments: Segment) -> Callable[[], Target]:
     backups = Backups(DirectoryTarget(folder))
     backup = backups.add(b"unused" + hashlib.sha256(b"unused").digest(), revision=30)
     for one in segments:
-        backups.library.log.write(backup.name, one)
+        backups.repository.log.write(backup.name, one)
     return lambda: DirectoryTarget(folder)
 
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.backups.choose import opener
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
+from etcdmesos.adapters.backups.target_url import opener
 from etcdmesos.adapters.etcd.snapshot import SnapshotHash
 from etcdmesos.adapters.restore.checking import checked
 from etcdmesos.adapters.sandbox.data_copy import download
@@ -105,7 +105,7 @@ def test_a_folder_that_was_copied_for_another_cluster_says_so(server: FileServer
     backups = backups_at(server)
     backups.add(CONTENT)
     wanted = CheckBackup(source=Source(), origin="", refused=(), seconds=60.0)
-    event = checked(wanted, Library(backups.target, "staging", lambda: 0.0))
+    event = checked(wanted, BackupRepository(backups.target, "staging", lambda: 0.0))
     assert isinstance(event, BackupDamaged)
     assert "from another cluster" in event.reason
 

@@ -42,7 +42,7 @@ def test_a_restored_cluster_has_no_alarm(version: str, alarm: int, tmp_path: Pat
     backup = backups.add(file.read_bytes(), revision=2)
     extent = Extent(after=2, last=3, since=backup.taken_at, until=backup.taken_at + 1)
     segment = Segment(cluster_id="", extent=extent, revisions=[put(3, lease=255)])
-    backups.library.log.write(backup.name, segment)
+    backups.repository.log.write(backup.name, segment)
     sources = [
         Source(),
         Source(at=Moment(revision=2)),

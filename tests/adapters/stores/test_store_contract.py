@@ -181,21 +181,21 @@ def test_any_order_of_calls_agrees_with_the_simplest_model(
         writers = [place.session() for _ in range(3)]
         stored: Record | None = None
         version, seen = 0, [0, 0, 0]
-        for number, (who, call) in enumerate(calls):
+        for number, (index, call) in enumerate(calls):
             if call == "renew":
-                writers[who].close()
-                writers[who], seen[who] = place.session(), 0
+                writers[index].close()
+                writers[index], seen[index] = place.session(), 0
             elif call == "load":
-                assert writers[who].load() == stored
-                seen[who] = version
-            elif seen[who] == version:
+                assert writers[index].load() == stored
+                seen[index] = version
+            elif seen[index] == version:
                 stored = evolve(RECORD, sequence=number)
-                writers[who].save(stored)
+                writers[index].save(stored)
                 version += 1
-                seen[who] = version
+                seen[index] = version
             else:
                 with pytest.raises(SaveConflict):
-                    writers[who].save(RECORD)
+                    writers[index].save(RECORD)
 
 
 def test_a_deleted_record_is_none(place: Place) -> None:

@@ -179,7 +179,9 @@ def test_what_came_with_another_answer_over_tls_is_seen(tmp_path) -> None:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
         with tls_front(address, tmp_path) as front:
             files = (front.ca_file, front.cert_file, front.key_file)
-            with connected(f"https://{front.address}", limits=LIMITS, who=of_files(*files)) as ours:
+            with connected(
+                f"https://{front.address}", limits=LIMITS, tls_identity=of_files(*files)
+            ) as ours:
                 server, _ = listener.accept()
                 with server:
                     server.sendall(b"two")

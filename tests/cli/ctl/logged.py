@@ -17,7 +17,7 @@ from attrs import define, field
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.directory import DirectoryTarget
-from etcdmesos.adapters.backups.library import Library
+from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.watch import Watch
@@ -122,7 +122,7 @@ class Stored:
         self.folder.mkdir(parents=True)
         self.flags = (f"-backup-url=file://{target}", f"-cluster-name={CLUSTER}")
         self._recipients = tuple(recipients)
-        self._library = Library(DirectoryTarget(self.folder), CLUSTER, lambda: at(0))
+        self._repository = BackupRepository(DirectoryTarget(self.folder), CLUSTER, lambda: at(0))
 
     def add_first(self, history: History) -> None:
         """Its log ends at revision 12, and it was idle until `at(20)`."""
@@ -154,7 +154,7 @@ class Stored:
             how = Encryption(recipients=self._recipients, size=len(content), sha256=sha256)
             manifest = encrypted(manifest, how)
         (self.folder / f"{name}.db").write_bytes(content)
-        self._library.count(manifest, seconds=PATIENCE)
+        self._repository.count(manifest, seconds=PATIENCE)
         for after, last in segments:
             since, end = history.time_of(after + 0.5), history.time_of(last + 0.5)
             self.add_segment(
@@ -165,7 +165,7 @@ class Stored:
         wanted = (one for one in history.revisions if extent.after < one.number <= extent.last)
         revisions = tuple(one._replace(at=history.time_of(one.number)) for one in wanted)
         segment = Segment(cluster_id=history.cluster_id, extent=extent, revisions=revisions)
-        self._library.log.write(history.name(backup), segment, self._recipients)
+        self._repository.log.write(history.name(backup), segment, self._recipients)
 
     def segments(self, after: int, last: int) -> list[Path]:
         """Every copy of that segment, oldest backup first."""

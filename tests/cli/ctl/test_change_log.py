@@ -20,7 +20,7 @@ from etcdmesos.cli import ctl
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import iso
-from tests.adapters.finding.servers import Server
+from tests.adapters.locator.servers import Server
 from tests.adapters.restore.lending import scheduler
 from tests.age_keys import Key
 from tests.cli.ctl import logged

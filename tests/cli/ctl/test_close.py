@@ -4,7 +4,7 @@ import json
 import subprocess
 from contextlib import closing
 
-from tests.adapters.finding.servers import Server
+from tests.adapters.locator.servers import Server
 from tests.admin_stand import TOKEN
 from tests.cli.ctl.operating import CTL
 

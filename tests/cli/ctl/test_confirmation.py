@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from tests.adapters.finding.servers import Server
+from tests.adapters.locator.servers import Server
 from tests.cli.ctl.operating import BACKED_UP, LOST, QUESTION, cluster, on_a_terminal
 from tests.real_etcd import etcd_cluster, etcdctl
 

@@ -12,7 +12,7 @@ from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.client import AdminClient
 from etcdmesos.cli.ctl.target import elsewhere
-from tests.adapters.finding.servers import Server
+from tests.adapters.locator.servers import Server
 from tests.real_etcd import PATIENCE, EtcdProcess, etcd_cluster, etcdctl
 from tests.waiting import until
 
@@ -106,6 +106,6 @@ def test_another_sites_address_is_read_at_the_restore_endpoint():
 
 def serves(url, files):
     try:
-        return Gateway(url, PATIENCE, who=of_files(*files.values())).status().leader
+        return Gateway(url, PATIENCE, tls_identity=of_files(*files.values())).status().leader
     except GatewayError:
         return ""

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from attrs import define, evolve, field
 
 from etcdmesos.backups.manifest import origin_of
-from etcdmesos.cluster.restore.record import Point, RestoreStage
+from etcdmesos.cluster.restore.record import RestorePoint, RestoreStage
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.mesos.tasks import Task, TaskState
@@ -200,7 +200,7 @@ class Scene(World):
         if not sound:
             return e.BackupDamaged(source=command.source, name=left[0], reason="is damaged")
         taken_at = backed_up.READ_AT - age
-        point = Point(
+        point = RestorePoint(
             name=left[0], revision=int(100 - age), taken_at=taken_at, size=3, sha256=left[0]
         )
         return e.BackupChecked(source=command.source, point=point)

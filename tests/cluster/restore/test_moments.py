@@ -10,7 +10,7 @@ from attrs import evolve
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.restore.record import Point, Restored, with_caveat, with_refused
+from etcdmesos.cluster.restore.record import Restored, RestorePoint, with_caveat, with_refused
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.settings import RestoreSettings
@@ -102,7 +102,9 @@ def test_a_living_cluster_uses_the_log_only_for_a_moment(at: Moment | None) -> N
 
 
 def test_the_history_has_the_moment_and_the_caveat() -> None:
-    point = Point(name="b", revision=9, taken_at=UNTIL, size=1, sha256="", caveat="other users")
+    point = RestorePoint(
+        name="b", revision=9, taken_at=UNTIL, size=1, sha256="", caveat="other users"
+    )
     why = with_caveat("it was ordered", evolve(point, moment=Moment(revision=9)))
     restored = Restored(
         generation=2,

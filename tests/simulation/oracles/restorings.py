@@ -8,7 +8,7 @@ from attrs import evolve
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
-from etcdmesos.cluster.restore.record import Point, Restore, RestoreStage
+from etcdmesos.cluster.restore.record import Restore, RestorePoint, RestoreStage
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.record import Step as MemberStep
@@ -21,7 +21,7 @@ from tests.simulation.oracles import backed_up, make
 from tests.simulation.oracles.reseedings import ordered
 
 NAME = backed_up.name()
-POINT = Point(name=NAME, revision=1, taken_at=0.0, size=1, sha256="ab")
+POINT = RestorePoint(name=NAME, revision=1, taken_at=0.0, size=1, sha256="ab")
 CHOOSING = Restore(
     source=Source(),
     stage=RestoreStage.CHOOSING,

@@ -1,5 +1,5 @@
 """Where a cluster is: from what the Mesos master, the scheduler and etcd say to endpoints.
 
-Pure: who reads is in `etcdmesos.adapters.finding.cluster_finder`; who wants to know uses
+Pure: who reads is in `etcdmesos.adapters.locator.cluster_finder`; who wants to know uses
 `etcdmesos.discovery`.
 """

@@ -9,7 +9,7 @@ from typing import Any
 from etcdmesos.cluster.tasks.launch import labels_of
 from tests.adapters.mesos.scripted_master import Peer, ScriptedMaster
 from tests.cluster import make
-from tests.finding.make import stats
+from tests.locator.make import stats
 from tests.real_etcd import EtcdCluster
 
 SUMMARY, STATE, OLD_STATE = "/state-summary", "/state", "/state.json"

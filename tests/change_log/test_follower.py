@@ -19,11 +19,11 @@ from etcdmesos.backups.changes import Change, Missed, Revision, Users
 from etcdmesos.backups.manifest import Catalogue
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Request, plan_restore
-from etcdmesos.backups.repository import Repository
+from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import NoSuchBackup, Source
+from etcdmesos.change_log.controller import BACKLOG, MOST_SEGMENTS, controller
+from etcdmesos.change_log.model import Follower, RequestBackup, Situation, StoreSegment, Watched
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.follower.controller import BACKLOG, MOST_SEGMENTS, controller
-from etcdmesos.follower.model import Follower, RequestBackup, Situation, StoreSegment, Watched
 from etcdmesos.statemachine.context import changed
 from etcdmesos.statemachine.step import CommandDone, CommandFailed, TimerFired
 from tests.cluster import backed_up
@@ -165,7 +165,7 @@ class Site:
 
     def repository(self, keys=age.NO_KEYS):
         log = ChangeLog(DirectoryTarget(self.folder), keys)
-        return Repository(Catalogue(backups=self.backups, read_at=self.unix_time()), log)
+        return RepositoryView(Catalogue(backups=self.backups, read_at=self.unix_time()), log)
 
     def stored_log(self):
         return self.repository().log_of_cluster(self.backups[0].cluster_id)

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 from etcdmesos.errors import BadUsage
-from etcdmesos.foreign_text import decoded
+from etcdmesos.untrusted_text import decoded
 
 log = logging.getLogger(__name__)
 

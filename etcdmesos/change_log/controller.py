@@ -6,7 +6,7 @@ from functools import cache
 from typing import Any
 
 from etcdmesos.backups.history import merged
-from etcdmesos.follower.model import (
+from etcdmesos.change_log.model import (
     SEGMENT_BYTES,
     ChangesMissed,
     ChangesRead,

@@ -16,7 +16,7 @@ from etcdmesos.certificates.contents import members_name
 from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from tests import real_zookeeper
-from tests.adapters.finding.servers import Server, id_of, master, scheduler, url_of
+from tests.adapters.locator.servers import Server, id_of, master, scheduler, url_of
 from tests.free_ports import free_port
 from tests.real_etcd import VERSIONS, EtcdCluster, EtcdProcess, enable_users, etcd_cluster
 from tests.tls_front import TlsFront, tls_front

@@ -6,7 +6,7 @@ from typing import Any
 
 from etcdmesos.cluster.tasks.launch import labels_of
 from etcdmesos.etcd.members import ListedMember, MemberList
-from etcdmesos.finding.choice import Cluster
+from etcdmesos.locator.choice import Cluster
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask
 from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.adapters.finding.servers import Server
+from tests.adapters.locator.servers import Server
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from etcdmesos.adapters.certificates.identity import Identity
-from etcdmesos.adapters.finding.cluster_finder import (
+from etcdmesos.adapters.locator.cluster_finder import (
     ClusterFinder,
     NoWord,
     Wanted,
@@ -17,8 +17,8 @@ from etcdmesos.adapters.finding.cluster_finder import (
 )
 from etcdmesos.adapters.mesos.framework import FixedMaster
 from etcdmesos.errors import BadUsage
-from etcdmesos.finding.choice import Advice, NotFound
-from tests.adapters.finding.servers import (
+from etcdmesos.locator.choice import Advice, NotFound
+from tests.adapters.locator.servers import (
     OLD_STATE,
     STATE,
     SUMMARY,
@@ -30,8 +30,8 @@ from tests.adapters.finding.servers import (
     task,
     url_of,
 )
-from tests.finding.make import stats
 from tests.free_ports import free_port
+from tests.locator.make import stats
 from tests.real_etcd import VERSIONS, EtcdCluster, etcd_cluster
 
 pytestmark = pytest.mark.real
@@ -334,13 +334,15 @@ def test_what_is_no_word(servers: list[Server], body: Any) -> None:
 def test_certificates_that_are_being_renewed_are_read_again_next_time() -> None:
     """The certificate is there a moment before its key."""
 
-    def who() -> Identity:
+    def tls_identity() -> Identity:
         raise BadUsage("key.pem: does not match cert.pem")
 
     wanted = Wanted(
         cluster_name="c", framework_name="etcd-c", admin_urls=(f"https://127.0.0.1:{free_port()}",)
     )
-    looks = ClusterFinder(wanted, FixedMaster(f"127.0.0.1:{free_port()}"), who=who)
+    looks = ClusterFinder(
+        wanted, FixedMaster(f"127.0.0.1:{free_port()}"), tls_identity=tls_identity
+    )
     with pytest.raises(NotFound):
         looks.find()
 

@@ -44,7 +44,7 @@ class Damaged(TargetFailed):
     """What lies there is not what was put there; another time it will be no better."""
 
 
-class Library:
+class BackupRepository:
     """May be used from one thread at a time."""
 
     def __init__(
@@ -56,7 +56,8 @@ class Library:
         cache: CatalogueCache | None = None,
     ) -> None:
         """`target` is the folder of that cluster; `wall_clock` gives Unix time.  Only `check` and
-        `fetch` need `keys`, for encrypted backups.  Libraries of one folder may share a `cache`."""
+        `fetch` need `keys`, for encrypted backups.  Instances for one folder may share a
+        `cache`."""
         self.log = ChangeLog(target, keys)
         self.with_alarms: set[str] = set()
         """The backups that were read, and may have an alarm."""

@@ -2,7 +2,7 @@
 
 The master is asked as seldom as can be, and for as little: only while the scheduler does not tell
 where the members are, with pauses that grow, and for a summary and the tasks of one framework
-before it is asked for its whole state.  Which of the answers counts is `etcdmesos.finding`'s.
+before it is asked for its whole state.  Which of the answers counts is `etcdmesos.locator`'s.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.certificates.identity import Who
+from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, TakesNoUser
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.mesos.framework import MasterDetector
@@ -23,7 +23,7 @@ from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, N
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.members import MemberList, bracketed
-from etcdmesos.finding.choice import (
+from etcdmesos.locator.choice import (
     Advice,
     Announced,
     Answers,
@@ -36,7 +36,7 @@ from etcdmesos.finding.choice import (
     joined,
     present,
 )
-from etcdmesos.finding.holder import admin_of
+from etcdmesos.locator.holder import admin_of
 from etcdmesos.mesos.master_state import ListedFramework, StateReading, TasksReading
 from etcdmesos.proxy.model import ClusterFound, ClusterNotFound, FindCluster
 from etcdmesos.statemachine.ports import Post
@@ -75,16 +75,16 @@ class ClusterFinder:
         detector: MasterDetector,
         *,
         credentials: Credentials | None = None,
-        who: Who | None = None,
-        who_at_master: Who | None = None,
-        list_for_user: Callable[[str, float, Who], MemberList] | None = None,
+        tls_identity: IdentityProvider | None = None,
+        mesos_tls_identity: IdentityProvider | None = None,
+        list_for_user: Callable[[str, float, IdentityProvider], MemberList] | None = None,
         clock: Callable[[], float] = time.monotonic,
         tls_passthrough: bool = False,
     ) -> None:
-        """Members with TLS are asked by `who`, masters with HTTPS by `who_at_master`.
+        """Members with TLS are asked by `tls_identity`, masters with HTTPS by `mesos_tls_identity`.
 
-        `list_for_user` asks a member, within so many seconds, where `who` is one of etcd's users:
-        that takes gRPC, which not everybody has.
+        `list_for_user` asks a member, within so many seconds, where `tls_identity` is one of etcd's
+        users: that takes gRPC, which not everybody has.
 
         With `tls_passthrough`, only the clients have certificates.  If the members require TLS,
         the member list then comes from the scheduler."""
@@ -92,10 +92,12 @@ class ClusterFinder:
         self.advice = Advice()
         """From the last lookup.  It is empty if no scheduler responded."""
         self._list_for_user = list_for_user
-        self._who = who
+        self._tls_identity = tls_identity
         self._wanted = wanted
         self._detector = detector
-        self._reader = MasterReader(detector, credentials=credentials, who=who_at_master)
+        self._reader = MasterReader(
+            detector, credentials=credentials, tls_identity=mesos_tls_identity
+        )
         self._clock = clock
         self._found: Cluster | None = None
         self._counts = ""
@@ -126,7 +128,7 @@ class ClusterFinder:
             word = self._ask_schedulers(self._hints.admin_urls)
         self.advice = word.advice if word else Advice()
         chosen = self._choose(word)
-        name = members_name(self._wanted.framework_name) if self._who else ""
+        name = members_name(self._wanted.framework_name) if self._tls_identity else ""
         self._found = evolve(chosen.reached_at(self._told).without(self._corrupt), server_name=name)
         self._counts = self._found.cluster_id
         return self._found
@@ -168,17 +170,17 @@ class ClusterFinder:
         urls = list(dict.fromkeys(url for some in places for url in some))
         for url in urls:
             try:
-                return ask_scheduler(url, self._wanted.cluster_name, self._who_for_schedulers())
+                return ask_scheduler(url, self._wanted.cluster_name, self._admin_tls_identity())
             except NoWord as error:
                 self._silent[url] = f"its scheduler: {error}"
                 if error.instead and error.instead not in urls:
                     urls.append(error.instead)  # the master may be asked again much later
         return None
 
-    def _who_for_schedulers(self) -> Who | None:
+    def _admin_tls_identity(self) -> IdentityProvider | None:
         """They have certificates for their own hosts, and not those of members."""
-        who = self._who
-        return None if who is None else lambda: evolve(who(), server_name="")
+        tls_identity = self._tls_identity
+        return None if tls_identity is None else lambda: evolve(tls_identity(), server_name="")
 
     def _ask_members(self, urls: Sequence[str], wanted_id: str) -> Answers:
         """Their lists, up to the first of cluster `wanted_id`; of all when that is ""."""
@@ -189,7 +191,7 @@ class ClusterFinder:
             try:
                 lists.append(self._list_of(url))
             except (GatewayError, BadUsage) as error:
-                without = self._who is None and url.startswith("https://")
+                without = self._tls_identity is None and url.startswith("https://")
                 failures[url] = f"{url}: {NO_CERTIFICATE if without else error}"
                 continue
             if lists[-1].cluster_id == wanted_id:
@@ -203,12 +205,12 @@ class ClusterFinder:
     def _list_of(self, url: str) -> MemberList:
         """Raises GatewayError and BadUsage."""
         try:
-            gateway = Gateway(url, MEMBER_WITHIN, who=self._who)
+            gateway = Gateway(url, MEMBER_WITHIN, tls_identity=self._tls_identity)
             return gateway.list_members(itself_will_do=True)
         except TakesNoUser:
-            if self._list_for_user is None or self._who is None:
+            if self._list_for_user is None or self._tls_identity is None:
                 raise
-            return self._list_for_user(url, MEMBER_WITHIN, self._who)
+            return self._list_for_user(url, MEMBER_WITHIN, self._tls_identity)
 
     # The master
 
@@ -282,14 +284,19 @@ def admin_address(url: str) -> MasterAddress:
     return MasterAddress.parse(f"{bracketed(parts.hostname)}:{port}")
 
 
-def ask_scheduler(url: str, cluster_name: str, who: Who | None = None) -> Announced:
-    """What the scheduler at `url` announces, within 2 s; over https:// to `who`.  Raises NoWord."""
+def ask_scheduler(
+    url: str, cluster_name: str, tls_identity: IdentityProvider | None = None
+) -> Announced:
+    """What the scheduler at `url` announces, within 2 s; `tls_identity` is for HTTPS.  Raises
+    NoWord."""
     try:
         address = admin_address(url)
         scheme = "https" if url.startswith("https:") else "http"
         with (
             calling(address),
-            request("GET", f"{scheme}://{address}/stats", limits=_LIMITS, who=who) as answer,
+            request(
+                "GET", f"{scheme}://{address}/stats", limits=_LIMITS, tls_identity=tls_identity
+            ) as answer,
         ):
             if answer.status != 200:
                 raise NoWord(f"{address} answered {answer.told()}")

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.etcd.members import MemberList
-from etcdmesos.finding.choice import (
+from etcdmesos.locator.choice import (
     SEEDING,
     Announced,
     Answers,
@@ -22,7 +22,7 @@ from etcdmesos.finding.choice import (
 )
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.definition import read
-from tests.finding.make import (
+from tests.locator.make import (
     ID,
     OTHER_ID,
     cluster,
