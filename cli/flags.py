@@ -14,9 +14,9 @@ import shlex
 import textwrap
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import groupby, pairwise
-from typing import Any, NoReturn
+from typing import Any, NoReturn, TypeVar
 
-from attrs import evolve, frozen
+from attrs import NOTHING, AttrsInstance, evolve, fields_dict, frozen
 
 from etcdmesos import units
 from etcdmesos.errors import BadUsage
@@ -26,6 +26,8 @@ from .examples import EXAMPLES
 from .flag_names import OF_ANY_PROGRAM
 
 ENVIRONMENT_PREFIX = "ETCD_MESOS_"
+
+Config = TypeVar("Config", bound=AttrsInstance)
 
 
 def text(value: str) -> str:
@@ -139,6 +141,23 @@ class Flag:
     def written(self) -> list[str]:
         """How it may begin on the command line."""
         return [*([f"-{self.short}"] if self.short else []), f"-{self.name}", f"--{self.name}"]
+
+
+class FlagsOf:
+    """Defines flags for the fields of a config class, which has their defaults."""
+
+    def __init__(self, config_class: type[AttrsInstance]) -> None:
+        self._fields = fields_dict(config_class)
+
+    def __call__(self, name: str, kind: Callable[[str], Any], help_: str, **options: Any) -> Flag:
+        default = self._fields[name.replace("-", "_")].default
+        required = default is NOTHING
+        return Flag(name, kind, "" if required else default, help_, required=required, **options)
+
+
+def to_config(config_class: type[Config], values: Mapping[str, Any]) -> Config:
+    """Create a config from the flags that have the names of its fields.  Raises BadUsage."""
+    return config_class(**{key: values[key] for key in fields_dict(config_class) if key in values})
 
 
 def group(title: str, *flags: Flag) -> tuple[Flag, ...]:

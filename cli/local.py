@@ -30,6 +30,7 @@ from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.backups.target_url import opener
 from etcdmesos.adapters.http.server import listen
+from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.secret_file import make_token
 from etcdmesos.apache_mesos.control import VERSION, LocalMesos
 from etcdmesos.backups.timelines import never_ended
@@ -37,7 +38,6 @@ from etcdmesos.cli import (
     backup_flags,
     flags,
     master_flags,
-    programs,
     scheduler_flags,
     scheduler_settings,
     tls_flags,

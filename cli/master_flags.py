@@ -13,7 +13,8 @@ from etcdmesos.adapters.certificates.identity import of_files
 from etcdmesos.adapters.mesos.framework import FixedMaster, MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.mesos.http import Credentials, MasterAddress
 from etcdmesos.adapters.secret_file import SecretFile, read_secret_of, read_user
-from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperTls, ZooKeeperUrl
+from etcdmesos.adapters.zookeeper.client import ZooKeeperTls, ZooKeeperUrl
+from etcdmesos.adapters.zookeeper.sessions import ZooKeeperSessions as ZooKeeperSessions
 from etcdmesos.cli import flags as f
 from etcdmesos.errors import BadUsage
 
@@ -179,29 +180,3 @@ def read_certificates(values: dict[str, Any]) -> None:
     zookeeper, mesos = files_for(values, "zk"), files_for(values, "mesos")
     values["zk_tls"] = ZooKeeperTls(*zookeeper) if zookeeper is not None else None
     values["mesos_who"] = of_files(*mesos) if mesos is not None else None
-
-
-# Sessions with ZooKeeper
-
-
-class ZooKeeperSessions:
-    """Opens a session when it is first asked for, and closes all at the end."""
-
-    def __init__(self, timeout_seconds: float, tls: ZooKeeperTls | None = None) -> None:
-        self._timeout_seconds = timeout_seconds
-        self._tls = tls
-        self._open: list[tuple[ZooKeeperUrl, ZooKeeperSession]] = []
-
-    def of(self, url: ZooKeeperUrl) -> ZooKeeperSession:
-        """The session that serves `url`."""
-        for other, session in self._open:
-            if url.same_session(other):
-                return session
-        session = ZooKeeperSession(url, timeout_seconds=self._timeout_seconds, tls=self._tls)
-        self._open.append((url, session))
-        return session
-
-    def close(self) -> None:
-        """End them; ephemeral znodes go with them."""
-        for _, session in self._open:
-            session.close()

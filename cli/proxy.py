@@ -30,8 +30,10 @@ from etcdmesos.adapters.locator.cluster_finder import (
     Wanted,
     admin_address,
 )
+from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.processes.child_process import try_to_listen
 from etcdmesos.adapters.processes.front import FrontProcess
+from etcdmesos.adapters.processes.programs import help_of
 from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.adapters.proxy.tcp_front import TcpFront, reserve_files
 from etcdmesos.adapters.secret_file import readable_by_all
@@ -53,10 +55,9 @@ from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Event, TimerFired
 
 from . import flags as f
-from . import master_flags, programs, tls_flags
+from . import master_flags, tls_flags
 from .logs import LOG_DIR, LOG_FORMAT, complain, log_to
 from .master_flags import ZooKeeperSessions
-from .programs import help_of
 from .proxy_log import log, log_step
 
 # The flags, and what they mean

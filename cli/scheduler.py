@@ -52,6 +52,8 @@ from etcdmesos.adapters.mesos.framework import (
 )
 from etcdmesos.adapters.mesos.master_reading import LastWordsReader, Sandboxes
 from etcdmesos.adapters.mesos.scheduler import MasterStateReader, MesosScheduler, wall_clock
+from etcdmesos.adapters.processes import etcd_trial, programs
+from etcdmesos.adapters.processes.programs import EXECUTOR, RESTORER, described, kept_programs
 from etcdmesos.adapters.restore.changes import ChangesPort
 from etcdmesos.adapters.restore.port import RestorePort, Tools
 from etcdmesos.adapters.restore.snapshots import Snapshots
@@ -80,12 +82,11 @@ from etcdmesos.statemachine.step import Event as StepEvent
 from etcdmesos.statemachine.step import Step
 from etcdmesos.version import VERSION
 
-from . import adoption, backup_flags, encryption_flags, etcd_trial, programs, scheduler_settings
+from . import adoption, backup_flags, encryption_flags, scheduler_settings
 from . import scheduler_flags as flags
 from .flags import without_effect
 from .logs import complain, log_to
 from .master_flags import ZooKeeperSessions, credentials_of, detector_of
-from .programs import EXECUTOR, RESTORER, described, kept_programs
 
 if TYPE_CHECKING:
     from etcdmesos.adapters.certificates.authority import Authority
@@ -553,7 +554,9 @@ def _programs(values: dict[str, Any]) -> dict[str, Path]:
     of_the_release = scheduler_settings.warnings_about_etcd(version, values)
     for warning in (*etcd_trial.warnings(options), *of_the_release):
         log.warning(warning)
-    restorer = programs.restorer(values, etcd, version)
+    restorer = programs.restorer(
+        etcd, version, etcdutl_bin=values["etcdutl_bin"], etcdctl_bin=values["etcdctl_bin"]
+    )
     if restorer is None:
         log.warning(
             "no etcdutl (before 3.5: etcdctl) found next to etcd or on PATH: this cluster cannot "

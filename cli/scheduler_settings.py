@@ -8,8 +8,9 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from etcdmesos.adapters.processes import etcd_trial
 from etcdmesos.adapters.secret_file import readable_by_all
-from etcdmesos.cli import adoption, backup_flags, etcd_trial, master_flags, member_disk
+from etcdmesos.cli import adoption, backup_flags, master_flags, member_disk
 from etcdmesos.cluster.health.assessment import FRESH_INTERVALS
 from etcdmesos.cluster.placement import constraints
 from etcdmesos.cluster.placement.constraints import Constraint

@@ -18,6 +18,7 @@ from attrs import asdict
 from etcdmesos.adapters import moments
 from etcdmesos.adapters.backups.drill import Rehearsal, Tools, rehearse, try_snapshot
 from etcdmesos.adapters.backups.rebuild import Rebuilt
+from etcdmesos.adapters.processes import programs
 from etcdmesos.backups.drill import Drill, NotRestorable, described
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.plan import Plan, Request, latest_origin
@@ -26,7 +27,6 @@ from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.restored import lease_id
 from etcdmesos.backups.source import NoSuchBackup
 from etcdmesos.cli import flags as f
-from etcdmesos.cli import programs
 from etcdmesos.cli.logs import BOLD, RED, complain
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import iso, iso_ms
@@ -273,7 +273,9 @@ def _tools(manifest: Manifest, values: Values) -> Iterator[Tools]:
     """For restoring that backup on this machine; names it if it cannot be restored."""
     etcd = programs.binary("etcd-bin", values["etcd_bin"], "etcd", Path())
     version = programs.etcd_version(etcd)
-    tool = programs.restorer(values, etcd, version)
+    tool = programs.restorer(
+        etcd, version, etcdutl_bin=values["etcdutl_bin"], etcdctl_bin=values["etcdctl_bin"]
+    )
     if tool is None:
         raise BadUsage("cannot find etcdutl (etcdctl before 3.5) next to etcd or on PATH")
     folder = Path(values["work_dir"]) if values["work_dir"] else None

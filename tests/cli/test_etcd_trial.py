@@ -11,8 +11,8 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
+from etcdmesos.adapters.processes import etcd_trial
 from etcdmesos.certificates.contents import DAY
-from etcdmesos.cli import etcd_trial
 from etcdmesos.errors import BadUsage
 from etcdmesos.executor.plans import command_line, log_arguments
 from tests.executor.world import SPEC

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.cli import programs
+from etcdmesos.adapters.processes import programs
 from etcdmesos.errors import BadUsage, Unavailable
 from tests.real_etcd import VERSIONS, binary
 
@@ -62,11 +62,11 @@ def test_what_cannot_restore_is_no_restorer(version: str, tmp_path: Path) -> Non
     name = "etcdutl" if version >= "3.5" else "etcdctl"
     flag, release = f"{name}_bin", tuple(int(part) for part in version.split("."))
     etcd, tool = tmp_path / "etcd", executable(tmp_path / name)
-    assert programs.restorer({flag: ""}, etcd, release) is None
+    assert programs.restorer(etcd, release, **{flag: ""}) is None
     with pytest.raises(BadUsage, match=f"-{name}-bin={tool}: .* does not support"):
-        programs.restorer({flag: str(tool)}, etcd, release)
+        programs.restorer(etcd, release, **{flag: str(tool)})
     good = binary(version, name)
-    assert programs.restorer({flag: str(good)}, etcd, release) == good
+    assert programs.restorer(etcd, release, **{flag: str(good)}) == good
 
 
 def test_a_slow_restorer_is_not_taken_for_none(
@@ -76,7 +76,7 @@ def test_a_slow_restorer_is_not_taken_for_none(
     executable(tmp_path / "etcdutl").write_text("#!/bin/sh\nexec sleep 60\n")
     monkeypatch.setattr(programs, "VERSION_LIMIT", 0.2)
     with pytest.raises(Unavailable, match="is this machine overloaded"):
-        programs.restorer({"etcdutl_bin": ""}, tmp_path / "etcd", (3, 5, 30))
+        programs.restorer(tmp_path / "etcd", (3, 5, 30), etcdutl_bin="")
 
 
 def test_the_etcd_of_members_is_kept_however_often_the_scheduler_is_upgraded(

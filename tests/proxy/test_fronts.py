@@ -20,8 +20,8 @@ from attrs import evolve
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.http import Deadline, ask
 from etcdmesos.adapters.processes.front import FrontProcess
+from etcdmesos.adapters.processes.programs import etcd_version
 from etcdmesos.cli import proxy
-from etcdmesos.cli.programs import etcd_version
 from etcdmesos.locator.choice import Cluster
 from etcdmesos.proxy.model import (
     CheckFront,

@@ -38,6 +38,10 @@ class MasterDetector(Protocol):
         """Why `leading` knows none, in one line."""
         ...
 
+    def close(self) -> None:
+        """Stop looking for the master."""
+        ...
+
 
 class FixedMaster:
     """One address for ever; a master there that does not lead redirects to the one that does."""
@@ -53,6 +57,9 @@ class FixedMaster:
 
     def why_none(self) -> str:
         return "no leading Mesos master is known"
+
+    def close(self) -> None:
+        """There is nothing to stop."""
 
 
 def _is_timeout(_instance: object, _attribute: object, value: float) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.cli.programs import KEPT, keep
+from etcdmesos.adapters.processes.programs import KEPT, keep
 from etcdmesos.errors import Unavailable
 
 

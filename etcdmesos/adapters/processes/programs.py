@@ -40,14 +40,16 @@ def binary(flag: str, given: str, name: str, beside: Path) -> Path:
     raise BadUsage(f"-{flag}: file not found at {where}")
 
 
-def restorer(values: Mapping[str, Any], etcd: Path, version: tuple[int, ...]) -> Path | None:
+def restorer(
+    etcd: Path, version: tuple[int, ...], *, etcdutl_bin: str = "", etcdctl_bin: str = ""
+) -> Path | None:
     """The program that restores snapshots for this etcd: etcdutl, or before 3.5 etcdctl.
 
     As given, else beside etcd, else on PATH; None when there is none.  Raises BadUsage when one was
     given that cannot be run, or does not restore; Unavailable when it takes too long to tell.
     """
-    name = "etcdutl" if version >= (3, 5) else "etcdctl"
-    flag, given = f"{name}-bin", values[f"{name}_bin"]
+    name, given = ("etcdutl", etcdutl_bin) if version >= (3, 5) else ("etcdctl", etcdctl_bin)
+    flag = f"{name}-bin"
     try:
         found = binary(flag, given, name, etcd.parent)
         if "--data-dir" not in _help_of_restoring(found):

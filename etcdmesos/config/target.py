@@ -1,0 +1,165 @@
+"""The settings that give access to backups: the target, credentials, and private keys."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Sequence
+from typing import Literal, TypedDict
+from urllib.parse import unquote, urlsplit
+
+from attrs import evolve, field, frozen
+
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.target_url import VIRTUAL, Access, TargetUrl
+from etcdmesos.adapters.secret_file import read_secret
+from etcdmesos.config.secrets import masked_repr
+from etcdmesos.errors import BadUsage
+
+Side = Literal["backup", "restore"]
+"""The cluster's own target, or a backup that is given by its URL.  It begins the flags' names."""
+PRIVATE_KEY_FILE = "backup-private-key-file"
+_HEADER = re.compile("^authorization: *", re.IGNORECASE)
+"""Some people put the header's name into the file, too."""
+
+
+@frozen(kw_only=True, slots=False)
+class TargetConfig:
+    """Where backups are stored, and what is needed to read them."""
+
+    backup_url: str = field(default="", repr=masked_repr)
+    backup_credentials_file: str = ""
+    backup_s3_endpoint: str = ""
+    backup_s3_region: str = ""
+    backup_s3_addressing: str = ""
+    backup_private_key_file: str = ""
+    restore_credentials_file: str = ""
+    restore_s3_endpoint: str = ""
+    restore_s3_region: str = ""
+    restore_s3_addressing: str = ""
+
+
+class S3Settings(TypedDict):
+    """How to reach an S3 server.  An empty value means the default."""
+
+    s3_endpoint: str
+    s3_region: str
+    s3_addressing: str
+
+
+def target_url(config: TargetConfig) -> TargetUrl | None:
+    """Parse `backup_url`, if it is set.  Raises BadUsage."""
+    try:
+        return TargetUrl.parse(config.backup_url) if config.backup_url else None
+    except BadUsage as error:
+        raise BadUsage(f"-backup-url: {error}") from None
+
+
+def target_access(config: TargetConfig) -> Access | None:
+    """Read the credentials for the cluster's own target, if it has one.  Raises BadUsage."""
+    url = target_url(config)
+    return _access(config, url, "backup", credentials="backup") if url else None
+
+
+def source_access(config: TargetConfig, folder: str) -> tuple[Access, str]:
+    """Return access to the backups at the URL `folder`, and their cluster's name.
+
+    Raises BadUsage.
+    """
+    parent, _, cluster = folder.rpartition("/")
+    url, own_url = TargetUrl.parse(parent), target_url(config)
+    credentials: Side | None = None  # they are never sent to another host than theirs
+    if config.restore_credentials_file:
+        credentials = "restore"
+    elif own_url is None or own_url.same_place(url):
+        credentials = "backup"
+        url = evolve(url, user=url.user or (own_url.user if own_url else ""))
+    return _access(config, url, "restore", credentials), unquote(cluster)
+
+
+def s3_settings(config: TargetConfig, side: Side) -> S3Settings:
+    """Return the S3 settings.  Those for restores default to those for backups.
+
+    Raises BadUsage.
+    """
+    overrides = config if side == "restore" else TargetConfig()
+    endpoint = overrides.restore_s3_endpoint or config.backup_s3_endpoint
+    region = overrides.restore_s3_region or config.backup_s3_region
+    addressing = overrides.restore_s3_addressing or config.backup_s3_addressing
+    if addressing not in ("", "path", VIRTUAL):
+        raise BadUsage(f"-{side}-s3-addressing: '{addressing:.80}' is not one of path, {VIRTUAL}")
+    flag = "-restore-s3-endpoint" if overrides.restore_s3_endpoint else "-backup-s3-endpoint"
+    host = _host_of(endpoint, flag) if endpoint else ""
+    if addressing == VIRTUAL and re.fullmatch(r"[\d.]+|.*:.*", host):
+        raise BadUsage(f"{flag} is an IP address: use a host name, or -{side}-s3-addressing=path")
+    return S3Settings(s3_endpoint=endpoint, s3_region=region, s3_addressing=addressing)
+
+
+def _host_of(endpoint: str, flag: str) -> str:
+    """Raises BadUsage."""
+    with contextlib.suppress(ValueError):
+        parts = urlsplit(endpoint)
+        if parts.scheme in ("http", "https") and parts.hostname and "@" not in parts.netloc:
+            return parts.hostname
+    raise BadUsage(f"{flag}: must be http(s)://host:port")
+
+
+def _access(config: TargetConfig, url: TargetUrl, side: Side, credentials: Side | None) -> Access:
+    """Return access to `url` with the S3 settings of `side`, and the file of `credentials`."""
+    s3 = s3_settings(config, side)
+    virtual = url.scheme == "s3" and s3["s3_addressing"] == VIRTUAL
+    if virtual and not re.fullmatch(r"[a-z0-9][a-z0-9.-]*", url.host):
+        raise BadUsage(
+            f"the bucket {url.host} is not a valid host name: set -{side}-s3-addressing=path"
+        )
+    files = {"backup": config.backup_credentials_file, "restore": config.restore_credentials_file}
+    flag, path = f"{credentials}-credentials-file", files[credentials] if credentials else ""
+
+    def read() -> tuple[str, ...]:
+        lines = [line.strip() for line in read_secret(flag, path).splitlines()]
+        return _aws_profile(lines) or tuple(_HEADER.sub("", line) for line in lines if line)
+
+    secrets = read() if path else ()
+    try:
+        return Access(url=url, secrets=secrets, **s3, reread=read if path else None)
+    except BadUsage as error:
+        raise BadUsage(f"-{flag}={path}: {error}") from None
+
+
+def _aws_profile(lines: Sequence[str]) -> tuple[str, ...]:
+    """Return KEY:SECRET if `lines` are a credentials file of the AWS tools with a single profile.
+
+    Temporary credentials, which have a session token, are of no use to a daemon.
+    """
+    assignments = [line.replace(" ", "").partition("=") for line in lines]
+    profile = {name: value for name, _, value in assignments}
+    if len(profile) != len(assignments) or "aws_session_token" in profile:
+        return ()
+    key, secret = profile.get("aws_access_key_id"), profile.get("aws_secret_access_key")
+    return (f"{key}:{secret}",) if key and secret else ()
+
+
+def private_keys(config: TargetConfig) -> age.PrivateKeys:
+    """Return the keys that decrypt backups.  Raises BadUsage if their file is unusable now."""
+    path = config.backup_private_key_file
+    if not path:
+        return age.NO_KEYS
+    reject_private_key(PRIVATE_KEY_FILE, path, "use the path of a file that contains it")
+    _read_private_keys(path)
+    return age.PrivateKeys(read=lambda: _read_private_keys(path))
+
+
+def _read_private_keys(path: str) -> tuple[str, ...]:
+    keys = tuple(read_secret(PRIVATE_KEY_FILE, path).split())
+    try:
+        for key in keys:
+            age.public_key_of(key)
+    except BadUsage as error:
+        raise BadUsage(f"-{PRIVATE_KEY_FILE}={path}: has a line that {error}") from None
+    return keys
+
+
+def reject_private_key(flag: str, text: str, advice: str) -> None:
+    """Raise BadUsage if `text` is a private key.  Call it first: other errors repeat `text`."""
+    if age.SECRET_PREFIX in text.upper():
+        raise BadUsage(f"-{flag}: the value is a private key: {advice}")
