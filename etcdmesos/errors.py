@@ -25,6 +25,11 @@ class Unavailable(EtcdMesosError):
     Daemons exit with status 1, so that their supervisor restarts them."""
 
 
+class DaemonFailed(EtcdMesosError):
+    """A running daemon had to stop, for example because another scheduler took over.  Its program
+    exits with status 1."""
+
+
 class BadChart(EtcdMesosError):
     """A state chart is invalid.  The message names the file, the row and the mistake.  Daemons
     exit with status 2."""

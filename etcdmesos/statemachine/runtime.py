@@ -80,6 +80,7 @@ class BaseRuntime(Generic[M, R]):
         self._on_step = on_step
         self._events: queue.SimpleQueue[Event | None] = queue.SimpleQueue()
         self._ports = Ports()
+        self._ports_closed = False
         self._status: int | None = None
         self._taken_at: float | None = None
         self._warned: set[str] = set()
@@ -119,6 +120,7 @@ class BaseRuntime(Generic[M, R]):
         return self._loop.take(event, now)
 
     def _close(self) -> None:
+        self._ports_closed = True
         self._ports.close()
         self._store.close()
 
@@ -194,6 +196,12 @@ class Runtime(BaseRuntime[M, R]):
                 self._take(event)
             return self._status
         finally:
+            self._close()
+
+    def close(self) -> None:
+        """Close the ports and the store of a runtime that will not run.  After `run`, which closes
+        them itself, this does nothing."""
+        if not self._ports_closed:
             self._close()
 
     def _next(self) -> Event | None:

@@ -1,0 +1,112 @@
+"""The life cycle that the scheduler, the executor and the proxy share."""
+
+from __future__ import annotations
+
+import threading
+from abc import ABC, abstractmethod
+from collections import deque
+from concurrent.futures import FIRST_COMPLETED, Future, wait
+from contextlib import ExitStack, suppress
+from signal import SIGTERM
+from typing import Any, Self
+
+from etcdmesos.errors import BadUsage, DaemonFailed
+from etcdmesos.statemachine.runtime import Runtime
+from etcdmesos.statemachine.step import Event, Exit
+
+
+class Daemon(ABC):
+    """Runs once: on the calling thread with `run`, or on its own thread in a `with` block.
+
+    It installs no signal handlers and does not configure logging.
+    """
+
+    def __init__(self) -> None:
+        self._used = threading.Lock()
+        self._runtime: Runtime[Any, Any] | None = None
+        self._stop_events = deque[Event]()
+        self._started = Future[None]()
+        self._outcome = Future[str]()
+
+    @abstractmethod
+    def _start(self, resources: ExitStack) -> Runtime[Any, Any]:
+        """Return the runtime with its ports attached.  Add all that must be closed to `resources`,
+        including the runtime."""
+
+    @abstractmethod
+    def _stop_event(self, signal: int) -> Event:
+        """Return the event that asks the controller to exit."""
+
+    def _finish(self, outcome: Exit) -> Exit:
+        """Return the daemon's outcome, given the controller's.  The resources are still open."""
+        return outcome
+
+    def run(self) -> str:
+        """Run until `stop` is called or the work is done.  Returns the final message, or "".
+
+        Raises BadUsage if the settings are wrong, and another EtcdMesosError for a failure.
+        """
+        self._claim()
+        self._run()
+        return self.wait()
+
+    def stop(self, signal: int = SIGTERM) -> None:
+        """Ask the daemon to stop as its program does on `signal`, and return at once.
+
+        Any thread or signal handler may call this, also before the daemon has started.
+        """
+        self._stop_events.append(self._stop_event(signal))
+        self._post_stop_events()
+
+    def wait(self, timeout: float | None = None) -> str:
+        """Wait until the daemon has stopped, then return or raise as `run` does.
+
+        Raises TimeoutError if it still runs after `timeout` seconds.
+        """
+        return self._outcome.result(timeout)
+
+    def __enter__(self) -> Self:
+        """Start on a new thread, and wait until the ports are open.  Raises as `run` does."""
+        self._claim()
+        threading.Thread(target=self._run, name=type(self).__name__, daemon=True).start()
+        milestones: list[Future[Any]] = [self._started, self._outcome]
+        try:
+            wait(milestones, return_when=FIRST_COMPLETED)
+        except BaseException:  # such as KeyboardInterrupt; __exit__ will not be called
+            self.stop()
+            raise
+        if not self._started.done():
+            self.wait()
+        return self
+
+    def __exit__(self, error_class: type[BaseException] | None, *_: object) -> None:
+        """Stop and wait.  Raises the daemon's failure, unless the block has raised an error."""
+        self.stop()
+        failure = self._outcome.exception()
+        if failure is not None and error_class is None:
+            raise failure
+
+    def _claim(self) -> None:
+        if not self._used.acquire(blocking=False):
+            raise RuntimeError(f"this {type(self).__name__} was already started: create a new one")
+
+    def _run(self) -> None:
+        try:
+            with ExitStack() as resources:
+                self._runtime = runtime = self._start(resources)
+                self._post_stop_events()
+                self._started.set_result(None)
+                status = runtime.run()
+                outcome = self._finish(Exit(status=status, reason=runtime.exit_reason))
+            if outcome.status:
+                raise (BadUsage if outcome.status == 2 else DaemonFailed)(outcome.reason)
+        except BaseException as error:
+            self._outcome.set_exception(error)
+        else:
+            self._outcome.set_result(outcome.reason)
+
+    def _post_stop_events(self) -> None:
+        """Takes no lock, because a signal handler may interrupt it."""
+        with suppress(IndexError):
+            while self._runtime is not None:
+                self._runtime.post(self._stop_events.popleft())
