@@ -6,13 +6,13 @@ import shlex
 import time
 from collections.abc import Callable
 
-from etcdmesos.cli.backup_flags import S3_SETTINGS
 from etcdmesos.cli.logs import complain
 
 from .client import AdminClient, NoAnswer, Refused
 from .confirmation import confirm, must_confirm
 from .operations import CutShort, Status, Values
 from .output import Line, Output
+from .target import S3_SETTINGS
 
 LOOK_AGAIN = 0.25
 """Seconds."""

@@ -34,6 +34,8 @@ from etcdmesos.cli import master_flags, tls_flags
 from etcdmesos.cli.logs import BOLD, GREEN, YELLOW
 from etcdmesos.cluster.status.entry import phase_and_why
 from etcdmesos.cluster.tasks.launch import CLUSTER
+from etcdmesos.config.master import MasterAccess, MasterConfig
+from etcdmesos.config.tls import tls_files
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.mesos.master_state import Labelled, LabelledFrameworks
 
@@ -75,7 +77,7 @@ def clusters(client: AdminClient, values: Values, output: Output) -> None:
 
 def _below(client: AdminClient, values: Values) -> Iterator[Mapping[str, Any]]:
     """Those whose schedulers keep their records below the path of -admin."""
-    files = master_flags.files_for(values, "zk")
+    files = tls_files("zk", values["zk_ca_file"], values["zk_cert_file"], values["zk_key_file"])
     with closing(ZooKeeperSchedulers(values["admin"], files)) as place:
         for framework, url in place.clusters().items():
             with closing(ZooKeeperSchedulers(url, files)) as schedulers:
@@ -114,19 +116,13 @@ def _at_its_master(client: AdminClient, values: Values) -> tuple[Labelled, ...]:
 
 def _frameworks(master: str, values: Values) -> tuple[Labelled, ...]:
     """Raises BadUsage and Unreadable."""
-    settings = {**values, "master": master, "zk_authentication_file": ""}
-    master_flags.read_zookeeper_urls(settings, "master")
-    settings["secret"] = master_flags.secret_of(settings)
-    master_flags.read_certificates(settings)
-    sessions = master_flags.ZooKeeperSessions(ZOOKEEPER_SECONDS, settings["zk_tls"])
-    with closing(sessions):
-        detector = master_flags.detector_of(settings, sessions)
+    access = MasterAccess.read(f.to_config(MasterConfig, {**values, "master": master}))
+    with closing(access.sessions()) as sessions:
+        detector = access.detector(sessions)
         if isinstance(detector, ZooKeeperMaster):
             detector.wait(ZOOKEEPER_SECONDS)
         reader = MasterReader(
-            detector,
-            credentials=master_flags.credentials_of(settings),
-            tls_identity=settings["mesos_who"],
+            detector, credentials=access.credentials, tls_identity=access.tls_identity
         )
         return reader.read(STATE_PATHS, LabelledFrameworks(CLUSTER, USUAL_NAME))
 

@@ -8,6 +8,7 @@ from contextlib import closing, contextmanager
 from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.adapters.secret_file import checked_token, read_token
 from etcdmesos.cli import flags as f
+from etcdmesos.config.tls import tls_files
 from etcdmesos.errors import BadUsage
 
 from . import TOKEN_VARIABLE
@@ -31,11 +32,10 @@ def _schedulers(values: Values) -> Iterator[str | Callable[[], Sequence[str]]]:
         yield where
         return
     # Only now: the client for ZooKeeper is slow to import.
-    from etcdmesos.cli import master_flags
-
     from .clusters import ZooKeeperSchedulers
 
-    with closing(ZooKeeperSchedulers(where, master_flags.files_for(values, "zk"))) as schedulers:
+    files = tls_files("zk", values["zk_ca_file"], values["zk_cert_file"], values["zk_key_file"])
+    with closing(ZooKeeperSchedulers(where, files)) as schedulers:
         yield schedulers
 
 

@@ -24,9 +24,10 @@ from etcdmesos.backups.keys import MOST_NAMED, Names, Progress, shown
 from etcdmesos.backups.manifest import MANIFEST, is_name
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.source import LATEST, SNAPSHOT_ALONE
-from etcdmesos.cli import backup_flags, encryption_flags
+from etcdmesos.cli import backup_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import YELLOW
+from etcdmesos.config.target import TargetConfig, private_keys
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
 from . import target
@@ -123,7 +124,7 @@ def _moved_back(snapshot: Path, values: Values, output: Output) -> Iterator[Path
 @contextmanager
 def local_snapshot(path: Path, values: Values) -> Iterator[Path]:
     """The snapshot at `path`, checked and in plaintext.  Raises BadUsage and NoKey."""
-    keys = encryption_flags.private_keys(values)
+    keys = private_keys(f.to_config(TargetConfig, values))
     with ExitStack() as stack:
         try:
             plain = stack.enter_context(in_plaintext(path, keys, work_dir=values["work_dir"]))

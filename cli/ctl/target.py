@@ -29,6 +29,7 @@ from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import LATEST, NoSuchBackup, Source, Unsound
 from etcdmesos.cli import backup_flags, encryption_flags
 from etcdmesos.cli import flags as f
+from etcdmesos.config.target import TargetConfig, private_keys, target_access
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import iso_ms
 
@@ -52,6 +53,7 @@ READING_FLAGS = (
 )  # fmt: skip
 """For commands that read a backup on this machine."""
 
+S3_SETTINGS = ("s3_endpoint", "s3_region", "s3_addressing")
 NO_TARGET = "this scheduler takes no backups: start it with -backup-url"
 LOG_WAIT = 20.0
 """Seconds to wait for the newest writes to be stored: twice the default -change-log-interval."""
@@ -91,7 +93,7 @@ def elsewhere(client: AdminClient, values: Values, folder: str) -> Values:
     target, _, cluster = folder.rpartition("/")
     if target.startswith("s3://"):
         values = _as_the_scheduler(client.get("backups"), values, "restore_")
-    for name in (*backup_flags.S3_SETTINGS, "credentials_file"):
+    for name in (*S3_SETTINGS, "credentials_file"):
         if given := values.get(f"restore_{name}"):
             values = {**values, f"backup_{name}": given}
     return {**values, "backup_url": target, "cluster_name": unquote(cluster)}
@@ -122,17 +124,17 @@ def _of_the_scheduler(status: Status) -> Request:
 def _as_the_scheduler(answer: Mapping[str, Any], values: Values, prefix: str = "") -> Values:
     """`values` with the scheduler's S3 settings as defaults.  Older ones know no `prefix`."""
     defaults = {
-        f"backup_{name}": answer.get(prefix + name) or answer.get(name, "")
-        for name in backup_flags.S3_SETTINGS
+        f"backup_{name}": answer.get(prefix + name) or answer.get(name, "") for name in S3_SETTINGS
     }
     return {**values, **{name: values.get(name) or value for name, value in defaults.items()}}
 
 
 def opened(values: Values) -> BackupRepository:
     """The backups at the place that `values` name.  Raises BadUsage."""
-    access = backup_flags.access(values)
+    config = f.to_config(TargetConfig, values)
+    access = target_access(config)
     assert access is not None
-    cluster, keys = values["cluster_name"], encryption_flags.private_keys(values)
+    cluster, keys = values["cluster_name"], private_keys(config)
     return BackupRepository(opener(access, cluster)(), cluster, time.time, keys)  # noqa: TID251
 
 
