@@ -31,9 +31,12 @@ from etcdmesos.adapters.certificates.identity import of_files
 from etcdmesos.certificates.contents import DAY, of_application, of_member
 from etcdmesos.cli import backup_flags, ctl, proxy
 from etcdmesos.cli import scheduler_flags as flags
+from etcdmesos.cli.flags import parse as parse_flags
+from etcdmesos.cli.flags import to_config
 from etcdmesos.cli.scheduler import _serving
 from etcdmesos.cluster.state.commands import SignCertificate
 from etcdmesos.cluster.state.events import CertificateSigned, CommandFailed, Event
+from etcdmesos.config.proxy import ProxyConfig, read_tls_identity
 from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.units import iso
 
@@ -367,23 +370,28 @@ def certified(folder: Path, *, as_user: bool = False) -> list[str]:
     return [f"-{flag}={folder}/{file}" for flag, file in files.items()]
 
 
+def read_by_proxy(arguments: list[str]) -> None:
+    values = parse_flags(proxy.PROGRAM, "", proxy.FLAGS, ["-master=m:1", *arguments], {})
+    read_tls_identity(to_config(ProxyConfig, values))
+
+
 def test_a_proxy_with_a_certificate_that_its_front_does_not_take(tmp_path) -> None:
     """etcd would end at once, again and again."""
     with pytest.raises(BadUsage, match=r"own\.crt: names the etcd user shop"):
-        proxy.parse(["-master=m:1", *certified(tmp_path, as_user=True)], {})
+        read_by_proxy(certified(tmp_path, as_user=True))
 
 
 @pytest.mark.parametrize("how", SAVED)
 def test_what_the_proxy_hands_to_etcd_is_what_etcd_can_read(tmp_path, how) -> None:
     """Its front opens the files itself: notes and CR LF are nothing to it, all else is."""
     given = certified(tmp_path)
-    proxy.parse(["-master=m:1", *given], {})
+    read_by_proxy(given)
     (tmp_path / "ca.crt").write_bytes(SAVED[how](MADE.certificate))
     if how in ("with CR LF", "with a note above", "with a note of another code page"):
-        proxy.parse(["-master=m:1", *given], {})
+        read_by_proxy(given)
     else:
         with pytest.raises(BadUsage, match=r"^-ca-cert-file=.*ca\.crt: etcd cannot read it"):
-            proxy.parse(["-master=m:1", *given], {})
+            read_by_proxy(given)
 
 
 PROFILE = "[default]\naws_access_key_id = AKIA\naws_secret_access_key = a/b+c=\n"

@@ -10,7 +10,7 @@ from attrs import evolve
 from hypothesis import strategies as st
 from hypothesis.stateful import invariant, precondition, rule
 
-from etcdmesos.cli.proxy import log_step
+from etcdmesos.daemons.proxy.step_log import log_step
 from etcdmesos.locator.choice import Cluster
 from etcdmesos.proxy import model as w
 from etcdmesos.proxy.controller import Controller

@@ -20,8 +20,8 @@ from attrs import evolve
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.http import Deadline, ask
 from etcdmesos.adapters.processes.front import FrontProcess
-from etcdmesos.adapters.processes.programs import etcd_version
-from etcdmesos.cli import proxy
+from etcdmesos.config.proxy import ProxyConfig
+from etcdmesos.daemons.proxy import fronts
 from etcdmesos.locator.choice import Cluster
 from etcdmesos.proxy.model import (
     CheckFront,
@@ -63,9 +63,11 @@ def make_front(tmp_path: Path) -> Iterator[MakeFront]:
     def make(version: str, kind: FrontKind | None) -> tuple[Front, FrontProcess, Posted]:
         """None: the operator chose none."""
         address = f"127.0.0.1:{free_port()}"
-        values = {"front": kind, "listen": ("127.0.0.1", int(address.split(":")[1]))}
+        config = ProxyConfig(
+            master="127.0.0.1:1", front=kind.value if kind else "", listen_client_urls=address
+        )
         etcd = binary(version)
-        front = proxy.front_of(values, etcd, etcd_version(etcd))
+        front = fronts.describe(config, etcd)
         posted = Posted()
         folder = tmp_path / "front"
         folder.mkdir(exist_ok=True)

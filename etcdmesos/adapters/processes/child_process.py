@@ -20,7 +20,6 @@ import socket
 import struct
 import subprocess
 import threading
-import warnings
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
@@ -164,20 +163,17 @@ class ChildProcess:
             if os.getppid() != parent:  # it died before the call above
                 os._exit(1)  # noqa: TID251
 
-        with warnings.catch_warnings():
-            # Python 3.12 warns of any fork beside threads.  Between fork and exec there is only the
-            # function above, which takes no lock.
-            warnings.simplefilter("ignore", DeprecationWarning)
-            return subprocess.Popen(
-                through_loader(command),
-                cwd=self._folder,
-                env={**variables, **environment(os.environ)},
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-                preexec_fn=die_with_the_parent,
-                pass_fds=self._inherited(),
-            )
+        # Safe beside other threads, because the function above takes no lock.
+        return subprocess.Popen(
+            through_loader(command),
+            cwd=self._folder,
+            env={**variables, **environment(os.environ)},
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            preexec_fn=die_with_the_parent,
+            pass_fds=self._inherited(),
+        )
 
     def _keep_log_short(self) -> None:
         while not self._closed.wait(LOG_LOOK_EVERY):

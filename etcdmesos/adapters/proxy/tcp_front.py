@@ -38,11 +38,10 @@ _HTTP2_PREFACE = b"PRI "
 _TLS_HANDSHAKE = b"\x16"
 
 
-def reserve_files(connections: int) -> int:
-    """Raise the limit on open files, and return how many of `connections` it allows."""
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    return min(connections, max(1, (hard - _OTHER_FILES) // 2))
+def connection_limit() -> int:
+    """Return how many connections the limit on open files allows."""
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return max(1, (limit - _OTHER_FILES) // 2)
 
 
 class TcpFront:

@@ -1,4 +1,4 @@
-"""What etcd-mesos-proxy logs about its steps."""
+"""Logs the proxy's steps."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from etcdmesos.statemachine.step import Event, Step
 log = logging.getLogger("etcdmesos.proxy")
 
 
-def _whom(model: Model) -> tuple[str, tuple[str, ...]]:
+def _destination(model: Model) -> tuple[str, tuple[str, ...]]:
     """The cluster's ID and its members' addresses."""
     return (model.cluster.cluster_id, model.cluster.endpoints) if model.cluster else ("", ())
 
@@ -26,15 +26,15 @@ def _merges_watches(model: Model) -> bool:
 
 
 def log_step(event: Event, before: Model, step: Step[Model, None]) -> None:
-    """One line for what people ask about: what the proxy waits for, and what the front does."""
+    """Log what the proxy waits for, and what the front does."""
     model = step.model
-    # Members that refuse a certificate say so now in one way, now in another, twice a second.
+    # A rejected certificate causes alternating errors twice a second, so log each only once.
     if model.why not in ("", before.why, *model.before):
         log.info("waits", extra={"why": model.why})
     if before.why and not model.why and model.cluster is not None:
         endpoints = ",".join(model.cluster.endpoints)
         log.info("found", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
-    elif model.cluster is not None and _whom(model) != _whom(before):
+    elif model.cluster is not None and _destination(model) != _destination(before):
         endpoints = ",".join(model.cluster.endpoints)
         log.info("moved", extra={"cluster": model.cluster.cluster_id, "endpoints": endpoints})
     if _merges_watches(model) and not _merges_watches(before):

@@ -1,0 +1,136 @@
+"""The proxy's settings."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from attrs import frozen
+
+from etcdmesos.adapters.certificates.identity import IdentityProvider, common_name, of_files
+from etcdmesos.adapters.locator.cluster_finder import admin_address
+from etcdmesos.certificates.contents import is_plain, members_name
+from etcdmesos.config.master import MasterConfig
+from etcdmesos.config.secrets import permission_warnings
+from etcdmesos.errors import BadUsage
+from etcdmesos.proxy.model import FrontKind
+
+FRONTS = tuple(kind.value for kind in FrontKind)
+
+
+@frozen(kw_only=True, slots=False)
+class ProxyConfig(MasterConfig):
+    """The flags of etcd-mesos-proxy.  Raises BadUsage for an invalid value."""
+
+    admin_urls: tuple[str, ...] = ()
+    listen_client_urls: str = "http://127.0.0.1:2379"
+    front: str = ""
+    max_connections: int = 4096
+    connect_timeout: float = 10.0
+    etcd_bin: str = ""
+    data_dir: str = ""
+    ca_cert_file: str = ""
+    cert_file: str = ""
+    key_file: str = ""
+
+    def __attrs_post_init__(self) -> None:
+        super().__attrs_post_init__()
+        _listen_address(self.listen_client_urls)
+        _check_admin_urls(self.admin_urls)
+        if self.front and self.front not in FRONTS:
+            raise BadUsage(f"-front: {self.front!r:.80} is not one of {', '.join(FRONTS)}")
+        if self.max_connections < 1:
+            raise BadUsage("-max-connections must be at least 1")
+        if self.connect_timeout < 1:
+            raise BadUsage("-connect-timeout must be at least 1 s")
+        _check_tls_settings(self)
+
+    @property
+    def listen(self) -> tuple[str, int]:
+        """The host and port that clients connect to."""
+        return _listen_address(self.listen_client_urls)
+
+    @property
+    def front_kind(self) -> FrontKind | None:
+        """The front that the user chose, or None if the proxy chooses."""
+        return FrontKind(self.front) if self.front else None
+
+
+def _listen_address(urls: str) -> tuple[str, int]:
+    """Return the host and port of the only URL in `urls`.  Raises BadUsage."""
+    if "," in urls:
+        raise BadUsage(f"-listen-client-urls={urls}: only one address is allowed")
+    message = f"-listen-client-urls={urls}: must be http://host:port"
+    try:
+        parts = urlsplit(urls if "://" in urls else f"http://{urls}")
+        port = parts.port
+    except ValueError:
+        raise BadUsage(message) from None
+    if parts.scheme != "http" or not parts.hostname or not port or parts.path not in ("", "/"):
+        raise BadUsage(message)
+    return parts.hostname, port
+
+
+def _check_admin_urls(urls: Sequence[str]) -> None:
+    if isinstance(urls, str):  # each of its letters would pass as a host name
+        raise BadUsage("-admin-urls: must be a tuple of URLs, not a string")
+    for url in urls:
+        try:
+            admin_address(url)
+        except BadUsage as error:
+            raise BadUsage(f"-admin-urls: {error}") from None
+
+
+def _check_tls_settings(config: ProxyConfig) -> None:
+    files = (config.ca_cert_file, config.cert_file, config.key_file)
+    # The tcp front can use the CA alone, for schedulers with -admin-tls.
+    if not any(files[1:] if config.front_kind is FrontKind.TCP else files):
+        return
+    if not all(files):
+        raise BadUsage("-ca-cert-file, -cert-file and -key-file must be set together")
+    if config.front_kind in (FrontKind.GATEWAY, FrontKind.V2_PROXY):
+        raise BadUsage(f"-front={config.front}: cannot connect to members over TLS; use -front=tcp")
+
+
+def read_tls_identity(config: ProxyConfig) -> IdentityProvider | None:
+    """Read the certificates for TLS to members and schedulers, if any.  Raises BadUsage."""
+    files = {"ca-cert": config.ca_cert_file, "cert": config.cert_file, "key": config.key_file}
+    if not config.cert_file:
+        return of_files(config.ca_cert_file, "", "") if config.ca_cert_file else None
+    if config.front_kind is not FrontKind.TCP:
+        for flag, path in files.items():
+            _check_for_etcd(flag, path)
+    tls_identity = of_files(
+        config.ca_cert_file, config.cert_file, config.key_file, members_name(config.framework)
+    )
+    if user := common_name(tls_identity()):
+        raise BadUsage(
+            f"-cert-file={config.cert_file}: names the etcd user {user}, which the proxy does not "
+            "support: create a certificate without -as-user"
+        )
+    return tls_identity
+
+
+def _check_for_etcd(flag: str, path: str) -> None:
+    """Raise BadUsage for a file that would make etcd's proxy crash at every start."""
+    try:
+        plain = is_plain(Path(path).read_bytes(), authorities=flag == "ca-cert")
+    except OSError as error:
+        raise BadUsage(f"-{flag}-file={path}: {error.strerror}") from None
+    if not plain:
+        advice = ", and include only certificates" if flag == "ca-cert" else ""
+        raise BadUsage(
+            f"-{flag}-file={path}: etcd cannot read it: save it as plain text, without a "
+            f"byte-order mark or indentation{advice}"
+        )
+
+
+def warnings(config: ProxyConfig) -> list[str]:
+    """Return one line for each setting that is allowed but risky."""
+    lines, host = permission_warnings(config), config.listen[0]
+    if config.cert_file and not (host in ("localhost", "::1") or host.startswith("127.")):
+        lines.append(
+            f"any client that reaches {host} can use etcd without TLS, via this proxy's certificate"
+        )
+    return lines

@@ -1,0 +1,103 @@
+"""The proxy: connects the controller in `etcdmesos.proxy` to its adapters."""
+
+from __future__ import annotations
+
+import time
+from contextlib import ExitStack, closing
+
+from etcdmesos.adapters.certificates.identity import last_usable
+from etcdmesos.adapters.locator.cluster_finder import ClusterFinder, FinderPort, Wanted
+from etcdmesos.adapters.processes.front import LOG_FILE
+from etcdmesos.adapters.proxy.member_checks import MemberChecks
+from etcdmesos.config.master import MasterAccess
+from etcdmesos.config.proxy import ProxyConfig, read_tls_identity, warnings
+from etcdmesos.daemons.daemon import Daemon
+from etcdmesos.daemons.port_factory import PortFactory, attach
+from etcdmesos.daemons.proxy import fronts
+from etcdmesos.daemons.proxy.step_log import log, log_step
+from etcdmesos.proxy.controller import Controller
+from etcdmesos.proxy.model import Model, Settings, StopAsked
+from etcdmesos.statemachine.ports import NoRecord, Post
+from etcdmesos.statemachine.runtime import Runtime
+from etcdmesos.statemachine.step import Event
+
+
+class Proxy(Daemon):
+    """Gives clients one fixed address for a cluster."""
+
+    def __init__(
+        self,
+        config: ProxyConfig,
+        *,
+        locator: PortFactory | None = None,
+        checks: PortFactory | None = None,
+    ) -> None:
+        """Read the files that `config` names.  Raises BadUsage and Unavailable.
+
+        `locator` replaces the adapter for FindCluster, and `checks` the adapter for CheckMember.
+        """
+        super().__init__()
+        self._config = config
+        self._locator = locator
+        self._checks = checks
+        self._access = MasterAccess.read(config)
+        self._tls_identity = read_tls_identity(config)
+        self._etcd = fronts.find_etcd(config)
+        self._front = fronts.describe(config, self._etcd)
+
+    def _start(self, resources: ExitStack) -> Runtime[Model, None]:
+        config, front = self._config, self._front
+        fronts.check_address(config)
+        for warning in warnings(config):
+            log.warning(warning)
+        runtime: Runtime[Model, None] = Runtime(
+            step=Controller().step,
+            model=Model(settings=Settings(front=front)),
+            store=NoRecord(),
+            clock=time.monotonic,
+            on_step=log_step,
+        )
+        resources.callback(runtime.close)
+        details = {
+            "framework": config.framework,
+            "master": self._access.master,
+            "front": front.kind.value,
+            "listen": front.listen,
+        }
+        identity = None
+        if self._tls_identity is not None and config.cert_file:
+            identity = last_usable(self._tls_identity)
+        if self._etcd is None:
+            runtime.attach(fronts.tcp_front(runtime.post, config, identity))
+        else:
+            log.info(
+                "-front=tcp is recommended: it supports all clients, and never closes its port"
+            )
+            folder = resources.enter_context(fronts.working_folder(config.data_dir))
+            runtime.attach(fronts.etcd_front(runtime.post, config, self._etcd, folder))
+            details["front_log"] = str(folder / LOG_FILE)
+        attach(runtime, self._checks or (lambda post: MemberChecks(post, identity)))
+        attach(runtime, self._locator or (lambda post: self._mesos_locator(post, resources)))
+        log.info("started", extra=details)
+        return runtime
+
+    def _stop_event(self, signal: int) -> Event:
+        return StopAsked(signal=signal)
+
+    def _mesos_locator(self, post: Post[Event], resources: ExitStack) -> FinderPort:
+        """Return the port that finds the cluster through its scheduler and the Mesos master."""
+        config, access = self._config, self._access
+        sessions = resources.enter_context(closing(access.sessions()))
+        finder = ClusterFinder(
+            Wanted(
+                cluster_name=config.cluster_name,
+                framework_name=config.framework,
+                admin_urls=config.admin_urls,
+            ),
+            resources.enter_context(closing(access.detector(sessions))),
+            credentials=access.credentials,
+            tls_identity=self._tls_identity,
+            mesos_tls_identity=access.tls_identity,
+            tls_passthrough=self._etcd is None and not config.cert_file,
+        )
+        return FinderPort(post, finder)

@@ -1,0 +1,142 @@
+"""Sets up the front that clients connect to: the tcp front, or one of etcd's proxies."""
+
+from __future__ import annotations
+
+import os
+import socket
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from etcdmesos.adapters.certificates.identity import IdentityProvider
+from etcdmesos.adapters.processes import programs
+from etcdmesos.adapters.processes.child_process import try_to_listen
+from etcdmesos.adapters.processes.front import FrontProcess
+from etcdmesos.adapters.proxy.tcp_front import TcpFront, connection_limit
+from etcdmesos.config.proxy import ProxyConfig
+from etcdmesos.daemons.proxy.step_log import log
+from etcdmesos.errors import BadUsage, Unavailable
+from etcdmesos.etcd.members import bracketed
+from etcdmesos.proxy.model import AUTO_SYNC, KEEPALIVE, Front, FrontKind
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Event
+
+ANY_ADDRESS = ("0.0.0.0", "::", "[::]")  # noqa: S104 - only compared
+V2_PROXY_UNTIL = (3, 6)
+
+
+def find_etcd(config: ProxyConfig) -> Path | None:
+    """Return the binary that runs the front, or None for the tcp front.  Raises BadUsage."""
+    if config.front_kind is FrontKind.TCP:
+        return None
+    beside = Path(sys.argv[0]).resolve().parent
+    try:
+        return programs.binary("etcd-bin", config.etcd_bin, "etcd", beside).absolute()
+    except BadUsage as error:
+        if config.front or config.etcd_bin:
+            raise BadUsage(f"{error}; -front=tcp needs no etcd") from None
+        return None
+
+
+def describe(config: ProxyConfig, etcd: Path | None) -> Front:
+    """Return the front's settings for the controller.  Raises BadUsage and Unavailable."""
+    listen = _address(config)
+    if etcd is None:
+        return Front(kind=FrontKind.TCP, follows=False, listen=listen, advertise=listen)
+    kind, tls = config.front_kind or FrontKind.GRPC_PROXY, _tls_options(config)
+    version = programs.etcd_version(etcd)
+    if kind is FrontKind.V2_PROXY and version >= V2_PROXY_UNTIL:
+        raise BadUsage(f"-front={kind.value}: not available in etcd 3.6 and newer; use gateway")
+    usage = _grpc_proxy_usage(etcd) if kind is FrontKind.GRPC_PROXY else ""
+    return Front(
+        kind=kind,
+        follows=kind is FrontKind.V2_PROXY or AUTO_SYNC in usage,
+        listen=listen,
+        advertise=_address(config, wildcard_as=socket.gethostname()),
+        options=(*tls, *(option for option in KEEPALIVE if option.partition("=")[0] in usage)),
+        with_users=None if config.front or tls else FrontKind.GATEWAY,
+    )
+
+
+def _address(config: ProxyConfig, wildcard_as: str = "") -> str:
+    """Return the front's host:port.  `wildcard_as` replaces a host such as 0.0.0.0."""
+    host, port = config.listen
+    return f"{bracketed(wildcard_as if wildcard_as and host in ANY_ADDRESS else host)}:{port}"
+
+
+def _tls_options(config: ProxyConfig) -> tuple[str, ...]:
+    """Return etcd's options, with absolute paths because it runs in another folder."""
+    files = {"cacert": config.ca_cert_file, "cert": config.cert_file, "key": config.key_file}
+    return tuple(f"--{option}={Path(path).absolute()}" for option, path in files.items() if path)
+
+
+def _grpc_proxy_usage(etcd: Path) -> str:
+    try:
+        return programs.help_of(etcd, "grpc-proxy", "start")
+    except OSError as error:
+        raise BadUsage(f"-etcd-bin={etcd}: cannot be run: {error}") from None
+
+
+def check_address(config: ProxyConfig) -> None:
+    """Raise BadUsage or Unavailable if no front can listen.  etcd would only log the error."""
+    with _listen_errors(*config.listen):
+        try_to_listen(*config.listen)
+
+
+def tcp_front(
+    post: Post[Event], config: ProxyConfig, identity: IdentityProvider | None
+) -> TcpFront:
+    """Start to listen.  Raises BadUsage and Unavailable."""
+    allowed = min(config.max_connections, connection_limit())
+    if allowed < config.max_connections:
+        log.warning("the limit on open files allows only %d connections: raise it", allowed)
+    with _listen_errors(*config.listen):
+        return TcpFront(
+            post,
+            listen=config.listen,
+            identity=identity,
+            max_connections=allowed,
+            wait_seconds=config.connect_timeout,
+        )
+
+
+def etcd_front(post: Post[Event], config: ProxyConfig, etcd: Path, folder: Path) -> FrontProcess:
+    """Return the port that runs etcd's proxy in `folder`."""
+    address = _address(config, wildcard_as="127.0.0.1")
+    return FrontProcess(post, folder=folder, binary=str(etcd), address=address)
+
+
+@contextmanager
+def working_folder(data_dir: str) -> Iterator[Path]:
+    """Create `data_dir`, or a temporary folder.  Raises BadUsage and Unavailable."""
+    if not data_dir:
+        try:
+            folder = tempfile.TemporaryDirectory(prefix="etcd-mesos-proxy-")
+        except OSError as error:
+            raise Unavailable(
+                f"cannot create a temporary folder ({error.strerror}): set -data-dir"
+            ) from None
+        with folder as name:
+            yield Path(name)
+        return
+    path = Path(data_dir).resolve()
+    try:
+        path.mkdir(mode=0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        raise BadUsage(f"-data-dir={data_dir}: {error.strerror}") from None
+    if not os.access(path, os.W_OK | os.X_OK):
+        raise BadUsage(f"-data-dir={data_dir}: is not writable by this user")
+    yield path
+
+
+@contextmanager
+def _listen_errors(host: str, port: int) -> Iterator[None]:
+    """Turn a failure to listen into BadUsage or Unavailable."""
+    try:
+        yield
+    except OSError as error:
+        raise (Unavailable if error.errno == socket.EAI_AGAIN else BadUsage)(
+            f"-listen-client-urls: cannot listen on {host}:{port}: {error.strerror or error}"
+        ) from None

@@ -1,0 +1,86 @@
+"""The proxy inside another Python program, with real etcd."""
+
+from contextlib import closing, suppress
+
+import pytest
+
+from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from etcdmesos.config.proxy import ProxyConfig
+from etcdmesos.daemons.proxy import Proxy
+from etcdmesos.discovery import Cluster
+from etcdmesos.errors import BadUsage
+from etcdmesos.proxy.model import CheckMember, ClusterFound, FindCluster, MemberChecked
+from etcdmesos.proxy.routing import Condition
+from etcdmesos.statemachine.threads import Functions
+from tests.adapters.locator.servers import id_of, master, url_of
+from tests.free_ports import free_port
+from tests.process_state import leaves_no_trace
+from tests.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
+from tests.waiting import until
+
+pytestmark = pytest.mark.real
+
+
+@pytest.fixture(scope="module")
+def etcd(tmp_path_factory):
+    with etcd_cluster(VERSIONS[-1], 1, tmp_path_factory.mktemp("etcd")) as cluster:
+        yield cluster
+
+
+def config(**settings):
+    defaults = {"master": f"127.0.0.1:{free_port()}", "cluster_name": "c", "front": "tcp"}
+    return ProxyConfig(listen_client_urls=f"http://127.0.0.1:{free_port()}", **defaults | settings)
+
+
+def serves(proxy_config, etcd):
+    with suppress(GatewayError):
+        return Gateway(proxy_config.listen_client_urls, PATIENCE).status().cluster_id == id_of(etcd)
+    return False
+
+
+def test_two_proxies_run_in_one_process_and_stop_separately(etcd):
+    with leaves_no_trace(), closing(master([], etcd)) as mesos:
+        tcp = config(master=mesos.address)
+        gateway = config(master=mesos.address, front="gateway", etcd_bin=str(binary(etcd.version)))
+        with Proxy(gateway):
+            with Proxy(tcp):
+                until(lambda: serves(tcp, etcd) and serves(gateway, etcd), "both proxies serve")
+                with pytest.raises(BadUsage, match="Address already in use"):
+                    Proxy(tcp).run()
+            assert not serves(tcp, etcd)
+            assert serves(gateway, etcd)
+        assert not serves(gateway, etcd)
+
+
+def test_custom_adapters_find_and_check_the_members(etcd):
+    cluster = Cluster.of(Gateway(url_of(etcd), PATIENCE).list_members())
+    settings, checked = config(), set()
+
+    def check(command):
+        checked.add(command.endpoint.url)
+        return MemberChecked(endpoint=command.endpoint, condition=Condition.SERVING)
+
+    with Proxy(
+        settings,
+        locator=lambda post: Functions(
+            post, {FindCluster: lambda _: ClusterFound(cluster=cluster)}
+        ),
+        checks=lambda post: [Functions(post, {CheckMember: check})],
+    ):
+        until(lambda: serves(settings, etcd), "the proxy serves")
+    assert checked == {url_of(etcd)}
+
+
+def test_a_failed_start_closes_the_front():
+    def locator(post):
+        raise LookupError("no registry")
+
+    proxy = Proxy(config(), locator=locator)
+    with leaves_no_trace(), pytest.raises(LookupError, match="no registry"):
+        proxy.run()
+
+
+def test_a_proxy_that_waits_for_zookeeper_stops():
+    proxy = Proxy(config(master=f"zk://127.0.0.1:{free_port()}/mesos"))
+    with leaves_no_trace(), proxy:
+        pass
