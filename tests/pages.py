@@ -6,6 +6,7 @@ from pathlib import Path
 from types import ModuleType
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
+CANARY = DOCS.parent / "examples" / "canary"
 
 
 def blocks(page, *replaced):
@@ -18,8 +19,13 @@ def blocks(page, *replaced):
 
 
 def write_canary(folder, *replaced):
+    """Copy examples/canary into `folder`, after replacing each (old, new) pair."""
     names = ("canary.yaml", "canary.py", "test_canary.py", "deploy.py")
-    for name, text in zip(names, blocks("canary.md", *replaced), strict=True):
+    texts = {name: (CANARY / name).read_text() for name in names}
+    for old, new in replaced:
+        assert any(old in text for text in texts.values())
+        texts = {name: text.replace(old, new) for name, text in texts.items()}
+    for name, text in texts.items():
         (folder / name).write_text(text)
 
 

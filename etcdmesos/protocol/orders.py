@@ -252,7 +252,7 @@ class CertificateRequest:
 
 
 class Means(enum.Enum):
-    """How a snapshot is handed over."""
+    """How an executor uploads a snapshot."""
 
     PUT = "put"
     """HTTP PUT of each part to its URL."""
@@ -262,13 +262,13 @@ class Means(enum.Enum):
 
 @frozen(kw_only=True)
 class UploadTarget:
-    """How to send one snapshot to where backups lie.  Good for that one and for a short time."""
+    """Where an executor uploads one snapshot.  It is valid for a limited time."""
 
     means: Means
     parts: tuple[str, ...] = field(repr=False)
     """The URL of each part, or the path of the one file.  Never logged: a URL may be a key."""
     part_bytes: int
-    """Each part is that long, and the last one used is what is left."""
+    """The size of every part but the last.  A small snapshot uses only the first parts."""
     headers: Mapping[str, str] = field(default={}, repr=False)
     """Sent with every part; never logged."""
 

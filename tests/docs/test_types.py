@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.pages import blocks, write_canary
+from tests.pages import blocks
 
 ROOT = Path(__file__).parents[2]
 
@@ -97,7 +97,6 @@ def greeting(cluster: discovery.Cluster) -> object:
 
 def test_this_program_and_the_examples_pass_strict_mypy(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
-    write_canary(tmp_path)
     _, *code = blocks("statemachine.md")
     (tests,) = (block for block in code if "from failover" in block)
     (tmp_path / "failover.py").write_text("\n".join(block for block in code if block != tests))

@@ -25,7 +25,7 @@ def defaults():
 
 @pytest.fixture
 def canary(tmp_path, monkeypatch):
-    """Returns test_canary.py of docs/canary.md, after replacing text on the page."""
+    """Returns test_canary.py of examples/canary, after replacing text in the example."""
 
     def load(*replaced):
         pages.write_canary(tmp_path, *replaced)

@@ -1,4 +1,4 @@
-"""docs/canary.md works as written, and each of its tests finds the planted bug."""
+"""examples/canary works as docs/canary.md says, and each of its tests finds the planted bug."""
 
 import os
 import re

@@ -52,13 +52,13 @@ class DirectoryTarget:
             means=Means.FILE, parts=(str(self._folder / file),), part_bytes=ANY_SIZE
         )
 
-    def finish(self, file: str, way: UploadTarget, tags: tuple[str, ...]) -> None:
+    def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
         if not (self._folder / file).is_file():
             raise TargetFailed(
                 "the snapshot is missing: do agents and this scheduler share this folder?"
             )
 
-    def abandon(self, file: str, way: UploadTarget) -> None:
+    def abandon(self, file: str, upload: UploadTarget) -> None:
         self.delete(file)
 
     def files(self) -> tuple[str, ...]:

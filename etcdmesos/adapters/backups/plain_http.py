@@ -76,10 +76,10 @@ class HttpTarget:
             headers=self._upload_headers,
         )
 
-    def finish(self, file: str, way: UploadTarget, tags: tuple[str, ...]) -> None:
+    def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
         """A PUT that was answered is finished."""
 
-    def abandon(self, file: str, way: UploadTarget) -> None:
+    def abandon(self, file: str, upload: UploadTarget) -> None:
         """It stays in the index, and is deleted once more with the old ones: an executor that can't
         be reached may still send it."""
         self._remove(file)
@@ -99,6 +99,7 @@ class HttpTarget:
         return ()
 
     def folders(self) -> tuple[str, ...]:
+        """The result lacks the subfolders that earlier versions created."""
         return self.below(_FOLDERS).files()
 
     def read(self, file: str, *, seconds: float) -> AbstractContextManager[Iterator[bytes]]:

@@ -65,7 +65,7 @@ log = logging.getLogger(__name__)
 
 MEBIBYTE = 1024 * 1024
 ROOM = 2
-"""A way in takes this many times what is expected."""
+"""An upload accepts this many times the estimated size."""
 SMALLEST_PARTS = 64 * MEBIBYTE
 ONE_PART_BYTES = SMALLEST_PARTS // ROOM
 """What is expected to be larger goes in parts."""
@@ -196,16 +196,16 @@ class S3Target:
         )
         return UploadTarget(means=Means.PUT, parts=parts, part_bytes=part_bytes)
 
-    def finish(self, file: str, way: UploadTarget, tags: tuple[str, ...]) -> None:
-        upload = _upload_of(way)
-        if not upload:
+    def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
+        upload_id = _upload_id(upload)
+        if not upload_id:
             return
         listed = "".join(
             f"<Part><PartNumber>{n}</PartNumber><ETag>{escape(tag)}</ETag></Part>"
-            for n, tag in enumerate(tags, 1)
+            for n, tag in enumerate(etags, 1)
         )
         body = f"<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>".encode()
-        what, query = f"completing {file}", {"uploadId": upload}
+        what, query = f"completing {file}", {"uploadId": upload_id}
         try:
             self._call("POST", file, what, query, body, limits=COMPLETING)
         except TargetFailed:
@@ -214,9 +214,9 @@ class S3Target:
         with _cleaning_up():
             self.delete(file + _UPLOAD)
 
-    def abandon(self, file: str, way: UploadTarget) -> None:
-        if upload := _upload_of(way):
-            self._abort(file, upload)
+    def abandon(self, file: str, upload: UploadTarget) -> None:
+        if upload_id := _upload_id(upload):
+            self._abort(file, upload_id)
         self.delete(file)
 
     def files(self) -> tuple[str, ...]:
@@ -424,9 +424,9 @@ def _parsed(body: bytes, kind: str) -> ElementTree.Element:
     return root
 
 
-def _upload_of(way: UploadTarget) -> str:
+def _upload_id(upload: UploadTarget) -> str:
     """The id of the upload that its parts belong to; "" for one that is none in parts."""
-    return parse_qs(urlsplit(way.parts[0]).query).get("uploadId", [""])[0]
+    return parse_qs(urlsplit(upload.parts[0]).query).get("uploadId", [""])[0]
 
 
 def _stem(file: str) -> str:

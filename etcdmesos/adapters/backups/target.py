@@ -28,7 +28,8 @@ _READ_IN_TURN = 4
 
 
 class TargetFailed(EtcdMesosError):
-    """The target refused, or did not answer.  One line; holds nothing that lets somebody in."""
+    """The target rejected a request or did not respond.  The message is one line, without
+    secrets."""
 
 
 class TargetBusy(TargetFailed):
@@ -36,64 +37,66 @@ class TargetBusy(TargetFailed):
 
 
 class NotThere(TargetFailed):
-    """It has no such file."""
+    """The file does not exist."""
 
 
 class Withheld(TargetFailed):
-    """It has the file, and does not give it to us: it is another user's, say, or was archived."""
+    """The file exists but cannot be read, for example because it is archived."""
 
 
 class Target(Protocol):
-    """Files of one cluster, by name.  Every call is bounded in time and raises TargetFailed.
+    """The storage for one cluster's backups: files by name, and one level of subfolders.
 
-    A snapshot that was not sent to its end may or may not be there; that is why it counts only
-    once its manifest is.  `files`, `folders`, `read` and `below` may be called from several threads
-    at once, the other methods from one at a time.  One more thread may delete other files.
+    Every call has a timeout, and raises TargetFailed if it fails.  `files`, `folders`, `read` and
+    `below` may be called from several threads at once.  The other methods are called from one
+    thread at a time, except that a second thread may delete other files.
     """
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
-        """How somebody without credentials sends `file`, of about `size` bytes, within `seconds`.
+        """Return where an executor without credentials can upload `file` within `seconds`.
 
-        `size` is a guess; the way takes a good deal more.
+        `size` is an estimate in bytes, and the upload must accept at least twice as many.  An
+        interrupted upload may leave a partial file, which `files` must then list.
         """
         ...
 
-    def finish(self, file: str, way: UploadTarget, tags: tuple[str, ...]) -> None:
-        """Everything was sent; `tags` is what the target answered to each part."""
+    def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
+        """Complete an upload.  `etags` has the ETag response header of each HTTP PUT."""
         ...
 
-    def abandon(self, file: str, way: UploadTarget) -> None:
-        """Nobody will send anything more; nothing of it is to be left."""
+    def abandon(self, file: str, upload: UploadTarget) -> None:
+        """Cancel an upload, and delete any data that has arrived.  This call may be repeated."""
         ...
 
     def files(self) -> tuple[str, ...]:
-        """The names of all files, in no order, without subfolders and their files."""
+        """Return the names of all files in any order, without subfolders and their files."""
         ...
 
     def folders(self) -> tuple[str, ...]:
-        """The names of the subfolders, in no order.  Some may be empty.  Over HTTP, those that
-        earlier versions created are missing."""
+        """Return the names of the subfolders in any order.  Empty ones may be included."""
         ...
 
     def read(self, file: str, *, seconds: float) -> AbstractContextManager[Iterator[bytes]]:
-        """The file's blocks.  Raises NotThere if it is missing.  The iterator raises TargetFailed
-        when it is cut short."""
+        """Open `file` to read its blocks within `seconds`.  Raises NotThere if it is missing.
+
+        The iterator raises TargetFailed if the download is interrupted.
+        """
         ...
 
     def write(self, file: str, content: bytes) -> None:
-        """Write or replace a file of any size.  It is listed only once it is complete."""
+        """Create or replace a file of any size.  `files` lists it only once it is complete."""
         ...
 
     def delete(self, file: str) -> None:
-        """Remove a file; there being none is no failure."""
+        """Delete `file` if it exists."""
         ...
 
     def below(self, folder: str) -> Target:
-        """A subfolder, without any I/O.  It has no files until `write` creates it."""
+        """Return the target for a subfolder, without any I/O.  The first `write` creates it."""
         ...
 
     def delete_folder(self, folder: str) -> None:
-        """Remove a subfolder with all its files.  A missing one is no failure."""
+        """Delete a subfolder with all its files, if it exists."""
         ...
 
 

@@ -96,10 +96,10 @@ class WebHdfsTarget:
         location = retried(partial(self._location, file, f"creating {file}"))
         return UploadTarget(means=Means.PUT, parts=(location,), part_bytes=ANY_SIZE)
 
-    def finish(self, file: str, way: UploadTarget, tags: tuple[str, ...]) -> None:
+    def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
         """What the DataNode has answered is written."""
 
-    def abandon(self, file: str, way: UploadTarget) -> None:
+    def abandon(self, file: str, upload: UploadTarget) -> None:
         self.delete(file)
 
     def files(self) -> tuple[str, ...]:

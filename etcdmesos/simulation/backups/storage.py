@@ -320,10 +320,10 @@ class TargetFrom:
         self.storage.reach(self.party)
         return UploadTarget(means=Means.PUT, parts=(f"http://{PARTY}/{file}",), part_bytes=1 << 40)
 
-    def finish(self, file: str, way: UploadTarget, tags: tuple[str, ...]) -> None:
+    def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
         self.storage.reach(self.party)
 
-    def abandon(self, file: str, way: UploadTarget) -> None:
+    def abandon(self, file: str, upload: UploadTarget) -> None:
         self.storage.reach(self.party)
         self.storage.remove(file, abandoned=True)
 

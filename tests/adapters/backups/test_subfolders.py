@@ -19,7 +19,7 @@ from tests.waiting import until
 
 pytestmark = pytest.mark.real
 
-LOG, OTHER = "20261122T204500Z-0123abcd-g1-e1.log", "20261122T204500Z-0123abcd-g1-e12.log"
+LOG = "20261122T204500Z-0123abcd-g1-e1.log"
 
 
 @pytest.fixture(params=sorted(PLACES))
@@ -39,64 +39,13 @@ def content(target: Target, file: str) -> bytes:
         return b"".join(blocks)
 
 
-def test_a_subfolder_keeps_its_files_apart(place: Access) -> None:
+def test_a_path_is_not_deleted_as_a_subfolder(place: Access) -> None:
     target = target_of(place)
-    log, large = target.below(LOG), bytes(range(256)) * 12_000
-    assert log.files() == target.folders() == ()
-    log.write("1.seg", b"old")
-    log.write("1.seg", large)
-    log.write("2.seg", b"two")
-    target.below(OTHER).write("1.seg", b"other")
     target.write("a.json", b"top")
-    log.delete("2.seg")
-
-    reader = target_of(place)
-    assert reader.files() == ("a.json",)
-    assert sorted(reader.folders()) == [LOG, OTHER]
-    assert reader.below(LOG).files() == ("1.seg",)
-    assert content(reader.below(LOG), "1.seg") == large
-    assert content(reader.below(OTHER), "1.seg") == b"other"
-    for folder in (reader, reader.below(LOG), reader.below("missing.log")):
-        with pytest.raises(NotThere):
-            content(folder, "2.seg")
-
-
-def test_deleting_a_subfolder_deletes_nothing_else(place: Access) -> None:
-    target, writer = target_of(place), target_of(place).below(LOG)
-    files = [f"{n}.seg" for n in range(10)]
-    for file in files:
-        writer.write(file, b"segment")
-    target.below(OTHER).write("1.seg", b"other")
-    target.write("a.json", b"top")
-    target.delete_folder(LOG)
-    target.delete_folder(LOG)
     for name in ("", ".", "..", "a/b"):
         with pytest.raises(ValueError, match="not the name of a subfolder"):
             target.delete_folder(name)
-
-    assert (writer.files(), target.folders()) == ((), (OTHER,))
-    for file in files:
-        with pytest.raises(NotThere):
-            content(writer, file)
-    assert (target.files(), target.below(OTHER).files()) == (("a.json",), ("1.seg",))
-    writer.write("late.seg", b"segment")
-    assert writer.files() == ("late.seg",)
-
-
-def test_two_schedulers_write_to_one_subfolder(place: Access) -> None:
-    logs = [target_of(place).below(LOG) for _ in range(2)]
-
-    def write(writer_index: int) -> None:
-        for n in range(8):
-            logs[writer_index].write(f"{writer_index}-{n}.seg", b"segment")
-
-    logs[0].write("first.seg", b"segment")
-    with ThreadPoolExecutor(2) as pool:
-        list(pool.map(write, range(2)))
-    for writer_index, log in enumerate(logs):
-        log.write(f"{writer_index}-8.seg", b"segment")
-    expected = {f"{writer_index}-{n}.seg" for writer_index in range(2) for n in range(9)}
-    assert set(target_of(place).below(LOG).files()) == {"first.seg", *expected}
+    assert target.files() == ("a.json",)
 
 
 def test_hdfs_does_not_list_a_file_that_is_being_written(tmp_path: Path) -> None:

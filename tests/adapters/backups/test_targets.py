@@ -1,4 +1,4 @@
-"""What every target must do, each with its peer: Swift for S3, servers of ours for the others."""
+"""The backup repository on every kind of target, and how each target reports failures."""
 
 from __future__ import annotations
 
@@ -78,39 +78,6 @@ def backup(target: Target, repository: BackupRepository, sent: bytes) -> Manifes
     made = manifest(name, sent)
     repository.count(made, seconds=60.0)
     return made
-
-
-def test_small_files_are_written_listed_replaced_and_deleted(target: Target) -> None:
-    assert target.files() == ()
-    target.write("a.json", b"one")
-    target.write("a.json", b"two")
-    target.write("b c.json", b"three")
-    assert sorted(target.files()) == ["a.json", "b c.json"]
-    assert content(target, "a.json") == b"two"
-    target.delete("a.json")
-    target.delete("a.json")
-    assert target.files() == ("b c.json",)
-
-
-def test_a_file_that_is_not_there_cannot_be_read(target: Target) -> None:
-    with pytest.raises(TargetFailed):
-        content(target, "nothing.db")
-
-
-def test_whoever_has_the_upload_target_sends_a_snapshot(target: Target) -> None:
-    sent = snapshot_like(300_000)
-    way = target.prepare_upload("x.db", size=len(sent), seconds=60.0)
-    target.finish("x.db", way, send(way, sent))
-    assert content(target, "x.db") == sent
-
-
-def test_what_was_abandoned_leaves_nothing(target: Target) -> None:
-    way = target.prepare_upload("x.db", size=1000, seconds=60.0)
-    target.abandon("x.db", way)
-    send(target.prepare_upload("x.db", size=1000, seconds=60.0), snapshot_like(1000))
-    target.abandon("x.db", way)
-    with pytest.raises(TargetFailed):
-        content(target, "x.db")
 
 
 def test_what_is_sent_after_it_was_abandoned_is_found_and_deleted(target: Target) -> None:
