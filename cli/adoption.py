@@ -16,8 +16,8 @@ from etcdmesos.adapters.certificates.identity import (
 from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.cluster.controller import Controller
-from etcdmesos.cluster.moving.adoption import objections, remarks, steps
-from etcdmesos.cluster.moving.losses import ACCEPTABLE
+from etcdmesos.cluster.migration.adoption import objections, remarks, steps
+from etcdmesos.cluster.migration.losses import ACCEPTABLE
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.status.ignored_flags import deferred_by_adoption
 from etcdmesos.errors import BadUsage

@@ -19,7 +19,7 @@ from etcdmesos.adapters.stores.file import directory_of
 from etcdmesos.certificates.contents import DAY, LIFETIME, of_member
 from etcdmesos.cli import adoption, backup_flags, master_flags, tls_flags
 from etcdmesos.cluster.membership.departure import LARGEST
-from etcdmesos.cluster.placement import constraints
+from etcdmesos.cluster.state import constraints
 from etcdmesos.cluster.state.settings import (
     ReseedPolicy,
     RollingUpdate,

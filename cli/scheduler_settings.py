@@ -11,9 +11,9 @@ from typing import Any
 from etcdmesos.adapters.processes import etcd_trial
 from etcdmesos.adapters.secret_file import readable_by_all
 from etcdmesos.cli import adoption, backup_flags, master_flags, member_disk
-from etcdmesos.cluster.health.assessment import FRESH_INTERVALS
-from etcdmesos.cluster.placement import constraints
-from etcdmesos.cluster.placement.constraints import Constraint
+from etcdmesos.cluster.queries.health import FRESH_INTERVALS
+from etcdmesos.cluster.state import constraints
+from etcdmesos.cluster.state.constraints import Constraint
 from etcdmesos.cluster.state.settings import (
     AUTO_COMPACTION,
     Artifacts,

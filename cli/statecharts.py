@@ -23,7 +23,7 @@ from etcdmesos.cli.flags import ENVIRONMENT_PREFIX, Flag, boolean, wanted
 from etcdmesos.cli.flags import default as default_of
 from etcdmesos.cluster import controller as cluster
 from etcdmesos.cluster.decisions import MEMBER, Machine
-from etcdmesos.cluster.moving.decisions import MOVE
+from etcdmesos.cluster.migration.decisions import MOVE
 from etcdmesos.cluster.reason import Code, pattern
 from etcdmesos.cluster.reseed.decisions import RESEED
 from etcdmesos.cluster.restore.decisions import RESTORE

@@ -1,4 +1,4 @@
-# Adopting a cluster, or moving it out.  The actions are in etcdmesos/cluster/moving/decisions.py.
+# Adopting a cluster, or moving it out.  The actions are in etcdmesos/cluster/migration/decisions.py.
 # `make statecharts` generates move.md from this file.
 name: move
 about: >

@@ -43,7 +43,7 @@ events:
   cluster_restored: All members have stopped, and the cluster is restored from a backup instead.
 
 transitions:
-  - {trigger: begun, source: [none, releasing], dest: holding, conditions: sets_back, before: record_attempt, why: "the cluster was just backed up, so no snapshots are needed"}
+  - {trigger: begun, source: [none, releasing], dest: holding, conditions: is_rollback, before: record_attempt, why: "the cluster was just backed up, so no snapshots are needed"}
   - {trigger: begun, source: [none, releasing], dest: measuring, before: record_attempt, why: "survivors are asked for new snapshots, even if some have not confirmed their release"}
   - {trigger: ordered, source: [measuring, holding, copying, extending], before: record_order, why: the operator accepts the risk from unreachable members}
 

@@ -15,11 +15,9 @@ from etcdmesos.cluster.backups import observe as backups
 from etcdmesos.cluster.backups import retention as backup_retention
 from etcdmesos.cluster.closing import requests as closing_requests
 from etcdmesos.cluster.closing import stages as closing
-from etcdmesos.cluster.connections import missing_link, unaccounted
 from etcdmesos.cluster.corruption import alarm, comparing
 from etcdmesos.cluster.defrag import running as defrag
-from etcdmesos.cluster.health import assessment
-from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.health import probes
 from etcdmesos.cluster.health.availability import note_availability
 from etcdmesos.cluster.health.space import keep_quota
 from etcdmesos.cluster.invariants.step import FENCED, check
@@ -29,21 +27,25 @@ from etcdmesos.cluster.leftovers import release
 from etcdmesos.cluster.leftovers import tasks as leftover_tasks
 from etcdmesos.cluster.membership import (
     bootstrap,
+    log_checks,
     maintenance,
-    newcomers,
     reconcile,
     relaunch,
     slow_leader,
 )
-from etcdmesos.cluster.membership.own_data import members_awaited, next_restart
-from etcdmesos.cluster.moving import adoption
-from etcdmesos.cluster.moving import stages as moving
+from etcdmesos.cluster.membership.restartable import next_restart
+from etcdmesos.cluster.migration import adoption
+from etcdmesos.cluster.migration import stages as migration
 from etcdmesos.cluster.observe import copies, etcd, mesos, operator, outcomes, store, tasks
 from etcdmesos.cluster.placement import offers
-from etcdmesos.cluster.reseed import newer, retention, safety
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.members import nobody_left
+from etcdmesos.cluster.queries.own_data import members_awaited
+from etcdmesos.cluster.queries.readiness import missing_link, unaccounted
+from etcdmesos.cluster.queries.recovery_attempt import seed_of
+from etcdmesos.cluster.reseed import newer, quorum_watch, retention
 from etcdmesos.cluster.reseed import stages as reseeding
-from etcdmesos.cluster.reseed.members import nobody_left, seed_of
-from etcdmesos.cluster.restore import setting_back
+from etcdmesos.cluster.restore import rollback
 from etcdmesos.cluster.restore import stages as restoring
 from etcdmesos.cluster.rollout import running as rollout
 from etcdmesos.cluster.rollout.running import follow
@@ -184,12 +186,12 @@ def over_living(context: Context) -> bool:
 
 
 ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
-    *(adoption, moving),
+    *(adoption, migration),
     *(closing, closing_requests),
-    *(assessment, backups, bootstrap, certificates, connections, defrag, etcd, stopping),
+    *(probes, backups, bootstrap, certificates, connections, defrag, etcd, stopping),
     *(backup_retention, change_log, checks, copies, drills, endings, origin, retention, survey),
-    *(maintenance, mesos, newcomers, offers, operator, operator_tasks, outcomes),
-    *(newer, reconcile, relaunch, reseeding, restoring, rollout, safety, schedule, setting_back),
+    *(maintenance, mesos, log_checks, offers, operator, operator_tasks, outcomes),
+    *(newer, reconcile, relaunch, reseeding, restoring, rollout, quorum_watch, schedule, rollback),
     *(leftover_orders, leftover_tasks, leftovers, release),
     *(alarm, comparing, data_loss, slow_leader, store, tasks, volumes),
 )

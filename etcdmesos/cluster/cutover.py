@@ -12,9 +12,9 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.health.assessment import last_report
-from etcdmesos.cluster.placement.selection import Attempts
+from etcdmesos.cluster.queries.members import last_report
 from etcdmesos.cluster.state.model import Context, MembershipView, Model
+from etcdmesos.cluster.state.placement import Attempts
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.views import ComparisonView, Terms
 

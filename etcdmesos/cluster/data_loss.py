@@ -7,9 +7,9 @@ from attrs import evolve
 
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.record import Reseeded
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.reseed import Reseeded
 from etcdmesos.units import iso
 
 

@@ -11,17 +11,17 @@ from attrs import evolve, frozen
 from etcdmesos.cluster.backups.endings import end_own_timeline
 from etcdmesos.cluster.connections import read_state
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.moving.decisions import named
-from etcdmesos.cluster.moving.members import OURS, as_listed, outsider
-from etcdmesos.cluster.moving.record import Move, MoveStage
+from etcdmesos.cluster.migration.decisions import named
+from etcdmesos.cluster.migration.members import OURS, as_listed, outsider
+from etcdmesos.cluster.queries.copies import generations, member_name, newer_than_record
+from etcdmesos.cluster.queries.tls_mode import as_reached
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.restore.permission import end_loan
-from etcdmesos.cluster.rollout.given import as_reached
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
-from etcdmesos.cluster.safety.copies import generations, member_name, newer_than_record
 from etcdmesos.cluster.state.commands import ListMembers, PutRecordAside, Teardown
 from etcdmesos.cluster.state.events import UninstallAsked
+from etcdmesos.cluster.state.migration import Move, MoveStage
 from etcdmesos.cluster.state.model import (
     Context,
     MembershipView,

@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
+from etcdmesos.cluster.queries.copies import is_newer
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
-from etcdmesos.cluster.safety.copies import is_newer
 from etcdmesos.cluster.state.commands import Reconcile
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import LeftVolume, Member, Record

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.backups.catalogue import taken_at
-from etcdmesos.cluster.health.assessment import quorum
+from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.settings import RunMode

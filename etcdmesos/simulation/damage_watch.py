@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from etcdmesos.cluster.health.assessment import has_quorum
+from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.etcd.data_directory import Snapshot
 from etcdmesos.simulation.etcd.members import hexadecimal

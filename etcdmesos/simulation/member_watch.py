@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from attrs import define
 
-from etcdmesos.cluster.health.assessment import quorum
+from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.etcd import EtcdProcess

@@ -6,12 +6,12 @@ Probes and timers are left out unless they change something: what is told are st
 from __future__ import annotations
 
 from etcdmesos.change_log.model import ReadChanges
-from etcdmesos.cluster.reseed.record import Reseed
-from etcdmesos.cluster.restore.record import Restore
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.reseed import Reseed
+from etcdmesos.cluster.state.restore import Restore
 from etcdmesos.cluster.status.why import why
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.protocol import orders

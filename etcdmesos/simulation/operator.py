@@ -12,8 +12,8 @@ from etcdmesos.adapters.etcd.gateway import GatewayError
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import LATEST
-from etcdmesos.cluster.membership.newcomers import too_old_for
 from etcdmesos.cluster.placement.places import choose
+from etcdmesos.cluster.queries.versions import too_old_for
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.rollout.running import outdated
 from etcdmesos.cluster.state import commands as c

@@ -14,7 +14,7 @@ from etcdmesos.adapters.restore.checking import checked
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.controller import Controller
-from etcdmesos.cluster.placement.constraints import parse
+from etcdmesos.cluster.state.constraints import parse
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record

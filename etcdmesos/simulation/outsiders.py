@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 
 from attrs import define
 
-from etcdmesos.cluster.moving.members import outsiders
+from etcdmesos.cluster.queries.members import outsiders
 from etcdmesos.cluster.state.events import DeclareDeadAsked, MoveInAsked, MoveOutAsked
 from etcdmesos.cluster.state.record import Role
-from etcdmesos.cluster.status.moving import command_line
+from etcdmesos.cluster.status.migration import command_line
 from etcdmesos.simulation.etcd import EtcdOptions, EtcdProcess
 from etcdmesos.simulation.etcd.data_directory import DataDirectory
 

@@ -12,8 +12,9 @@ from collections.abc import Callable, Mapping
 
 from attrs import define, field, frozen
 
-from etcdmesos.cluster.moving.failures import stopped
-from etcdmesos.cluster.moving.members import halved, outsiders
+from etcdmesos.cluster.migration.failures import stopped
+from etcdmesos.cluster.migration.members import halved
+from etcdmesos.cluster.queries.members import outsiders
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults import registered

@@ -12,12 +12,12 @@ import pytest
 from etcdmesos.cluster.decisions import MEMBER, NONE, Decision, Machine, MemberEvent, advance
 from etcdmesos.cluster.reseed import decisions as of_a_reseed
 from etcdmesos.cluster.reseed.decisions import RESEED
-from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.restore import decisions as of_a_restore
 from etcdmesos.cluster.restore.decisions import RESTORE
-from etcdmesos.cluster.restore.record import RestoreStage
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Member, Role, Step
+from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.errors import IllegalEvent
 from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.triggers import event_name

@@ -8,7 +8,6 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.controller import Controller
-from etcdmesos.cluster.restore.record import Restored
 from etcdmesos.cluster.state.record import (
     Member,
     Purpose,
@@ -17,6 +16,7 @@ from etcdmesos.cluster.state.record import (
     Role,
     Step,
 )
+from etcdmesos.cluster.state.restore import Restored
 from etcdmesos.cluster.state.settings import Artifacts, Restorer, Settings
 from etcdmesos.etcd.members import ListedMember, MemberHealth, MemberList
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask, MasterState

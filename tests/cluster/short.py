@@ -7,10 +7,10 @@ from typing import Any
 
 from etcdmesos.change_log.model import DiscardChanges, StoreSegment
 from etcdmesos.cluster.reason import Reason
-from etcdmesos.cluster.reseed.record import Reseed
-from etcdmesos.cluster.restore.record import Restore
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.record import Change, Leftover, Member, Origin, Record
+from etcdmesos.cluster.state.reseed import Reseed
+from etcdmesos.cluster.state.restore import Restore
 from etcdmesos.protocol.orders import (
     Backup,
     CancelBackup,

@@ -18,11 +18,11 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.change_log.model import FollowerCommand, OpenLog, ReadChanges
-from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.membership import departure
-from etcdmesos.cluster.placement.constraints import parse
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.constraints import parse
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RollingUpdate, RunMode, Settings, VolumeSettings

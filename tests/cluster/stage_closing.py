@@ -20,8 +20,8 @@ from etcdmesos.backups.manifest import Catalogue, Manifest
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.change_log.model import FollowerCommand, StoreSegment
-from etcdmesos.cluster.closing.alarm import closing_alarm
 from etcdmesos.cluster.closing.requests import dry_run_of_close, dry_run_of_reopen
+from etcdmesos.cluster.queries.closing_alarm import closing_alarm
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import define, evolve, field
 
-from etcdmesos.cluster.health.assessment import has_quorum
+from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Record

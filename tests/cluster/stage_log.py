@@ -9,10 +9,10 @@ from attrs import evolve
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.moment import Moment
 from etcdmesos.change_log.model import OpenLog, TailState
-from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.views import Continuation
 from etcdmesos.protocol.orders import ExecutorState, encode
 from etcdmesos.statemachine.step import Command, Event

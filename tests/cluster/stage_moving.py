@@ -6,10 +6,10 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.moving.stages import dry_run_of_move_out
+from etcdmesos.cluster.migration.stages import dry_run_of_move_out
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.status.moving import command_line
+from etcdmesos.cluster.status.migration import command_line
 from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember, V2Api
 from etcdmesos.statemachine.step import Event
 from tests.cluster import make, short

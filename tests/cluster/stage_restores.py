@@ -5,10 +5,10 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.settings import RestoreSettings
 from etcdmesos.cluster.status.dry_runs import dry_run_of_restore
 from etcdmesos.protocol.orders import ExecutorState, Report, SavedSnapshot, encode

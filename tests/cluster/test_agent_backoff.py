@@ -4,13 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from etcdmesos.cluster.placement.selection import (
-    AgentFailures,
-    Failure,
-    avoided_at,
-    back_off_from,
-    backed_off_at,
-)
+from etcdmesos.cluster.placement.selection import avoided_at, back_off_from, backed_off_at
+from etcdmesos.cluster.state.placement import AgentFailures, Failure
 from tests.cluster import make
 
 SETTINGS = make.settings(agent_backoff=300.0, agent_backoff_max=1000.0)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.placement.selection import Attempts
+from etcdmesos.cluster.state.placement import Attempts
 from tests.cluster import make
 
 SETTINGS = make.settings(retry_first=2.0, retry_most=100.0)

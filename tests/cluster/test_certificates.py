@@ -8,9 +8,9 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.certificates.contents import DAY, members_name
-from etcdmesos.cluster.health.assessment import assess
-from etcdmesos.cluster.moving.stages import objection_to_move_out
-from etcdmesos.cluster.rollout.given import of_newcomer, of_restarted
+from etcdmesos.cluster.migration.stages import objection_to_move_out
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.tls_mode import of_newcomer, of_restarted
 from etcdmesos.cluster.rollout.running import OTHER_FLAGS, outdated
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import ListMembers, SendMessage, SignCertificate

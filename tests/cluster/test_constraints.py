@@ -9,7 +9,7 @@ from attrs import evolve
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdmesos.cluster.placement.constraints import Constraint, Operator, parse, refusal
+from etcdmesos.cluster.state.constraints import Constraint, Operator, parse, refusal
 from etcdmesos.mesos.offers import Offer
 from tests.cluster import make
 

@@ -8,7 +8,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cli.member_disk import quota
-from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.rollout.running import outdated
 from etcdmesos.cluster.status.findings import FindingKind, findings
 from etcdmesos.etcd.disk_budget import MEBIBYTE

@@ -7,8 +7,8 @@ from attrs import evolve
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdmesos.cluster.health.assessment import assess
-from etcdmesos.cluster.membership.newcomers import too_small_for
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.quota import too_small_for
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import VolumeSettings

@@ -10,8 +10,9 @@ from attrs import evolve
 
 from etcdmesos.cluster.invariants.step import check
 from etcdmesos.cluster.membership.changes import forget
+from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.reason import Code
-from etcdmesos.cluster.safety import acts, copies, gate
+from etcdmesos.cluster.safety import acts, gate
 from etcdmesos.cluster.state.commands import DeleteBackup, Kill
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Leftover

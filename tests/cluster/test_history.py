@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.health.assessment import assess
-from etcdmesos.cluster.reseed.record import Reseed, Reseeded, ReseedStage
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import ProbeMember, Teardown
 from etcdmesos.cluster.state.model import KillAsked, MemberView, Model
 from etcdmesos.cluster.state.record import Change, ChangeKind, Record, Step
+from etcdmesos.cluster.state.reseed import Reseed, Reseeded, ReseedStage
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.cluster.status.history import history_of
 from etcdmesos.cluster.status.verdict import verdict, verdict_news

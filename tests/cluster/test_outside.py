@@ -6,7 +6,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.moving.members import as_listed, outsider
+from etcdmesos.cluster.migration.members import as_listed, outsider
 from tests.cluster.stage_moving import listed
 
 

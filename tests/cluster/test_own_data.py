@@ -8,13 +8,12 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.cutover import highest_revision
-from etcdmesos.cluster.membership.restart_terms import amounts_for
-from etcdmesos.cluster.rollout.given import differences, moves
+from etcdmesos.cluster.queries.launch_config import differences, given_now, moves
+from etcdmesos.cluster.queries.restart_config import amounts_for
 from etcdmesos.cluster.rollout.running import outdated
 from etcdmesos.cluster.state.commands import Launch, ReadMasterState
 from etcdmesos.cluster.state.events import CommandFailed, MasterStateRead, TaskUpdated
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.tasks.launch import given_now
 from etcdmesos.mesos.tasks import Task, TaskState
 from etcdmesos.protocol.member_spec import MemberSpec
 from tests.cluster import make

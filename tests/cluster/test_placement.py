@@ -12,7 +12,8 @@ from attrs import evolve
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdmesos.cluster.placement.places import Place, choose, own_place, shortage, suitable
+from etcdmesos.cluster.placement.places import choose, own_place, shortage, suitable
+from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Json, PortRange, Resource

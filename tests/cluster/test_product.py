@@ -16,11 +16,11 @@ from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.source import Source
 from etcdmesos.change_log.model import FollowerCommand, TailState
-from etcdmesos.cluster.closing.alarm import closing_alarm
-from etcdmesos.cluster.restore.record import RestorePoint
+from etcdmesos.cluster.queries.closing_alarm import closing_alarm
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.views import Continuation, Defragmented
 from etcdmesos.cluster.status.why import why
 from etcdmesos.errors import IllegalEvent

@@ -6,7 +6,7 @@ from itertools import combinations
 
 import pytest
 
-from etcdmesos.cluster.health.assessment import has_quorum, quorum, tolerated
+from etcdmesos.cluster.queries.quorum import has_quorum, quorum, tolerated
 
 SIZES = range(1, 10)
 

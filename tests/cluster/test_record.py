@@ -12,8 +12,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.reseed.record import Chosen, Reseed, Reseeded, ReseedStage
-from etcdmesos.cluster.restore.record import Restore, Restored, RestorePoint, RestoreStage
 from etcdmesos.cluster.state.record import (
     MIGRATIONS,
     SCHEMA,
@@ -30,6 +28,8 @@ from etcdmesos.cluster.state.record import (
     decode,
     encode,
 )
+from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded, ReseedStage
+from etcdmesos.cluster.state.restore import Restore, Restored, RestorePoint, RestoreStage
 from etcdmesos.errors import RecordTooNew, RecordUnreadable
 from tests.cluster import make
 

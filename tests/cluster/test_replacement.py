@@ -6,8 +6,8 @@ from attrs import evolve
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.membership.replacement import next_repair
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state.model import MemberView, Model, ProgressView
 from etcdmesos.cluster.state.record import ChangeKind, Role, Step
 from etcdmesos.etcd.members import Alarm, MemberList

@@ -10,8 +10,8 @@ from attrs import evolve
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from etcdmesos.cluster.placement.constraints import Constraint, Operator, parse
 from etcdmesos.cluster.placement.places import choose, excluded, room
+from etcdmesos.cluster.state.constraints import Constraint, Operator, parse
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.offers import Offer
 from tests.cluster import make

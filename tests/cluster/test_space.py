@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import pytest
 
-from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state.commands import Defragment
 from etcdmesos.cluster.status.findings import findings
 from tests.cluster.stage import Stage

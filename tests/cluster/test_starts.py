@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.status.findings import FindingKind, findings
 from etcdmesos.cluster.status.why import why

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from etcdmesos.cluster.membership.newcomers import mismatch, too_old_for
+from etcdmesos.cluster.queries.versions import mismatch, too_old_for
 from tests.cluster import make
 from tests.cluster.stage import Stage
 

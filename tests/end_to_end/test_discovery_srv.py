@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.cluster.placement.places import Place
+from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.mesos.tasks import task_info

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from etcdmesos.cluster.moving.members import outsiders
+from etcdmesos.cluster.queries.members import outsiders
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
 from tests.simulation.worst_moments import RESEEDS_WITHIN, by_name, durable, healthy, phase, reach

@@ -24,9 +24,9 @@ from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.backups.keys import Entry, names_of
 from etcdmesos.backups.leases import describe, leased_changes
 from etcdmesos.backups.restored import access_warning
-from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.restore.permission import failure_of, source_of
-from etcdmesos.cluster.restore.setting_back import backup_check
+from etcdmesos.cluster.restore.rollback import backup_check
 from etcdmesos.cluster.restore.users import present_users
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupDamaged

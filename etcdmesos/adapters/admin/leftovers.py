@@ -9,7 +9,7 @@ from starlette.responses import Response, StreamingResponse
 from etcdmesos.adapters.admin.posts import Refused
 from etcdmesos.adapters.mesos.master_reading import Sandboxes, Unreadable
 from etcdmesos.cluster.leftovers.export import readable_path
-from etcdmesos.cluster.leftovers.known import runs, snapshot_of
+from etcdmesos.cluster.queries.leftovers import runs, snapshot_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.mesos.master_state import sandbox_of
 

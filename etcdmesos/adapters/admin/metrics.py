@@ -20,9 +20,9 @@ from prometheus_client.registry import Collector
 from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.backups.drills import last_drill
-from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.health.availability import availability
 from etcdmesos.cluster.health.space import spaces
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status import backups, disks, report

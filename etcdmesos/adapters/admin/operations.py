@@ -20,7 +20,7 @@ from etcdmesos.adapters import moments
 from etcdmesos.backups.moment import Moment
 from etcdmesos.cluster.closing.requests import dry_run_of_close, dry_run_of_reopen
 from etcdmesos.cluster.membership import departure
-from etcdmesos.cluster.moving.stages import dry_run_of_move_out
+from etcdmesos.cluster.migration.stages import dry_run_of_move_out
 from etcdmesos.cluster.state.commands import AnswerOperator, Command
 from etcdmesos.cluster.state.events import (
     AcknowledgeAsked,

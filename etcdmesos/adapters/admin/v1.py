@@ -31,7 +31,7 @@ from etcdmesos.adapters.admin.operations import OPERATIONS, NoMoment, Operation,
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, answered, operator_name
 from etcdmesos.adapters.http.server import Json, json_line
 from etcdmesos.adapters.mesos.master_reading import Missing, Sandboxes, Unreadable
-from etcdmesos.cluster.moving.members import outsiders
+from etcdmesos.cluster.queries.members import outsiders
 from etcdmesos.cluster.status import v1
 from etcdmesos.cluster.status.v1 import written_by
 from etcdmesos.errors import BadUsage

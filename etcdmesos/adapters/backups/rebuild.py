@@ -22,7 +22,7 @@ from etcdmesos.adapters.etcd.stored_alarms import alarms_in
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Plan, not_covered
 from etcdmesos.backups.restored import Doubts, Origin, buckets_from, caveat
-from etcdmesos.cluster.closing.alarm import is_closing
+from etcdmesos.cluster.queries.closing_alarm import is_closing
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.members import Alarm
 

@@ -28,7 +28,7 @@ from etcdmesos.adapters.etcd.http import Deadline, members_at
 from etcdmesos.adapters.processes.child_process import environment, through_loader
 from etcdmesos.adapters.processes.reseed_programs import Programs, Running, free_port
 from etcdmesos.certificates.contents import DAY, members_name, of_application, of_member
-from etcdmesos.cluster.tasks.launch import compaction_options
+from etcdmesos.cluster.queries.launch_config import compaction_options
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.errors import distrusts, last_words
 from etcdmesos.etcd.versions import dotted

@@ -22,9 +22,9 @@ from etcdmesos.backups.source import (
     NoSuchBackup,
     Unsound,
 )
-from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.settings import SLOWEST
 
 Tester = Callable[[Manifest, float], bool]

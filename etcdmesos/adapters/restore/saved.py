@@ -42,7 +42,7 @@ from etcdmesos.backups.source import (
     Source,
     Unsound,
 )
-from etcdmesos.cluster.restore.record import RestorePoint
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.errors import EtcdMesosError
 
 STATUS_SECONDS = 120.0

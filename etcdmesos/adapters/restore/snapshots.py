@@ -41,9 +41,9 @@ from etcdmesos.backups.source import (
     Source,
     Unsound,
 )
-from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.settings import SLOWEST
 from etcdmesos.errors import BadUsage
 

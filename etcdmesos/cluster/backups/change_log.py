@@ -12,12 +12,8 @@ from etcdmesos.cluster.backups.schedule import ask_for_backup, plan_look
 from etcdmesos.cluster.corruption.comparing import suspected
 from etcdmesos.cluster.corruption.suspect_log import plan_marks
 from etcdmesos.cluster.cutover import revision_of
-from etcdmesos.cluster.health.assessment import assess
-from etcdmesos.cluster.safety.copies import (
-    bases,
-    older_logs,
-    open_log,
-)
+from etcdmesos.cluster.queries.copies import bases, older_logs, open_log
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state.commands import SaveHash
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member

@@ -13,10 +13,10 @@ from etcdmesos.backups.source import NO_WHOLE
 from etcdmesos.change_log.model import OpenLog
 from etcdmesos.cluster.backups.listed import with_catalogue
 from etcdmesos.cluster.backups.schedule import ask_for_backup, chosen, size_of
-from etcdmesos.cluster.health.assessment import assess
-from etcdmesos.cluster.membership.newcomers import backup_unfit
+from etcdmesos.cluster.queries.copies import bases, installation
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.launch_blockers import backup_unfit
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.copies import bases, installation
 from etcdmesos.cluster.state.commands import (
     CheckRestorable,
     Command,

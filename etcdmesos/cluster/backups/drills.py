@@ -14,12 +14,8 @@ from etcdmesos.backups.purpose import AFTER_FAILED_DRILL
 from etcdmesos.cluster.backups.listed import with_catalogue
 from etcdmesos.cluster.backups.schedule import AVOIDED, ask_for_backup
 from etcdmesos.cluster.corruption.suspect_log import suspect_log_after
+from etcdmesos.cluster.queries.copies import drills, installation, present_backups
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.copies import (
-    drills,
-    installation,
-    present_backups,
-)
 from etcdmesos.cluster.state.commands import Command, DrillBackup, SaveDrill
 from etcdmesos.cluster.state.events import BackupDrilled, CommandDone
 from etcdmesos.cluster.state.model import Context, Model

@@ -11,7 +11,8 @@ from attrs import evolve
 from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.backups.timelines import never_ended
 from etcdmesos.cluster.backups.schedule import plan_look
-from etcdmesos.cluster.safety.origin import awaits, given_up, unended_backups, wait_for_target
+from etcdmesos.cluster.queries.new_cluster import awaits
+from etcdmesos.cluster.safety.origin import given_up, unended_backups, wait_for_target
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import Command, MarkUninstalled
 from etcdmesos.cluster.state.model import Context

@@ -5,10 +5,10 @@ from __future__ import annotations
 from etcdmesos.backups import purpose
 from etcdmesos.backups.manifest import SNAPSHOT, Branch, Manifest, is_name, origin_in, origin_of
 from etcdmesos.cluster.backups.undo import earlier_restore
-from etcdmesos.cluster.reseed.record import Reseeded
-from etcdmesos.cluster.restore.record import Restored
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.cluster.state.reseed import Reseeded
+from etcdmesos.cluster.state.restore import Restored
 from etcdmesos.cluster.state.settings import BackupSettings
 from etcdmesos.cluster.state.views import BackupRun
 

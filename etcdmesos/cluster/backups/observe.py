@@ -11,9 +11,7 @@ from etcdmesos.cluster.backups.listed import with_backup, without_backup
 from etcdmesos.cluster.backups.schedule import fail, with_run
 from etcdmesos.cluster.leftovers.upload import note_upload
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
-from etcdmesos.cluster.safety.copies import (
-    bases,
-)
+from etcdmesos.cluster.queries.copies import bases
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context

@@ -15,19 +15,13 @@ from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.backups.manifest import manifest_of
 from etcdmesos.cluster.corruption.comparing import agreed_since, suspected, wait_for_comparison
 from etcdmesos.cluster.cutover import published, revision_of
-from etcdmesos.cluster.health.assessment import (
-    CORRUPT,
-    Assessment,
-    assess,
-    defragmenting,
-    loading,
-    voters,
-)
 from etcdmesos.cluster.leftovers.upload import note_failed_upload
+from etcdmesos.cluster.queries.alarms import CORRUPT
+from etcdmesos.cluster.queries.busy_members import defragmenting, loading
+from etcdmesos.cluster.queries.copies import present_backups
+from etcdmesos.cluster.queries.health import Assessment, assess
+from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.copies import (
-    present_backups,
-)
 from etcdmesos.cluster.state.commands import (
     AbandonBackup,
     PrepareUpload,

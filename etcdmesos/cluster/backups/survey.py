@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from attrs import evolve
 
 from etcdmesos.backups.installation import Installation
-from etcdmesos.cluster.health.assessment import assess, memoised
-from etcdmesos.cluster.safety.copies import installation
+from etcdmesos.cluster.queries.copies import installation
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.state.commands import CheckRestorable, Command, ListLogs
 from etcdmesos.cluster.state.events import LogsListed
 from etcdmesos.cluster.state.model import Context, Model

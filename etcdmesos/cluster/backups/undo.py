@@ -11,7 +11,7 @@ from itertools import groupby
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.restore.record import MOVED, Restored
+from etcdmesos.cluster.state.restore import MOVED, Restored
 from etcdmesos.units import iso
 
 

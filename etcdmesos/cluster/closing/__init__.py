@@ -1,5 +1,5 @@
 """Closes a cluster for a move to another data centre, and reopens it.
 
-`alarm.py` says how writes are stopped, `requests.py` takes the operator's commands, and `stages.py`
-carries them out by `statecharts/closure.yaml`.
+`requests.py` handles the operator's commands, and `stages.py` runs them by
+`statecharts/closure.yaml`.  `queries/closing_alarm.py` explains how writes are stopped.
 """

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
-from etcdmesos.cluster.closing.record import Closure, ClosureStage
 from etcdmesos.cluster.decisions import Decision, Machine
+from etcdmesos.cluster.state.closure import Closure, ClosureStage
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.views import ClosingView
 from etcdmesos.statemachine.context import event_of

@@ -6,15 +6,15 @@ from typing import Any
 
 from etcdmesos.change_log.controller import expire_reads, why_backup
 from etcdmesos.cluster.backups.drills import last_drill
-from etcdmesos.cluster.closing.alarm import is_closing
 from etcdmesos.cluster.closing.decisions import CLOSURE, CloseOrdered, ReopenForced, ReopenOrdered
 from etcdmesos.cluster.corruption.comparing import disagree, suspected
 from etcdmesos.cluster.cutover import revision_of
 from etcdmesos.cluster.decisions import decide, refused_in
-from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
+from etcdmesos.cluster.queries.closing_alarm import is_closing
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.reason import mebibytes
-from etcdmesos.cluster.rollout.given import quota_of
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginClosing
 from etcdmesos.cluster.safety.operations import closed

@@ -8,11 +8,12 @@ from attrs import evolve
 
 from etcdmesos.change_log.controller import marked, unmarked, why_backup
 from etcdmesos.cluster.closing import decisions as d
-from etcdmesos.cluster.closing.alarm import closing_alarm, is_closing
-from etcdmesos.cluster.closing.record import Closure, ClosureStage
 from etcdmesos.cluster.decisions import decide
-from etcdmesos.cluster.health.assessment import CORRUPT, assess, undecided
+from etcdmesos.cluster.queries.alarms import CORRUPT
+from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing
+from etcdmesos.cluster.queries.health import assess, undecided
 from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.state.closure import Closure, ClosureStage
 from etcdmesos.cluster.state.commands import AllowWrites, Command, StopWrites
 from etcdmesos.cluster.state.events import CommandDone, CommandFailed, WritesStopped
 from etcdmesos.cluster.state.model import Context, Model

@@ -9,10 +9,12 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.closing.alarm import is_closing
-from etcdmesos.cluster.corruption.agreement import majority_agrees, no_difference
 from etcdmesos.cluster.corruption.comparing import comparable, mark_corrupt, request
-from etcdmesos.cluster.health.assessment import CORRUPT, assess, has_quorum, voters
+from etcdmesos.cluster.queries.agreement import majority_agrees, no_difference
+from etcdmesos.cluster.queries.alarms import CORRUPT
+from etcdmesos.cluster.queries.closing_alarm import is_closing
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.model import Context, Model

@@ -13,7 +13,9 @@ from attrs import evolve
 
 from etcdmesos.cluster.corruption.suspect_log import suspect_log_from
 from etcdmesos.cluster.cutover import revision_of
-from etcdmesos.cluster.health.assessment import assess, copying, defragmenting, quorum, voters
+from etcdmesos.cluster.queries.busy_members import copying, defragmenting
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.quorum import quorum, voters
 from etcdmesos.cluster.state.commands import Command, HashData, HashMembers
 from etcdmesos.cluster.state.events import MembersHashed
 from etcdmesos.cluster.state.model import Context, Model

@@ -12,10 +12,7 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.suspect import SuspectLog
-from etcdmesos.cluster.safety.copies import (
-    installation,
-    present_backups,
-)
+from etcdmesos.cluster.queries.copies import installation, present_backups
 from etcdmesos.cluster.state.commands import Command, MarkSuspectLog
 from etcdmesos.cluster.state.events import CommandDone
 from etcdmesos.cluster.state.model import Context, Model

@@ -12,8 +12,11 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import refused_in
-from etcdmesos.cluster.health.assessment import NOSPACE, Assessment, assess, missed_anew, voters
+from etcdmesos.cluster.health.probes import missed_anew
 from etcdmesos.cluster.health.space import spaces
+from etcdmesos.cluster.queries.alarms import NOSPACE
+from etcdmesos.cluster.queries.health import Assessment, assess
+from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DefragmentMember

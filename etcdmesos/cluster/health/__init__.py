@@ -1,1 +1,1 @@
-"""Is the cluster healthy?  The plan for probes, and the assessment of their results."""
+"""These planners probe the members, and track the cluster's availability and free space."""

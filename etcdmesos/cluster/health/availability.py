@@ -1,31 +1,27 @@
 """Can clients write, and has a member failed?
 
-`assessment.py` is strict, because it permits changes: a new leader or a planned restart makes the
-cluster "degraded".  Operators need to know what clients experience, which is worked out here.
+`queries/health.py` is strict, because it permits changes: a new leader or a planned restart makes
+the cluster "degraded".  Operators need to know what clients experience, which is worked out here.
 """
 
 from __future__ import annotations
 
-from etcdmesos.cluster.connections import missing_link, unaccounted
 from etcdmesos.cluster.corruption.comparing import disagree
-from etcdmesos.cluster.health.assessment import (
+from etcdmesos.cluster.membership.departure import departing
+from etcdmesos.cluster.queries.busy_members import defragmenting
+from etcdmesos.cluster.queries.health import (
     FRESH_INTERVALS,
     assess,
-    defragmenting,
-    down,
     fresh_view,
-    has_quorum,
     noticed_within,
     progressing,
-    refuses,
-    silent_for,
-    statuses,
-    voters,
     writes_stopped_at,
 )
-from etcdmesos.cluster.membership.departure import departing
+from etcdmesos.cluster.queries.members import down, refuses, silent_for, statuses
+from etcdmesos.cluster.queries.quorum import has_quorum, voters
+from etcdmesos.cluster.queries.readiness import missing_link, unaccounted
+from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reason import Code
-from etcdmesos.cluster.reseed.members import seed_of
 from etcdmesos.cluster.safety.operations import Operation, in_progress, restarting
 from etcdmesos.cluster.state.availability import Availability, State
 from etcdmesos.cluster.state.commands import MoveLeader

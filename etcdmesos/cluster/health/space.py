@@ -6,8 +6,10 @@ import math
 
 from attrs import evolve, frozen
 
-from etcdmesos.cluster.health.assessment import fresh_view, serves, voters
-from etcdmesos.cluster.rollout.given import launched_with, quota_of
+from etcdmesos.cluster.queries.health import fresh_view, serves
+from etcdmesos.cluster.queries.launch_config import launched_with
+from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.etcd.disk_budget import DiskBudget

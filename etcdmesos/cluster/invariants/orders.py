@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.backups.retention import GENERATIONS_KEPT
-from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
-from etcdmesos.cluster.restore.permission import under_way
-from etcdmesos.cluster.restore.record import Restore, RestoreStage
+from etcdmesos.cluster.queries.recovery_attempt import under_way
 from etcdmesos.cluster.state.commands import DeleteBackup, Launch, SendMessage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import ChangeKind, Member, Origin, Record, Role
 from etcdmesos.cluster.state.record import Step as MemberStep
+from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
+from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.errors import InvariantBroken
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol import orders
@@ -203,7 +203,7 @@ def check_orders(before: Model, step: Step[Model, Record]) -> None:
                     "a command of an unexpected kind would be sent to an executor"
                 )
     _check_seed(before, step.model)
-    _check_setting_back(before, step.model)
+    _check_rollback(before, step.model)
 
 
 def _check(model: Model, order: ReseedOrder) -> None:
@@ -247,12 +247,12 @@ def _check_the_one(model: Model, reseed: Reseed, order: Order) -> None:
             raise InvariantBroken("a seed member would use the wrong token for its generation")
 
 
-def _check_setting_back(before: Model, after: Model) -> None:
+def _check_rollback(before: Model, after: Model) -> None:
     """The moment at which a living cluster is to be stopped: there is a backup of it."""
     reseed, earlier = after.record.reseed, before.record.reseed
-    if reseed is None or not reseed.sets_back or not before.store.loaded:
+    if reseed is None or not reseed.is_rollback or not before.store.loaded:
         return
-    if earlier is not None and earlier.sets_back:
+    if earlier is not None and earlier.is_rollback:
         return
     saved = after.backups.last
     if saved is None or (saved.name, saved.cluster_id) != (reseed.before, after.record.cluster_id):

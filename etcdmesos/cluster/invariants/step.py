@@ -5,8 +5,10 @@ A second line of defence, written from docs/invariants.md and not from the plann
 
 from __future__ import annotations
 
-from etcdmesos.cluster.health.assessment import CORRUPT, FRESH_INTERVALS, has_quorum, serves, voters
 from etcdmesos.cluster.invariants.orders import check_backups, check_orders, check_restore
+from etcdmesos.cluster.queries.alarms import CORRUPT
+from etcdmesos.cluster.queries.health import FRESH_INTERVALS, serves
+from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.state.commands import (
     AddLearner,
     AllowWrites,

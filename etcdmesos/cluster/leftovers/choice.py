@@ -9,12 +9,12 @@ from attrs import evolve
 from etcdmesos.backups.manifest import origin_of, parts_of
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.leftovers.known import returned
-from etcdmesos.cluster.reseed.members import candidate_of
-from etcdmesos.cluster.reseed.record import Reseed
-from etcdmesos.cluster.restore.record import RestorePoint
-from etcdmesos.cluster.safety import copies
+from etcdmesos.cluster.queries import copies
+from etcdmesos.cluster.queries.seed_candidates import candidate_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover, Member
+from etcdmesos.cluster.state.reseed import Reseed
+from etcdmesos.cluster.state.restore import RestorePoint
 
 
 def after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ...]:

@@ -6,7 +6,8 @@ outside, unless the agent uses the isolator `filesystem/linux`.
 
 from __future__ import annotations
 
-from etcdmesos.cluster.leftovers.known import snapshot_of, view_of, with_view
+from etcdmesos.cluster.leftovers.known import with_view
+from etcdmesos.cluster.queries.leftovers import snapshot_of, view_of
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.tasks.launch import message

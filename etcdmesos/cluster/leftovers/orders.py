@@ -5,19 +5,13 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers import export
-from etcdmesos.cluster.leftovers.known import (
-    held,
-    ignores_hold,
-    snapshot_of,
-    view_of,
-    with_leftovers,
-    with_view,
-)
-from etcdmesos.cluster.reseed.members import failed
+from etcdmesos.cluster.leftovers.known import with_view
+from etcdmesos.cluster.queries.leftovers import held, ignores_hold, snapshot_of, view_of
+from etcdmesos.cluster.queries.recovery_attempt import failed
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import HoldLeftover, StopTask
 from etcdmesos.cluster.state.events import ExecutorSaid
-from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.model import Context, with_leftovers
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.tasks.launch import message
 from etcdmesos.etcd.raft_log import shared_revision

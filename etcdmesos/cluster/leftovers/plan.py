@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from etcdmesos.cluster.leftovers.export import ask_for_export
-from etcdmesos.cluster.leftovers.known import takes_orders
 from etcdmesos.cluster.leftovers.orders import hold_and_measure
 from etcdmesos.cluster.leftovers.release import release_if_due
 from etcdmesos.cluster.leftovers.tasks import launch_task
 from etcdmesos.cluster.leftovers.upload import ask_for_upload
+from etcdmesos.cluster.queries.leftovers import takes_orders
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Leftover
 

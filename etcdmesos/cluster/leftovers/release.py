@@ -6,8 +6,8 @@ from collections.abc import Collection
 
 from attrs import evolve
 
-from etcdmesos.cluster.leftovers.room import with_kept_data
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
+from etcdmesos.cluster.queries.kept_data import with_kept_data
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Wait
 from etcdmesos.cluster.state.events import ReleaseAsked

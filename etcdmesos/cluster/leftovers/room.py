@@ -6,21 +6,11 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.leftovers.known import runs
 from etcdmesos.cluster.placement.places import lacking
+from etcdmesos.cluster.queries.kept_data import running_leftovers, with_kept_data
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Resource, claim_of, merged, released
-
-
-def with_kept_data(model: Model) -> dict[str, str]:
-    """The former members whose data is kept, each with the name of its machine."""
-    record = model.record
-    return {
-        **{left.member: left.hostname for left in record.volumes_left if not left.disposable},
-        **{one.name: one.member.hostname for one in record.leftovers},
-        **{lost.name: lost.hostname for lost in record.lost_members if lost.volume},
-    }
 
 
 def crowding(model: Model, offers: Sequence[Offer]) -> tuple[str, ...]:
@@ -32,35 +22,7 @@ def crowding(model: Model, offers: Sequence[Offer]) -> tuple[str, ...]:
         return released(resource) if claim_of(resource) in theirs else resource
 
     emptied = merged(freed(one) for offer in offers for one in offer.resources)
-    tasks = [name for name, agent in _running(model) if agent == offers[0].agent_id]
+    tasks = [name for name, agent in running_leftovers(model) if agent == offers[0].agent_id]
     if not tasks and lacking([evolve(offers[0], resources=emptied)], model.settings):
         return ()
     return tuple(sorted({*tasks, *(claim.member for claim in theirs if claim is not None)}))
-
-
-def taking_room(model: Model, now: float) -> tuple[str, ...]:
-    """The former members whose data keeps a new member off an agent that could take it."""
-    crowded = [(name, agent) for agent, names in model.crowded.items() for name in names]
-    if no_room(model, now):
-        # An agent that has nothing left makes no offers.
-        crowded += [one for one in _running(model) if one[1] not in model.ruled_out]
-    kept = with_kept_data(model).keys() - {x.name for x in model.record.leftovers if x.released}
-    taken = _agents_of_members(model)
-    return tuple(sorted(kept & {name for name, agent in crowded if agent not in taken}))
-
-
-def no_room(model: Model, now: float) -> bool:
-    """Whether a new member has waited for so long that every agent has made its offer."""
-    since = model.room_wanted_since
-    return since is not None and now >= since + 2 * model.settings.refuse
-
-
-def _running(model: Model) -> list[tuple[str, str]]:
-    """The leftovers whose tasks use resources, each with its agent."""
-    kept = (one for one in model.record.leftovers if not one.released)
-    return [(one.name, one.task.agent_id) for one in kept if runs(model, one)]
-
-
-def _agents_of_members(model: Model) -> set[str]:
-    single = model.settings.single_instance_per_agent
-    return {member.agent_id for member in model.record.members if single}

@@ -9,15 +9,16 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.leftovers.known import returned, runs, view_of, with_leftovers, with_view
-from etcdmesos.cluster.membership.restart_terms import image_for, to_go_on
+from etcdmesos.cluster.leftovers.known import returned, with_view
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
-from etcdmesos.cluster.placement.places import Place
-from etcdmesos.cluster.safety.copies import backup_of
+from etcdmesos.cluster.queries.copies import backup_of
+from etcdmesos.cluster.queries.leftovers import runs, view_of
+from etcdmesos.cluster.queries.restart_config import image_for, to_go_on
 from etcdmesos.cluster.state.commands import Launch, Reconcile
 from etcdmesos.cluster.state.events import TaskUpdated
-from etcdmesos.cluster.state.model import Context, Model, without
+from etcdmesos.cluster.state.model import Context, Model, with_leftovers, without
+from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.tasks.launch import leftover_task, with_task

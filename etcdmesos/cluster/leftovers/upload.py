@@ -4,15 +4,10 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.leftovers.known import (
-    held,
-    snapshot_of,
-    view_of,
-    with_leftovers,
-    with_view,
-)
-from etcdmesos.cluster.safety.copies import backup_of
-from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.leftovers.known import with_view
+from etcdmesos.cluster.queries.copies import backup_of
+from etcdmesos.cluster.queries.leftovers import held, snapshot_of, view_of
+from etcdmesos.cluster.state.model import Context, with_leftovers
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.state.views import Survivor
 from etcdmesos.protocol.orders import Kept

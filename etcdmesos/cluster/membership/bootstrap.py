@@ -16,22 +16,25 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.health.assessment import quorum, statuses
-from etcdmesos.cluster.placement.constraints import tally
 from etcdmesos.cluster.placement.offered import excluded, places_for, room, usable
-from etcdmesos.cluster.placement.places import Place
-from etcdmesos.cluster.placement.selection import AgentFailures, Failure, back_off_from
+from etcdmesos.cluster.placement.selection import back_off_from
+from etcdmesos.cluster.queries.launch_blockers import unable
+from etcdmesos.cluster.queries.launch_config import given_now
+from etcdmesos.cluster.queries.members import statuses
+from etcdmesos.cluster.queries.new_cluster import awaits
+from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.reason import Code, Reason, of_an_end
-from etcdmesos.cluster.restore.permission import unable
-from etcdmesos.cluster.restore.record import RestoreStage
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BootstrapEmpty
-from etcdmesos.cluster.safety.origin import awaits, wait_for_target
+from etcdmesos.cluster.safety.origin import wait_for_target
 from etcdmesos.cluster.state.commands import Command, Launch
+from etcdmesos.cluster.state.constraints import tally
 from etcdmesos.cluster.state.model import Context, Model, without
+from etcdmesos.cluster.state.placement import AgentFailures, Failure, Place
 from etcdmesos.cluster.state.record import Member, Origin, Step
+from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.views import Terms
-from etcdmesos.cluster.tasks.launch import given_now, new_member, server_task
+from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.mesos.resources import sums
 from etcdmesos.mesos.tasks import MAY_RUN, TaskState

@@ -12,17 +12,16 @@ from collections.abc import Callable, Mapping, Sequence
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.health.assessment import Assessment, statuses
 from etcdmesos.cluster.leftovers.choice import after_corruption
-from etcdmesos.cluster.leftovers.known import with_leftovers
 from etcdmesos.cluster.membership.departure import may_leave
-from etcdmesos.cluster.membership.failures import reason_to_replace
-from etcdmesos.cluster.membership.newcomers import barred
 from etcdmesos.cluster.membership.replacement import learner_limit
-from etcdmesos.cluster.moving.failures import count_failure, forget_failures
-from etcdmesos.cluster.moving.record import LeftOutside
-from etcdmesos.cluster.placement.places import Place
-from etcdmesos.cluster.placement.selection import Failure, back_off_from
+from etcdmesos.cluster.migration.failures import count_failure, forget_failures
+from etcdmesos.cluster.placement.selection import back_off_from
+from etcdmesos.cluster.queries.failures import reason_to_replace
+from etcdmesos.cluster.queries.health import Assessment
+from etcdmesos.cluster.queries.launch_blockers import barred
+from etcdmesos.cluster.queries.launch_config import given_now
+from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.reason import Code, Reason, of_an_end
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RemoveFromCluster
@@ -33,9 +32,11 @@ from etcdmesos.cluster.state.commands import (
     ListMembers,
     PromoteLearner,
 )
-from etcdmesos.cluster.state.model import Context, Model, without
+from etcdmesos.cluster.state.migration import LeftOutside
+from etcdmesos.cluster.state.model import Context, Model, with_leftovers, without
+from etcdmesos.cluster.state.placement import Failure, Place
 from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Role, Step
-from etcdmesos.cluster.tasks.launch import given_now, server_task, with_task
+from etcdmesos.cluster.tasks.launch import server_task, with_task
 from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.etcd.members import ListedMember, MemberList
 from etcdmesos.mesos.tasks import TaskState, TaskStatus

@@ -12,18 +12,13 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.health.assessment import (
-    Assessment,
-    assess,
-    corrupt,
-    defragmenting,
-    serves_others,
-    silent_for,
-    statuses,
-    voters,
-)
+from etcdmesos.cluster.queries.alarms import corrupt
+from etcdmesos.cluster.queries.busy_members import defragmenting
+from etcdmesos.cluster.queries.health import Assessment, assess, serves_others
+from etcdmesos.cluster.queries.members import silent_for, statuses
+from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.quorum_loss import quorum_gone
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.safety import quorum_gone
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginReseed, RestoreLost
 from etcdmesos.cluster.state.commands import Command, MoveLeader

@@ -13,19 +13,6 @@ from attrs import evolve
 from etcdmesos.cluster.backups.schedule import wait_for_backup, wait_no_more
 from etcdmesos.cluster.corruption.comparing import compare_before_adding
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.health.assessment import (
-    Assessment,
-    assess,
-    electing,
-    fresh_view,
-    leader_ended,
-    learner,
-    progressing,
-    refuses,
-    serves_others,
-    silent_for,
-    voters,
-)
 from etcdmesos.cluster.membership.changes import ask_for_the_list, ask_to_add, finish, forget
 from etcdmesos.cluster.membership.departure import hand_over_first
 from etcdmesos.cluster.membership.relaunch import end_task, next_to_end
@@ -36,12 +23,22 @@ from etcdmesos.cluster.membership.replacement import (
     next_change,
     vanished,
 )
-from etcdmesos.cluster.moving.members import outsider
-from etcdmesos.cluster.moving.record import Invitation
-from etcdmesos.cluster.placement.places import Place
-from etcdmesos.cluster.rollout.given import of_newcomer
+from etcdmesos.cluster.migration.members import outsider
+from etcdmesos.cluster.queries.health import (
+    Assessment,
+    assess,
+    electing,
+    fresh_view,
+    progressing,
+    serves_others,
+)
+from etcdmesos.cluster.queries.members import leader_ended, refuses, silent_for
+from etcdmesos.cluster.queries.quorum import learner, voters
+from etcdmesos.cluster.queries.tls_mode import of_newcomer
 from etcdmesos.cluster.state.commands import OfMembership
+from etcdmesos.cluster.state.migration import Invitation
 from etcdmesos.cluster.state.model import Context, HandoverView, Model, without
+from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Step
 from etcdmesos.cluster.tasks.launch import new_learner
 from etcdmesos.etcd.members import MemberList

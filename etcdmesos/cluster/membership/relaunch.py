@@ -8,31 +8,30 @@ from attrs import evolve
 
 from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.health.assessment import (
-    Assessment,
-    assess,
-    has_quorum,
-    missed_anew,
-    voters,
+from etcdmesos.cluster.health.probes import missed_anew
+from etcdmesos.cluster.membership.restartable import Restartable, next_restart, to_restart
+from etcdmesos.cluster.placement.places import own_shortage
+from etcdmesos.cluster.queries.health import Assessment, assess
+from etcdmesos.cluster.queries.launch_config import (
+    RAISED_MEMORY,
+    given_now,
+    launched_with,
+    options_had,
+    role_missed,
 )
-from etcdmesos.cluster.membership.own_data import (
-    Restartable,
-    next_restart,
-    start_blocked_until,
-    to_restart,
-)
-from etcdmesos.cluster.membership.restart_terms import amounts_for, image_for
-from etcdmesos.cluster.placement.places import Place, own_shortage
-from etcdmesos.cluster.reseed.members import seed_of
-from etcdmesos.cluster.restore.permission import under_way
-from etcdmesos.cluster.rollout.given import RAISED_MEMORY, launched_with, of_restarted, role_missed
+from etcdmesos.cluster.queries.own_data import start_blocked_until
+from etcdmesos.cluster.queries.quorum import has_quorum, voters
+from etcdmesos.cluster.queries.recovery_attempt import seed_of, under_way
+from etcdmesos.cluster.queries.restart_config import amounts_for, image_for
+from etcdmesos.cluster.queries.tls_mode import of_restarted
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.model import Context, Model, RestartView, without
+from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import Member, Record, Step
 from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.cluster.tasks.launch import given_now, options_had, server_task, with_task
+from etcdmesos.cluster.tasks.launch import server_task, with_task
 from etcdmesos.cluster.tasks.stopping import stop_tasks
 from etcdmesos.statemachine.asking import doubling
 

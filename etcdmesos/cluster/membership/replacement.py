@@ -26,29 +26,26 @@ from attrs import frozen
 
 from etcdmesos.cluster.backups.schedule import backup_awaited
 from etcdmesos.cluster.corruption.comparing import disagree
-from etcdmesos.cluster.health.assessment import (
-    Assessment,
-    assess,
-    copying,
-    leader_ended,
-    learner,
-)
 from etcdmesos.cluster.membership.departure import most_members, next_to_leave
 from etcdmesos.cluster.membership.departure import why as why_it_leaves
-from etcdmesos.cluster.membership.failures import reason_to_replace, reasons_to_replace
-from etcdmesos.cluster.membership.newcomers import barred
-from etcdmesos.cluster.membership.own_data import members_awaited as awaited_members
-from etcdmesos.cluster.membership.own_data import wait_for
-from etcdmesos.cluster.moving.failures import stopped
-from etcdmesos.cluster.moving.record import Invitation
-from etcdmesos.cluster.placement.constraints import tally
+from etcdmesos.cluster.migration.failures import stopped
 from etcdmesos.cluster.placement.offered import excluded, places_for, usable
-from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.placement.selection import avoided_at
+from etcdmesos.cluster.queries.busy_members import copying
+from etcdmesos.cluster.queries.failures import reason_to_replace, reasons_to_replace
+from etcdmesos.cluster.queries.health import Assessment, assess
+from etcdmesos.cluster.queries.launch_blockers import barred
+from etcdmesos.cluster.queries.members import leader_ended
+from etcdmesos.cluster.queries.own_data import members_awaited as awaited_members
+from etcdmesos.cluster.queries.own_data import wait_for
+from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RemoveFromCluster
+from etcdmesos.cluster.state.constraints import tally
+from etcdmesos.cluster.state.migration import Invitation
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Role, Step
 from etcdmesos.etcd.members import ListedMember, MemberList
 

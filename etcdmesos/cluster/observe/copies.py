@@ -7,8 +7,8 @@ from typing import TypeVar
 
 from attrs import evolve
 
-from etcdmesos.cluster.health.assessment import assess
-from etcdmesos.cluster.reseed.members import seed_of, stands
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.recovery_attempt import seed_of, stands
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, Questioned, without
 from etcdmesos.cluster.state.record import Member

@@ -5,18 +5,12 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.health.assessment import (
-    assess,
-    learner,
-    missed_anew,
-    next_moment,
-    next_probe_at,
-    serves,
-    serves_others,
-)
+from etcdmesos.cluster.health.probes import missed_anew, next_moment, next_probe_at
 from etcdmesos.cluster.membership.replacement import strangers
-from etcdmesos.cluster.moving.members import as_listed, outsiders
-from etcdmesos.cluster.reseed.members import in_reach
+from etcdmesos.cluster.migration.members import as_listed
+from etcdmesos.cluster.queries.health import assess, serves, serves_others
+from etcdmesos.cluster.queries.members import in_reach, outsiders
+from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.growth import Growth
 from etcdmesos.cluster.state.model import Context, MemberView, ProgressView, without

@@ -10,16 +10,15 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.backups.schedule import trouble
-from etcdmesos.cluster.connections import missing_link
 from etcdmesos.cluster.decisions import decide, refused_in
 from etcdmesos.cluster.defrag import running as defrag
-from etcdmesos.cluster.health.assessment import assess
 from etcdmesos.cluster.membership import departure, relaunch
-from etcdmesos.cluster.moving.failures import forget_failures, stopped
-from etcdmesos.cluster.moving.members import halved
+from etcdmesos.cluster.migration.failures import forget_failures, stopped
+from etcdmesos.cluster.migration.members import halved
 from etcdmesos.cluster.observe.tasks import take_end
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.readiness import missing_link
 from etcdmesos.cluster.reseed.decisions import RESEED, Ordered, SeedFailed
-from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.reseed.stages import begin, objection_to_reseed
 from etcdmesos.cluster.rollout import running
 from etcdmesos.cluster.rollout.running import (
@@ -37,6 +36,7 @@ from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.state.events import RolloutAsked
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import BY_OPERATOR, Pause, Step
+from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.settings import RollingUpdate
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.units import iso

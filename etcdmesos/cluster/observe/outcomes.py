@@ -17,14 +17,15 @@ from etcdmesos.cluster.closing.stages import take_alarm_outcome
 from etcdmesos.cluster.corruption.comparing import take_comparison_outcome
 from etcdmesos.cluster.corruption.suspect_log import take_marks_outcome
 from etcdmesos.cluster.defrag.running import take_defrag_outcome as defrag_settled
-from etcdmesos.cluster.health.assessment import NOSPACE, next_probe_at
+from etcdmesos.cluster.health.probes import next_probe_at
 from etcdmesos.cluster.membership.departure import take_handover_outcome as handover_settled
-from etcdmesos.cluster.moving.adoption import not_found
+from etcdmesos.cluster.migration.adoption import not_found
 from etcdmesos.cluster.observe.mesos import framework_removed, not_subscribed
 from etcdmesos.cluster.observe.store import uninstalled
 from etcdmesos.cluster.observe.tasks import explain_end, take_silence
+from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.reseed.newer import take_search_failure
-from etcdmesos.cluster.reseed.safety import stop_watching
+from etcdmesos.cluster.reseed.quorum_watch import stop_watching
 from etcdmesos.cluster.restore.stages import take_restore_outcome as restore_settled
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e

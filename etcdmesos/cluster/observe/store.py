@@ -5,9 +5,10 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.membership.departure import with_size_given
-from etcdmesos.cluster.moving.members import halved
-from etcdmesos.cluster.rollout.given import as_reached
-from etcdmesos.cluster.safety.origin import awaits, with_origin
+from etcdmesos.cluster.migration.members import halved
+from etcdmesos.cluster.queries.new_cluster import awaits
+from etcdmesos.cluster.queries.tls_mode import as_reached
+from etcdmesos.cluster.safety.origin import with_origin
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model, StoreLink, ended_on_record, still_known

@@ -13,19 +13,15 @@ from typing import TypeVar
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.health.assessment import (
-    assess,
-    may_load_data,
-    missed_anew,
-    serves_others,
-    silent_for,
-)
+from etcdmesos.cluster.health.probes import missed_anew
 from etcdmesos.cluster.observe.copies import take_description, with_down
+from etcdmesos.cluster.queries.busy_members import may_load_data
+from etcdmesos.cluster.queries.copies import is_newer, member_name
+from etcdmesos.cluster.queries.health import assess, serves_others
+from etcdmesos.cluster.queries.launch_config import MACHINE
+from etcdmesos.cluster.queries.members import dead, silent_for
+from etcdmesos.cluster.queries.quorum import configurations, proven
 from etcdmesos.cluster.reason import of_an_end
-from etcdmesos.cluster.reseed.members import dead
-from etcdmesos.cluster.reseed.safety import configurations, proven
-from etcdmesos.cluster.rollout.given import MACHINE
-from etcdmesos.cluster.safety.copies import is_newer, member_name
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, still_known, without

@@ -6,11 +6,11 @@ from collections.abc import Collection, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.health.assessment import copying
 from etcdmesos.cluster.placement import places as placement
-from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.placement.selection import avoided_at, backed_off_at, ports_of_failures
+from etcdmesos.cluster.queries.busy_members import copying
 from etcdmesos.cluster.state.model import Model, without
+from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.offers import Offer, Unavailability
 from etcdmesos.mesos.resources import without_ports

@@ -10,14 +10,14 @@ from etcdmesos.cluster.leftovers import tasks as leftovers
 from etcdmesos.cluster.leftovers.room import crowding
 from etcdmesos.cluster.membership.bootstrap import gathering
 from etcdmesos.cluster.membership.departure import leaving
-from etcdmesos.cluster.membership.failures import reasons_to_replace
-from etcdmesos.cluster.membership.own_data import due
 from etcdmesos.cluster.membership.reconcile import place_wanted
+from etcdmesos.cluster.membership.restartable import due
 from etcdmesos.cluster.placement import places as placement
-from etcdmesos.cluster.placement.constraints import refusal
 from etcdmesos.cluster.placement.offered import MAINTENANCE, goes_down
-from etcdmesos.cluster.safety.origin import obstacle
+from etcdmesos.cluster.queries.failures import reasons_to_replace
+from etcdmesos.cluster.queries.new_cluster import obstacle
 from etcdmesos.cluster.state.commands import Decline, ReadMasterState, Revive, Suppress
+from etcdmesos.cluster.state.constraints import refusal
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.volumes import offers_wanted

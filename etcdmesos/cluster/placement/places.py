@@ -9,10 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from attrs import define, evolve, frozen
+from attrs import define, evolve
 
-from etcdmesos.cluster.placement.constraints import refusal
 from etcdmesos.cluster.placement.selection import Candidate, Placed, select
+from etcdmesos.cluster.state.constraints import refusal
+from etcdmesos.cluster.state.placement import NO_VOLUME, Place
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.settings import Settings, VolumeSettings, VolumeType
 from etcdmesos.mesos.offers import Offer
@@ -88,28 +89,6 @@ def ports_of(settings: Settings) -> int:
     return PORTS + settings.plain_metrics
 
 
-@frozen(kw_only=True)
-class Place:
-    """Room for one member on one agent, cut out of that agent's offers."""
-
-    offer_ids: tuple[str, ...]
-    agent_id: str
-    hostname: str
-    address: str
-    region: str = ""
-    zone: str = ""
-    attributes: Mapping[str, str] = {}
-    peer_port: int
-    client_port: int
-    metrics_port: int = 0
-    """0 for none."""
-    resources: tuple[Resource, ...]
-    executor_resources: tuple[Resource, ...]
-    volume: Resource | None = None
-    """The member's volume, or the disk on which to create it; None if the data is in the
-    sandbox."""
-
-
 @define
 class _Pool:
     """What is left of one agent's offers while places are being cut out of them."""
@@ -171,9 +150,6 @@ def own_place(
             place = _cut(pool, settings, (*ports, *more))
             return evolve(place, volume=volumes[0]) if member.volume else place
     return None
-
-
-NO_VOLUME = "its volume is missing"
 
 
 def own_shortage(

@@ -11,18 +11,18 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.schedule import send_survivor
 from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind, succeed
 from etcdmesos.cluster.decisions import Decision, Machine
-from etcdmesos.cluster.health.assessment import copying, loading
 from etcdmesos.cluster.leftovers.choice import after_reseed
-from etcdmesos.cluster.leftovers.known import with_leftovers
 from etcdmesos.cluster.membership.changes import dismiss
-from etcdmesos.cluster.reseed.members import Candidate, candidates, held, report_of
-from etcdmesos.cluster.reseed.record import Chosen, Reseed, Reseeded, ReseedStage
-from etcdmesos.cluster.reseed.safety import quorum_is_back, stop_watching
-from etcdmesos.cluster.restore.record import Restored, RestorePoint
+from etcdmesos.cluster.queries.busy_members import copying, loading
+from etcdmesos.cluster.queries.recovery_attempt import held, report_of
+from etcdmesos.cluster.queries.seed_candidates import Candidate, candidates
+from etcdmesos.cluster.reseed.quorum_watch import quorum_is_back, stop_watching
 from etcdmesos.cluster.safety import change_log
-from etcdmesos.cluster.state.model import Context, Model, ProgressView, without
+from etcdmesos.cluster.state.model import Context, Model, ProgressView, with_leftovers, without
 from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member
-from etcdmesos.cluster.state.views import SettingBack
+from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded, ReseedStage
+from etcdmesos.cluster.state.restore import Restored, RestorePoint
+from etcdmesos.cluster.state.views import Rollback
 from etcdmesos.etcd.raft_log import committed_revision
 from etcdmesos.statemachine.context import event_of
 
@@ -192,7 +192,7 @@ def flip(context: Context, reseed: Reseed, seed: Member) -> Context:
         "reseed_count": record.reseed_count + 1,
     }
     if reseed.living and reseed.point is not None:
-        told = _set_back(model, reseed, reseed.point, seed, context.now)
+        told = _rollback(model, reseed, reseed.point, seed, context.now)
         history = {"restores": (*record.restores, told)[-LONGEST_HISTORY:]}
     # After a restore over a living cluster a backup has their data, and agents may have no room for
     # another volume.
@@ -231,7 +231,7 @@ def _told(model: Model, reseed: Reseed, seed: Member, now: float) -> Reseeded:
     )
 
 
-def _set_back(
+def _rollback(
     model: Model, reseed: Reseed, point: RestorePoint, seed: Member, now: float
 ) -> Restored:
     assert reseed.chosen is not None
@@ -424,8 +424,8 @@ def release(context: Context) -> Context:
     """
     why, point = event_of(context, Ended).why, _reseed(context).point
     if point is not None and _reseed(context).living:
-        order = SettingBack(source=Source(name=point.name), since=context.now, failure=why)
-        context = context.update(setting_back=order)
+        order = Rollback(source=Source(name=point.name), since=context.now, failure=why)
+        context = context.update(rollback=order)
     if stopped := held(context.model):
         # What they said before, and committed, is no sign that they serve again.
         context = _asking_for_progress_anew(context)
@@ -486,14 +486,14 @@ def _asking_for_progress_anew(context: Context) -> Context:
     return context.update(progress=ProgressView())
 
 
-def sets_back(context: Context) -> bool:
+def is_rollback(context: Context) -> bool:
     """The cluster is alive, and is to be set back to a backup."""
     return event_of(context, Begun).point is not None
 
 
 RESEED: Machine[Context] = Machine(
     "reseed",
-    conditions={"sets_back": sets_back},
+    conditions={"is_rollback": is_rollback},
     actions={
         action.__name__: action
         for action in (

@@ -12,20 +12,22 @@ from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import decide
+from etcdmesos.cluster.queries.recovery_attempt import not_held
+from etcdmesos.cluster.queries.seed_candidates import Candidate, candidates
 from etcdmesos.cluster.reseed.decisions import (
     RESEED,
     BackupDropped,
     BackupPreferred,
     CandidateFailed,
 )
-from etcdmesos.cluster.reseed.members import Candidate, candidates, copy_limit, not_held
-from etcdmesos.cluster.reseed.record import ReseedStage
+from etcdmesos.cluster.reseed.timeouts import copy_limit
 from etcdmesos.cluster.restore.permission import awaits_answer, room
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.seed_choice import newer_backup, revision_beyond
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.views import LogSearch, UnreadBackup
 from etcdmesos.statemachine.context import event_of
 

@@ -7,21 +7,15 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.health.assessment import STOPPED
-from etcdmesos.cluster.reseed.members import (
-    addressed,
-    copy_limit,
-    in_reach,
-    seed_started,
-    stands,
-    to_measure,
-)
-from etcdmesos.cluster.reseed.record import ReseedStage
+from etcdmesos.cluster.queries.members import STOPPED, in_reach
+from etcdmesos.cluster.queries.recovery_attempt import addressed, seed_started, stands, to_measure
+from etcdmesos.cluster.reseed.timeouts import copy_limit
 from etcdmesos.cluster.restore.permission import room
-from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.safety import change_log, gate
 from etcdmesos.cluster.state.model import Context, Model, OrderSent
 from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.tasks.launch import message
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import ExecutorState, Order

@@ -5,10 +5,7 @@ The remains of the two newest attempts always stay.
 
 from __future__ import annotations
 
-from etcdmesos.cluster.health.assessment import last_report
-from etcdmesos.cluster.reseed.members import (
-    in_reach,
-)
+from etcdmesos.cluster.queries.members import in_reach, last_report
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DeleteSetAside
 from etcdmesos.cluster.state.commands import SendMessage

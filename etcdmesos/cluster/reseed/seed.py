@@ -9,14 +9,14 @@ from __future__ import annotations
 from attrs import frozen
 
 from etcdmesos.cluster.decisions import NotYet
-from etcdmesos.cluster.health.assessment import down
-from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.members import (
+from etcdmesos.cluster.queries.members import down
+from etcdmesos.cluster.queries.recovery_attempt import (
     failed,
     report_of,
     seed_restarted,
     seed_started,
 )
+from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DiscardSeed, Wait
 from etcdmesos.cluster.state.commands import ListMembers, ProbeProgress

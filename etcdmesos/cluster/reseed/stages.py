@@ -14,28 +14,23 @@ from attrs import evolve
 
 from etcdmesos.cluster.cutover import raises_revisions
 from etcdmesos.cluster.decisions import Decision, NotYet, decide, refused_in
-from etcdmesos.cluster.health.assessment import STOPPED
-from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed import decisions as d
-from etcdmesos.cluster.reseed.decisions import RESEED, Begun
-from etcdmesos.cluster.reseed.members import (
-    candidates,
-    copy_limit,
+from etcdmesos.cluster.queries.members import STOPPED, in_reach, nobody_left, only_left
+from etcdmesos.cluster.queries.quorum_loss import majority_reachable, quorum_gone
+from etcdmesos.cluster.queries.recovery_attempt import (
     failed,
-    in_reach,
-    measure_limit,
-    nobody_left,
     not_held,
     not_released,
-    only_left,
     pending,
     report_of,
-    seed_limit,
     seed_of,
     seed_started,
     stands,
     unmeasured,
 )
+from etcdmesos.cluster.queries.seed_candidates import candidates
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.reseed import decisions as d
+from etcdmesos.cluster.reseed.decisions import RESEED, Begun
 from etcdmesos.cluster.reseed.newer import (
     check_backup,
     is_reading,
@@ -44,9 +39,9 @@ from etcdmesos.cluster.reseed.newer import (
     search_log,
 )
 from etcdmesos.cluster.reseed.orders import send_orders, unanswered, was_sent
-from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
-from etcdmesos.cluster.reseed.safety import majority_reachable, quorum_gone, watch
+from etcdmesos.cluster.reseed.quorum_watch import watch
 from etcdmesos.cluster.reseed.seed import Failed, judge, plan_verification
+from etcdmesos.cluster.reseed.timeouts import copy_limit, measure_limit, seed_limit
 from etcdmesos.cluster.restore.permission import end_loan, lend
 from etcdmesos.cluster.safety import change_log, gate
 from etcdmesos.cluster.safety.acts import (
@@ -58,6 +53,7 @@ from etcdmesos.cluster.safety.acts import (
 from etcdmesos.cluster.state.events import ReseedAsked
 from etcdmesos.cluster.state.model import Context, Model, ReseedView
 from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
 from etcdmesos.cluster.tasks.stopping import stop_tasks
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import ExecutorState

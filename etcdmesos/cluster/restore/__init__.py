@@ -1,6 +1,5 @@
-"""Making a cluster from a backup: a new one, or one that replaces a lost cluster.
+"""A restore creates a cluster from a backup.  The cluster is new, or replaces a lost one.
 
-`permission.py` decides whether it is allowed.  `stages.py` begins it and carries it out, with
-`decisions.py` (what each decision changes); `../status/recovery.py` and
-`../status/dry_runs.py` show it to people.  `record.py` is what is on record.  Pure.
+`permission.py` validates the request, `stages.py` runs the restore, and `decisions.py` applies each
+decision to the record.  `rollback.py` restores a backup over a running cluster.
 """

@@ -8,11 +8,19 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind, succeed
 from etcdmesos.cluster.decisions import Decision, Machine, advance, decide
 from etcdmesos.cluster.leftovers.choice import after_restore
-from etcdmesos.cluster.leftovers.known import with_leftovers
 from etcdmesos.cluster.membership.bootstrap import back_off_from_failed, launch_gang
-from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.reseed.decisions import RESEED, ClusterRestored
-from etcdmesos.cluster.restore.record import (
+from etcdmesos.cluster.state.model import (
+    Context,
+    Model,
+    ProgressView,
+    ended_on_record,
+    with_leftovers,
+    without,
+)
+from etcdmesos.cluster.state.placement import Place
+from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member, Origin
+from etcdmesos.cluster.state.restore import (
     CLOSED,
     NOT_CLOSED,
     Restore,
@@ -22,8 +30,6 @@ from etcdmesos.cluster.restore.record import (
     with_caveat,
     with_refused,
 )
-from etcdmesos.cluster.state.model import Context, Model, ProgressView, ended_on_record, without
-from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member, Origin
 from etcdmesos.cluster.state.views import RestoreView, Terms
 from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.statemachine.asking import doubling

@@ -1,7 +1,7 @@
 """Whether a cluster may be made from a backup now, and why not.  Pure; asks for nothing.
 
 Only if no member can be alive, as the data of any living one is newer than a backup; or if the
-operator wants that all the same (`setting_back.py`).
+operator wants that all the same (`rollback.py`).
 """
 
 from __future__ import annotations
@@ -19,15 +19,14 @@ from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.backups.survey import unlisted_logs
 from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.decisions import refused_in
-from etcdmesos.cluster.membership.newcomers import backup_unfit
-from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.restore.record import Restore, RestorePoint, RestoreStage
-from etcdmesos.cluster.rollout.given import quota_of
-from etcdmesos.cluster.safety.copies import backups
+from etcdmesos.cluster.queries.copies import backups
+from etcdmesos.cluster.queries.launch_blockers import backup_unfit, unable
+from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, UnpublishSnapshot
 from etcdmesos.cluster.state.events import BackupDamaged, RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.errors import BadUsage
 
 OLDER = "; to restore an older one, name it, or run etcd-mesos-ctl restore -older"
@@ -45,12 +44,6 @@ def failure_of(damage: BackupDamaged, *, living: bool = False) -> str:
     return f"{said}; to restore that moment, run: etcd-mesos-ctl restore {join([*what, *flags])}"
 
 
-def under_way(model: Model) -> Restore | None:
-    """The restore on record, if it was not given up."""
-    restore = model.record.restore
-    return None if restore is None or restore.stage is RestoreStage.FAILED else restore
-
-
 def objection_to_restore(model: Model) -> str:
     """Why the operator can't have a backup restored now; "" when he can."""
     if refused := refused_in(model.phase, RestoreAsked):
@@ -61,17 +54,6 @@ def objection_to_restore(model: Model) -> str:
             "not now: a new cluster is being started; to start it from a backup, use -restore-from"
         )
     return str(unable(model) or "")
-
-
-def unable(model: Model) -> Reason | None:
-    """Why this scheduler can't restore anything, or not the chosen backup; None when it can."""
-    if model.settings.artifacts.restorer is None:
-        return Reason(Code.NO_RESTORE_TOOL)
-    restore = model.record.restore
-    point = restore.point if restore is not None else None
-    if point is None:
-        return None
-    return backup_unfit(model, point.name, point.size, point.etcd_version)
 
 
 def source_of(model: Model, text: str) -> Source:

@@ -14,17 +14,19 @@ from etcdmesos.backups.manifest import NEEDS_KEY
 from etcdmesos.backups.source import SNAPSHOT_ALONE, Source
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.membership.bootstrap import nobody_vouched_for
-from etcdmesos.cluster.membership.own_data import next_restart
+from etcdmesos.cluster.membership.restartable import next_restart
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.placement.offered import places_for, usable
+from etcdmesos.cluster.queries.launch_blockers import unable
+from etcdmesos.cluster.queries.members import in_reach
+from etcdmesos.cluster.queries.new_cluster import awaits, obstacle
+from etcdmesos.cluster.queries.recovery_attempt import failed, report_of, seed_started
 from etcdmesos.cluster.reseed import newer
-from etcdmesos.cluster.reseed.members import failed, in_reach, report_of, seed_started
 from etcdmesos.cluster.reseed.orders import fetching
-from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.reseed.seed import Failed, judge, plan_verification
 from etcdmesos.cluster.reseed.stages import plan_reseed
 from etcdmesos.cluster.restore import decisions as d
-from etcdmesos.cluster.restore import setting_back
+from etcdmesos.cluster.restore import rollback
 from etcdmesos.cluster.restore.decisions import RESTORE, Begun
 from etcdmesos.cluster.restore.permission import (
     awaits_answer,
@@ -36,19 +38,18 @@ from etcdmesos.cluster.restore.permission import (
     outside_the_log,
     room,
     source_of,
-    unable,
     unfit,
 )
-from etcdmesos.cluster.restore.record import Restore, RestorePoint, RestoreStage
-from etcdmesos.cluster.restore.setting_back import objection_to_setting_back
+from etcdmesos.cluster.restore.rollback import rollback_blocker
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreLost, Wait
-from etcdmesos.cluster.safety.origin import awaits, obstacle
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member, Origin
+from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.state.restore import Restore, RestorePoint, RestoreStage
 from etcdmesos.cluster.state.views import RestoreView
 from etcdmesos.cluster.tasks.launch import message
 from etcdmesos.cluster.volumes import leave_volumes
@@ -97,7 +98,7 @@ def _order(context: Context, member: Member, restore: Restore, ends_at: float) -
 def plan_restore(context: Context) -> Context:
     """Go on to the next stage, or carry out the present one."""
     reseed = context.model.record.reseed
-    if reseed is not None and reseed.sets_back:
+    if reseed is not None and reseed.is_rollback:
         return plan_reseed(context)
     context = _enter(context)
     restore = context.model.record.restore
@@ -362,7 +363,7 @@ def take_checked(context: Context) -> Context:
     """The backup was read back, and is sound."""
     event, context = event_of(context, e.BackupChecked), context.update(unread_backup=None)
     if _prepared(context, event.source):
-        return setting_back.take_point(context, event.point)
+        return rollback.take_point(context, event.point)
     if newer.wants_backup(context.model, event.source):
         return newer.take_backup(context, event)
     restore = _at(context, RestoreStage.CHOOSING)
@@ -375,7 +376,7 @@ def take_damaged(context: Context) -> Context:
     """The backup cannot be restored."""
     event, context = event_of(context, e.BackupDamaged), context.update(unread_backup=None)
     if _prepared(context, event.source):
-        return setting_back.take_damage(context, event)
+        return rollback.take_damage(context, event)
     if newer.wants_backup(context.model, event.source):
         return newer.take_damage(context, event)
     restore = _at(context, RestoreStage.CHOOSING)
@@ -416,7 +417,7 @@ def take_restore_outcome(context: Context, command: c.Command) -> Context:
     reason = getattr(context.event, "reason", "")
     choosing = _at(context, RestoreStage.CHOOSING)
     if isinstance(command, c.CheckBackup) and _prepared(context, command.source):
-        return setting_back.give_up(context, f"the backup could not be checked: {reason}")
+        return rollback.give_up(context, f"the backup could not be checked: {reason}")
     if isinstance(command, c.CheckBackup) and choosing and choosing.source == command.source:
         if choosing.by_operator and NEEDS_KEY in reason:
             # The operator waits for an answer.  No backup is refused, so no older one is tried.
@@ -442,10 +443,10 @@ def take_restore_asked(context: Context) -> Context:
     return accepted(begun, f"restoring from {source}: see etcd-mesos-ctl status for progress")
 
 
-def take_set_back_asked(context: Context) -> Context:
+def take_rollback_asked(context: Context) -> Context:
     """Prepare to set a living cluster back to the backup that the operator names."""
     model = context.model
-    if objection := not_now(context) or objection_to_setting_back(model, context.now):
+    if objection := not_now(context) or rollback_blocker(model, context.now):
         return refused(context, objection)
     if (order := model.restore_prepared()) is not None:
         return refused(context, f"the cluster is already being rolled back to {order.source}")
@@ -455,7 +456,7 @@ def take_set_back_asked(context: Context) -> Context:
     said = f"rolling the cluster back to {source}, after verifying it and taking an undo backup"
     if source.newest and source.at is None and model.settings.change_log:
         said += f"; {SNAPSHOT_ALONE}"
-    return accepted(setting_back.begin(context, source, older=older), said)
+    return accepted(rollback.begin(context, source, older=older), said)
 
 
 def _asked_for(context: Context) -> tuple[Source | str, bool]:

@@ -6,10 +6,7 @@ from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.restored import access_warning
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.safety.copies import (
-    backups,
-    present_backups,
-)
+from etcdmesos.cluster.queries.copies import backups, present_backups
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.etcd.users import Users
 

@@ -17,24 +17,27 @@ from attrs import evolve
 
 from etcdmesos.backups.purpose import BEFORE_ROLLOUT_STEP
 from etcdmesos.cluster.backups.schedule import ask_for_backup, backed_up, wait_for_backup
-from etcdmesos.cluster.health.assessment import assess, voters
 from etcdmesos.cluster.membership import relaunch
 from etcdmesos.cluster.membership.departure import departing
-from etcdmesos.cluster.membership.newcomers import barred
-from etcdmesos.cluster.placement.selection import Attempts
-from etcdmesos.cluster.reason import Code, Reason, of_an_end, sentence
-from etcdmesos.cluster.rollout.given import (
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.launch_blockers import barred
+from etcdmesos.cluster.queries.launch_config import (
     MACHINE,
-    asked_for,
     differences,
+    etcd_options,
     given,
+    given_now,
     moves,
+    options_had,
     programs,
 )
+from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.tls_mode import asked_for
+from etcdmesos.cluster.reason import Code, Reason, of_an_end, sentence
 from etcdmesos.cluster.state.model import Context, Model, without
+from etcdmesos.cluster.state.placement import Attempts
 from etcdmesos.cluster.state.record import BY_ROLLOUT, Member, Record, Rollout, Step
 from etcdmesos.cluster.state.settings import Artifacts, RollingUpdate, Settings
-from etcdmesos.cluster.tasks.launch import etcd_options, given_now, options_had
 
 # Undoing a rollout: members get what most of them had when it began.
 #

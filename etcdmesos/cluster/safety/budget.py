@@ -4,16 +4,11 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from etcdmesos.cluster.health.assessment import (
-    CORRUPT,
-    assess,
-    corrupt,
-    defragmenting,
-    down,
-    has_quorum,
-    kinds_of,
-    voters,
-)
+from etcdmesos.cluster.queries.alarms import CORRUPT, corrupt, kinds_of
+from etcdmesos.cluster.queries.busy_members import defragmenting
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.members import down
+from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from etcdmesos.backups.changes import SEGMENT
 from etcdmesos.backups.manifest import Manifest
-from etcdmesos.cluster.reseed.members import candidate_of
-from etcdmesos.cluster.reseed.record import ReseedStage
-from etcdmesos.cluster.safety import copies
+from etcdmesos.cluster.queries import copies
+from etcdmesos.cluster.queries.seed_candidates import candidate_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.views import LogSearch
 
 NOT_EXTENDED = "the change log"

@@ -67,35 +67,30 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
 from etcdmesos.backups.retention import expired
-from etcdmesos.cluster.closing.alarm import closing_alarm, is_closing
-from etcdmesos.cluster.connections import missing_link
-from etcdmesos.cluster.corruption.agreement import no_difference
-from etcdmesos.cluster.health.assessment import (
-    CORRUPT,
-    assess,
-    down,
-    has_quorum,
-    memoised,
-    statuses,
-    voters,
-)
-from etcdmesos.cluster.leftovers.known import ignores_hold, with_leftovers
-from etcdmesos.cluster.membership.own_data import TRIES
+from etcdmesos.cluster.queries import copies
+from etcdmesos.cluster.queries.agreement import no_difference
+from etcdmesos.cluster.queries.alarms import CORRUPT
+from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.launch_config import differences, given_now
+from etcdmesos.cluster.queries.leftovers import ignores_hold
+from etcdmesos.cluster.queries.members import down, statuses
+from etcdmesos.cluster.queries.memo import memoised
+from etcdmesos.cluster.queries.own_data import TRIES
+from etcdmesos.cluster.queries.quorum import has_quorum, voters
+from etcdmesos.cluster.queries.readiness import missing_link
+from etcdmesos.cluster.queries.recovery_attempt import addressed, seed_of, under_way
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.members import addressed, seed_of
-from etcdmesos.cluster.reseed.record import ReseedStage
-from etcdmesos.cluster.restore.permission import under_way
-from etcdmesos.cluster.restore.record import RestoreStage
-from etcdmesos.cluster.rollout.given import differences
-from etcdmesos.cluster.safety import acts, copies, leftovers, origin, recovery, seed_choice
+from etcdmesos.cluster.safety import acts, leftovers, origin, recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Act, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.budget import exhausted, serves_without, serving_ids
 from etcdmesos.cluster.safety.operations import Operation, blocker, closed, in_progress
 from etcdmesos.cluster.state import commands as c
-from etcdmesos.cluster.state.model import Context, KillAsked, Model
+from etcdmesos.cluster.state.model import Context, KillAsked, Model, with_leftovers
 from etcdmesos.cluster.state.record import LeftVolume, Member, Step
+from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import BackupSettings
-from etcdmesos.cluster.tasks.launch import given_now
 from etcdmesos.etcd.members import Alarm, ListedMember
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Claim, Resource, claim_of, volume_id, without_volume

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.health.assessment import assess
-from etcdmesos.cluster.leftovers.room import no_room, taking_room
+from etcdmesos.cluster.queries import copies
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.kept_data import no_room, taking_room
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety import copies
 from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover

@@ -10,12 +10,11 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Mapping
 
-from etcdmesos.cluster.closing.record import ClosureStage
-from etcdmesos.cluster.health.assessment import learner
-from etcdmesos.cluster.membership.failures import reason_to_replace
+from etcdmesos.cluster.queries.failures import reason_to_replace
+from etcdmesos.cluster.queries.quorum import learner
+from etcdmesos.cluster.queries.recovery_attempt import pending, under_way
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.members import pending
-from etcdmesos.cluster.restore.permission import under_way
+from etcdmesos.cluster.state.closure import ClosureStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 
@@ -59,7 +58,7 @@ def closed(model: Model) -> bool:
 
 def _restoring(model: Model, _now: float) -> bool:
     reseed = model.record.reseed
-    return under_way(model) is not None or (reseed is not None and reseed.sets_back)
+    return under_way(model) is not None or (reseed is not None and reseed.is_rollback)
 
 
 def changing(model: Model) -> bool:

@@ -19,6 +19,13 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.manifest import origin_in
+from etcdmesos.cluster.queries.new_cluster import (
+    awaits,
+    empty_bootstrap_blocker,
+    is_new,
+    namesake_blocker,
+    obstacle,
+)
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Context, Model
@@ -36,7 +43,7 @@ def may_bootstrap_empty(model: Model, now: float) -> Verdict:
     if (reason := obstacle(model)) is not None:
         return Wait(reason)
     if not awaits(record, Origin.EMPTY):
-        return Wait(_never_empty(record))
+        return Wait(empty_bootstrap_blocker(record))
     if (reason := blocking_timelines(model)) is not None:
         return Wait(reason)
     return wait_for_target(model, now) or Granted()
@@ -78,16 +85,6 @@ def wait_for_target(model: Model, now: float) -> Wait | None:
     return Wait(reason, until) if now < until else None
 
 
-def is_new(record: Record) -> bool:
-    """Whether the record has no cluster yet."""
-    return not (record.served or record.members)
-
-
-def awaits(record: Record, origin: Origin) -> bool:
-    """Whether the record has no cluster yet, and is to get one of that origin."""
-    return is_new(record) and record.origin is origin
-
-
 def with_origin(record: Record, settings: Settings) -> Record:
     """`record` with the origin that the flags name, if it is new and they name one."""
     if not is_new(record) or record.restore is not None:
@@ -104,38 +101,10 @@ def with_origin(record: Record, settings: Settings) -> Record:
 def note_existing_cluster(context: Context) -> Context:
     """Save that a cluster of this name exists: its tasks may end, but its data stays."""
     model = context.model
-    if model.in_charge and awaits(model.record, Origin.EMPTY) and _namesake(model) is not None:
+    if (
+        model.in_charge
+        and awaits(model.record, Origin.EMPTY)
+        and namesake_blocker(model) is not None
+    ):
         return context.update_record(starts_from=Origin.ESTABLISHED)
     return context
-
-
-def obstacle(model: Model) -> Reason | None:
-    """Why a new record must not get a cluster from any source now; None if it may, or has one."""
-    state, record = model.mesos.state, model.record
-    if not is_new(record):
-        return None
-    if state is None:
-        return Reason(Code.WAITING_FOR_MASTER_STATE)
-    listed = {framework.id for framework in state.frameworks}
-    if model.mesos.subscribed and record.framework_id not in listed:
-        return Reason(Code.FRAMEWORKS_HIDDEN, framework=record.framework_id)
-    if state.outstanding_agents:
-        return Reason(Code.WAITING_FOR_AGENTS, count=state.outstanding_agents)
-    if (namesake := _namesake(model)) is not None:
-        return namesake
-    return _never_empty(record) if record.origin is Origin.ESTABLISHED else None
-
-
-def _namesake(model: Model) -> Reason | None:
-    """That another framework of this name has tasks; None if the master shows none."""
-    for framework in model.mesos.state.frameworks if model.mesos.state is not None else ():
-        tasks = tuple(sorted(task.id for task in framework.tasks))
-        if (tasks or framework.uses_agents) and framework.id != model.record.framework_id:
-            return Reason(Code.FRAMEWORK_NAME_TAKEN, framework=framework.id, tasks=tasks)
-    return None
-
-
-def _never_empty(record: Record) -> Reason:
-    flag = {Origin.BACKUP: "-restore-from", Origin.ADOPTED: "-adopt"}.get(record.origin)
-    code = Code.CLUSTER_EXISTED if flag is None else Code.ORIGIN_FLAG_MISSING
-    return Reason(code, cluster=record.cluster_name, flag=flag or "")

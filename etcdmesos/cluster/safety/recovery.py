@@ -4,18 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from etcdmesos.cluster.health.assessment import (
-    ELECTION_WITHIN,
+from etcdmesos.cluster.queries import copies
+from etcdmesos.cluster.queries.busy_members import loading
+from etcdmesos.cluster.queries.health import ELECTION_WITHIN, assess, writes_stopped_at
+from etcdmesos.cluster.queries.launch_blockers import unable
+from etcdmesos.cluster.queries.members import (
     STOPPED,
-    assess,
+    dead,
     down,
-    has_quorum,
-    loading,
+    in_reach,
+    only_learners,
+    out_of_reach,
+    outsiders,
+    silent,
     statuses,
-    voters,
-    writes_stopped_at,
 )
-from etcdmesos.cluster.membership.own_data import (
+from etcdmesos.cluster.queries.own_data import (
     TRIES,
     has_data,
     lacks_room,
@@ -24,28 +28,18 @@ from etcdmesos.cluster.membership.own_data import (
     start_blocked_until,
     wait_for,
 )
-from etcdmesos.cluster.moving.members import outsiders
-from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.members import (
-    dead,
-    failed,
-    held,
-    in_reach,
-    only_learners,
-    out_of_reach,
-    report_of,
-    silent,
-    stands,
-)
-from etcdmesos.cluster.reseed.safety import (
+from etcdmesos.cluster.queries.quorum import (
     Configuration,
     configurations,
+    has_quorum,
     may_still_serve,
     proven,
-    quorum_gone,
+    voters,
 )
-from etcdmesos.cluster.restore.permission import unable
-from etcdmesos.cluster.safety import change_log, copies
+from etcdmesos.cluster.queries.quorum_loss import quorum_gone
+from etcdmesos.cluster.queries.recovery_attempt import failed, held, report_of, stands
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.acts import DiscardSeed, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.budget import budget
 from etcdmesos.cluster.safety.operations import Operation, blocker

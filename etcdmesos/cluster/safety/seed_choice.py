@@ -9,25 +9,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import Manifest
-from etcdmesos.cluster.health.assessment import (
-    STOPPED,
-    last_report,
-    voters,
-)
-from etcdmesos.cluster.membership.own_data import (
-    has_data,
-)
+from etcdmesos.cluster.queries import copies
+from etcdmesos.cluster.queries.members import STOPPED, in_reach, last_report
+from etcdmesos.cluster.queries.own_data import has_data
+from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.members import (
-    Candidate,
-    candidate_of,
-    in_reach,
-)
-from etcdmesos.cluster.reseed.record import Reseed
-from etcdmesos.cluster.safety import change_log, copies
+from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.acts import ChooseSeed, Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.cluster.state.views import LogSearch
 from etcdmesos.etcd.raft_log import shared_revision

@@ -19,7 +19,7 @@ from etcdmesos.backups.plan import Request
 from etcdmesos.backups.source import Source, last_parts
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.certificates.contents import Contents
-from etcdmesos.cluster.restore.record import RestorePoint
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm
 from etcdmesos.mesos.resources import Resource

@@ -22,8 +22,8 @@ from etcdmesos.change_log.model import ChangesRead as ChangesRead
 from etcdmesos.change_log.model import LogOpened as LogOpened
 from etcdmesos.change_log.model import ReadingFailed as ReadingFailed
 from etcdmesos.change_log.model import SegmentStored as SegmentStored
-from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.views import Continuation, Defragmented
 from etcdmesos.etcd.hashes import DataHash, Position
 from etcdmesos.etcd.members import FoundCluster, Fsyncs, MemberHealth, MemberList

@@ -12,14 +12,13 @@ from typing import Any, Self, TypeVar
 from attrs import evolve, field, frozen
 
 from etcdmesos.change_log.model import Follower
-from etcdmesos.cluster.placement.places import Place
-from etcdmesos.cluster.placement.selection import AgentFailures, Attempts
 from etcdmesos.cluster.reason import Reason
-from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.state.availability import Availability
 from etcdmesos.cluster.state.disk import Disk
 from etcdmesos.cluster.state.growth import Growth
-from etcdmesos.cluster.state.record import Member, Pause, Record
+from etcdmesos.cluster.state.placement import AgentFailures, Attempts, Place
+from etcdmesos.cluster.state.record import Leftover, Member, Pause, Record
+from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.views import (
     AdoptionView,
@@ -33,7 +32,7 @@ from etcdmesos.cluster.state.views import (
     LeftoverView,
     LogSearch,
     RestoreView,
-    SettingBack,
+    Rollback,
     Terms,
     UnreadBackup,
 )
@@ -449,7 +448,7 @@ class Model(Stateful):
     """None while there is a quorum, or it is not known."""
     reseeding: ReseedView = ReseedView()
     restoring: RestoreView = field(factory=RestoreView)
-    setting_back: SettingBack | None = None
+    rollback: Rollback | None = None
     """The operator's last order to set a living cluster back; members are stopped for it once that
     is on record."""
     reports: Mapping[str, Report] = {}
@@ -505,9 +504,9 @@ class Model(Stateful):
             return False
         return asked.times < QUESTIONS or now < asked.again_at
 
-    def restore_prepared(self) -> SettingBack | None:
+    def restore_prepared(self) -> Rollback | None:
         """The request to restore over the living cluster, until members are stopped for it."""
-        order = self.setting_back
+        order = self.rollback
         return None if order is None or order.failure else order
 
     def known_dead(self, task_id: str) -> bool:
@@ -601,3 +600,9 @@ def ended_on_record(record: Record) -> dict[str, TaskStatus]:
         for task in member.tasks
         if task.ended
     }
+
+
+def with_leftovers(context: Context, *leftovers: Leftover) -> Context:
+    """With these leftovers added to the record, or replaced in it."""
+    record = context.model.record.with_leftovers(*leftovers)
+    return context if record is context.model.record else context.update(record=record)

@@ -18,10 +18,10 @@ from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, overrid
 
 from etcdmesos.backups.source import Source
 from etcdmesos.backups.suspect import SuspectLog
-from etcdmesos.cluster.closing.record import Closure
-from etcdmesos.cluster.moving.record import LeftOutside, Move, MoveStage, Outside
-from etcdmesos.cluster.reseed.record import Chosen, Reseed, Reseeded
-from etcdmesos.cluster.restore.record import Restore, Restored, RestorePoint
+from etcdmesos.cluster.state.closure import Closure
+from etcdmesos.cluster.state.migration import LeftOutside, Move, MoveStage, Outside
+from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded
+from etcdmesos.cluster.state.restore import Restore, Restored, RestorePoint
 from etcdmesos.errors import RecordTooNew, RecordUnreadable
 from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.mesos import json_text

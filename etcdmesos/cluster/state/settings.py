@@ -12,7 +12,7 @@ from attrs import field, frozen
 
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.placement.constraints import Constraint
+from etcdmesos.cluster.state.constraints import Constraint
 from etcdmesos.protocol.orders import Tool
 
 SLOWEST = 1024.0 * 1024.0

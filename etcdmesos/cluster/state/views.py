@@ -13,7 +13,7 @@ from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.manifest import Catalogue, Manifest
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.reason import Reason
-from etcdmesos.cluster.restore.record import RestorePoint, RestoreStage
+from etcdmesos.cluster.state.restore import RestorePoint, RestoreStage
 from etcdmesos.etcd.hashes import Comparison, DataHash
 from etcdmesos.etcd.members import Alarm, FoundCluster
 from etcdmesos.etcd.users import Users
@@ -288,7 +288,7 @@ class DefragRun:
 
 
 @frozen(kw_only=True)
-class SettingBack:
+class Rollback:
     """The operator wants a living cluster set back to a backup; no member was stopped yet."""
 
     source: Source

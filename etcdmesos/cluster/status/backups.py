@@ -13,11 +13,8 @@ from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.backups.checks import check_trouble
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.backups.schedule import trouble
+from etcdmesos.cluster.queries.copies import drills, installation
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.copies import (
-    drills,
-    installation,
-)
 from etcdmesos.cluster.state.commands import DeleteBackup
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.views import BackupRun

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.change_log.controller import why_backup
-from etcdmesos.cluster.closing.alarm import is_closing
-from etcdmesos.cluster.closing.record import ClosureStage
 from etcdmesos.cluster.closing.requests import NO_LOG, TWO_CLUSTERS
 from etcdmesos.cluster.closing.stages import checking_users, in_doubt
-from etcdmesos.cluster.health.assessment import assess, undecided
+from etcdmesos.cluster.queries.closing_alarm import is_closing
+from etcdmesos.cluster.queries.health import assess, undecided
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.closure import ClosureStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.units import iso

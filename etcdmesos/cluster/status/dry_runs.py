@@ -17,18 +17,21 @@ from etcdmesos.cluster.backups.change_log import restorable
 from etcdmesos.cluster.backups.undo import repeat_warning
 from etcdmesos.cluster.cutover import highest_revision, published, raises_revisions, revision_of
 from etcdmesos.cluster.decisions import refused_in
-from etcdmesos.cluster.health.assessment import assess, silent_for
 from etcdmesos.cluster.health.availability import unreported
-from etcdmesos.cluster.reseed.members import (
+from etcdmesos.cluster.queries.copies import log_end, newest_backup, of_member
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.members import (
     dead,
-    held,
     in_reach,
     learns,
     only_learners,
     only_left,
     out_of_reach,
+    silent_for,
 )
-from etcdmesos.cluster.reseed.safety import configurations, may_still_serve, proven, quorum_gone
+from etcdmesos.cluster.queries.quorum import configurations, may_still_serve, proven
+from etcdmesos.cluster.queries.quorum_loss import quorum_gone
+from etcdmesos.cluster.queries.recovery_attempt import held
 from etcdmesos.cluster.reseed.stages import objection_to_reseed
 from etcdmesos.cluster.restore.permission import (
     known_backup,
@@ -37,9 +40,8 @@ from etcdmesos.cluster.restore.permission import (
     source_of,
     unfit,
 )
-from etcdmesos.cluster.restore.setting_back import objection_to_setting_back
+from etcdmesos.cluster.restore.rollback import rollback_blocker
 from etcdmesos.cluster.restore.users import users_warning
-from etcdmesos.cluster.safety.copies import log_end, newest_backup, of_member
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
@@ -194,7 +196,7 @@ def dry_run_of_restore(
     refused, steps = objection_to_restore(model), _steps_of_a_restore(model)
     living = over_living and bool(refused_in(model.phase, RestoreAsked))
     if living:
-        refused, steps = objection_to_setting_back(model, now), _steps_of_setting_back()
+        refused, steps = rollback_blocker(model, now), _steps_of_rollback()
     if living or without_leased:
         steps.append(_WITHOUT_LEASED if without_leased else _WITH_LEASED)
     try:
@@ -270,7 +272,7 @@ def _missing(model: Model, backup: Manifest, revision: int) -> str:
     return f"at least {missing} revisions would be missing"
 
 
-def _steps_of_setting_back() -> list[str]:
+def _steps_of_rollback() -> list[str]:
     return [
         "1. the backup is checked",
         "2. an undo backup is taken: restore it with -at=end to undo this",

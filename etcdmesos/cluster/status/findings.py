@@ -13,24 +13,25 @@ from attrs import Factory, field, frozen
 from etcdmesos.cluster.backups.checks import check_trouble
 from etcdmesos.cluster.backups.drills import drill_trouble
 from etcdmesos.cluster.backups.schedule import trouble
-from etcdmesos.cluster.closing.alarm import is_closing
 from etcdmesos.cluster.corruption.alarm import next_step
 from etcdmesos.cluster.corruption.comparing import not_compared
 from etcdmesos.cluster.data_loss import unacknowledged
-from etcdmesos.cluster.health import assessment
-from etcdmesos.cluster.health.assessment import (
+from etcdmesos.cluster.health.availability import is_up, moving_leader, planned_absence
+from etcdmesos.cluster.queries.alarms import CORRUPT, NOSPACE
+from etcdmesos.cluster.queries.closing_alarm import is_closing
+from etcdmesos.cluster.queries.health import (
     FRESH_INTERVALS,
     Assessment,
     asked_lately,
     progressing,
-    statuses,
     undecided,
-    voters,
 )
-from etcdmesos.cluster.health.availability import is_up, moving_leader, planned_absence
-from etcdmesos.cluster.membership import newcomers
-from etcdmesos.cluster.membership.mixed_versions import mixed
-from etcdmesos.cluster.membership.own_data import without_etcd, without_role
+from etcdmesos.cluster.queries.members import statuses
+from etcdmesos.cluster.queries.mixed_versions import mixed
+from etcdmesos.cluster.queries.own_data import without_etcd, without_role
+from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.quota import too_small
+from etcdmesos.cluster.queries.versions import mismatch, running
 from etcdmesos.cluster.reason import Code, Reason, of_a_task, of_an_end
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
@@ -238,8 +239,8 @@ def _trouble_of_one_that_answers(
 
 
 _ALARMS = {
-    assessment.NOSPACE: (FindingKind.NOSPACE, Code.ALARM_NOSPACE),
-    assessment.CORRUPT: (FindingKind.CORRUPT, Code.ALARM_CORRUPT),
+    NOSPACE: (FindingKind.NOSPACE, Code.ALARM_NOSPACE),
+    CORRUPT: (FindingKind.CORRUPT, Code.ALARM_CORRUPT),
 }
 
 
@@ -247,7 +248,7 @@ def _of_alarms(model: Model, state: Assessment) -> Iterator[Finding]:
     by_id = {member.id: member.name for member in model.record.members if member.id}
     named = {alarm.kind for alarm in state.alarms if alarm.member_id != UNKNOWN}
     if model.record.closure is not None:
-        named.add(assessment.CORRUPT)
+        named.add(CORRUPT)
     for alarm in state.alarms:
         if is_closing(alarm):
             continue
@@ -334,14 +335,14 @@ def _of_the_role(model: Model) -> Iterator[Finding]:
 
 
 def _of_newcomers(model: Model, now: float) -> Iterator[Finding]:
-    if (reason := without_etcd(model, now) or newcomers.mismatch(model)) is not None:
+    if (reason := without_etcd(model, now) or mismatch(model)) is not None:
         yield _finding(FindingKind.ETCD_VERSION, reason)
-    if (reason := newcomers.too_small(model)) is not None:
+    if (reason := too_small(model)) is not None:
         yield _finding(FindingKind.QUOTA, reason)
 
 
 def _of_mixed_versions(model: Model) -> Iterator[Finding]:
-    if (reason := mixed(model, newcomers.running(model))) is not None:
+    if (reason := mixed(model, running(model))) is not None:
         yield _finding(FindingKind.MIXED_VERSIONS, reason)
 
 

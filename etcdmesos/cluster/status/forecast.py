@@ -9,7 +9,6 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from etcdmesos.cluster.health.assessment import assess, silent_for, statuses, voters
 from etcdmesos.cluster.health.availability import (
     MESOS_NOTICES_WITHIN,
     availability,
@@ -17,11 +16,13 @@ from etcdmesos.cluster.health.availability import (
     planned_absence,
     unreported,
 )
-from etcdmesos.cluster.membership.failures import replaced_at
 from etcdmesos.cluster.membership.replacement import blocked
+from etcdmesos.cluster.queries.failures import replaced_at
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.members import nobody_left, silent_for, statuses
+from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason, sentence
-from etcdmesos.cluster.reseed.members import nobody_left
-from etcdmesos.cluster.reseed.safety import watch
+from etcdmesos.cluster.reseed.quorum_watch import watch
 from etcdmesos.cluster.rollout.running import missing_backup, next_step_at
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginReseed, Wait

@@ -14,9 +14,9 @@ from attrs import evolve
 from etcdmesos.cluster.certificates import objection_to_certificate
 from etcdmesos.cluster.health.availability import returning
 from etcdmesos.cluster.membership.departure import departing
-from etcdmesos.cluster.membership.newcomers import barred
+from etcdmesos.cluster.queries.launch_blockers import barred
+from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reason import Code, sentence
-from etcdmesos.cluster.reseed.members import seed_of
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.commands import Kill, Launch, ProbeMember, ProbeProgress, Shutdown
 from etcdmesos.cluster.state.events import (

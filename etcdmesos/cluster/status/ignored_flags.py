@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.cluster.moving.decisions import taken_in
+from etcdmesos.cluster.migration.decisions import taken_in
+from etcdmesos.cluster.queries.new_cluster import is_new
+from etcdmesos.cluster.queries.tls_mode import asked_for, spoken
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.rollout.given import asked_for, spoken
-from etcdmesos.cluster.safety.origin import is_new
 from etcdmesos.cluster.state.events import RecordLoaded
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import RunMode

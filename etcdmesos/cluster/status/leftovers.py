@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from etcdmesos.cluster.cutover import BUMP
-from etcdmesos.cluster.leftovers.known import runs, snapshot_of, view_of
 from etcdmesos.cluster.leftovers.release import objection_to_release
-from etcdmesos.cluster.leftovers.room import taking_room, with_kept_data
+from etcdmesos.cluster.queries.copies import backup_of
+from etcdmesos.cluster.queries.kept_data import taking_room, with_kept_data
+from etcdmesos.cluster.queries.leftovers import runs, snapshot_of, view_of
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.copies import backup_of
 from etcdmesos.cluster.safety.leftovers import expires
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover, Record

@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterator, Mapping
 from attrs import fields, frozen
 
 from etcdmesos.backups.source import shown
-from etcdmesos.cluster.closing.record import ClosureStage
 from etcdmesos.cluster.closing.stages import checking_users
-from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.rollout.running import UNDONE, outdated
 from etcdmesos.cluster.safety.operations import Operation, in_progress
+from etcdmesos.cluster.state.closure import ClosureStage
 from etcdmesos.cluster.state.commands import AnswerOperator, MoveLeader
 from etcdmesos.cluster.state.events import OperatorAsked
 from etcdmesos.cluster.state.model import Model
@@ -209,7 +209,7 @@ def _reseeded(order: Order, _before: Model, after: Model, _now: float) -> End | 
 
 
 def _restored(order: Order, _before: Model, after: Model, now: float) -> End | None:
-    record, living = after.record, after.setting_back
+    record, living = after.record, after.rollback
     if in_progress(after, Operation.RESTORE, now) or after.restore_prepared() is not None:
         return None
     if record.restores and record.restores[-1].at >= order.at - ROUNDED:

@@ -12,7 +12,6 @@ from attrs import frozen
 
 from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.defrag.running import doing, member_asked, objection_to_defrag
-from etcdmesos.cluster.health.assessment import NOSPACE, assess, learner, voters
 from etcdmesos.cluster.health.availability import (
     availability,
     moving_leader,
@@ -21,12 +20,13 @@ from etcdmesos.cluster.health.availability import (
 )
 from etcdmesos.cluster.membership.departure import departing, in_leaving_order
 from etcdmesos.cluster.membership.relaunch import in_turn
-from etcdmesos.cluster.moving.members import outsiders
 from etcdmesos.cluster.operator_tasks import tasks_left
+from etcdmesos.cluster.queries.alarms import NOSPACE
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.quorum import learner, voters
+from etcdmesos.cluster.queries.recovery_attempt import under_way as restore_under_way
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
-from etcdmesos.cluster.reseed.record import ReseedStage
-from etcdmesos.cluster.restore.permission import under_way as restore_under_way
-from etcdmesos.cluster.restore.record import RestoreStage
 from etcdmesos.cluster.rollout.running import (
     UNDONE,
     missing_backup,
@@ -38,6 +38,8 @@ from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.events import RolloutAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Rollout, Step
+from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.state.views import Defragmented
 from etcdmesos.cluster.status.entry import step_in_words
@@ -116,7 +118,7 @@ def _membership(model: Model, now: float) -> Progress | None:
             steps = ("remove the failed member", *_adding(name))
             return Progress("replacing a member", steps, 1 + done)
         return Progress("adding a member", _adding(name), done)
-    return _defrag(model) or _set_back(model) or _updating(model, now)
+    return _defrag(model) or _rollback(model) or _updating(model, now)
 
 
 def _planned(model: Model, now: float) -> Progress | None:
@@ -232,7 +234,7 @@ def _reseed(model: Model, _now: float) -> Progress | None:
 def _restore(model: Model, _now: float) -> Progress | None:
     restore = restore_under_way(model)
     if restore is None:
-        return _set_back(model)
+        return _rollback(model)
     if restore.stage is RestoreStage.ENDING:
         return Progress("abandoning a restore attempt", ("stop its task",), 0)
     stages = {
@@ -245,10 +247,10 @@ def _restore(model: Model, _now: float) -> Progress | None:
     return Progress("restoring a backup", steps, list(stages).index(restore.stage))
 
 
-def _set_back(model: Model) -> Progress | None:
+def _rollback(model: Model) -> Progress | None:
     """A living cluster is set back to a backup; first that is prepared."""
     order, reseed = model.restore_prepared(), model.record.reseed
-    if order is None and not (reseed is not None and reseed.sets_back):
+    if order is None and not (reseed is not None and reseed.is_rollback):
         return None
     steps = (
         "check the backup",
@@ -258,7 +260,7 @@ def _set_back(model: Model) -> Progress | None:
         "start a new cluster from it",
         "add the other members",
     )
-    if reseed is None or not reseed.sets_back:
+    if reseed is None or not reseed.is_rollback:
         return Progress(
             "restoring a backup", steps, int(order is not None and order.point is not None)
         )

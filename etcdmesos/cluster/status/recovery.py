@@ -10,24 +10,31 @@ from attrs import asdict, evolve
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.undo import repeat_note
 from etcdmesos.cluster.cutover import left_behind
-from etcdmesos.cluster.health.assessment import (
-    has_quorum,
-    last_report,
-    silent_for,
-    statuses,
-    voters,
-    writes_stopped_at,
-)
 from etcdmesos.cluster.health.availability import unseen
-from etcdmesos.cluster.placement.constraints import tally
 from etcdmesos.cluster.placement.offered import excluded
+from etcdmesos.cluster.queries.health import writes_stopped_at
+from etcdmesos.cluster.queries.launch_blockers import unable
+from etcdmesos.cluster.queries.members import last_report, silent_for, statuses
+from etcdmesos.cluster.queries.new_cluster import obstacle
+from etcdmesos.cluster.queries.quorum import has_quorum, voters
+from etcdmesos.cluster.queries.recovery_attempt import not_held, not_released, unmeasured
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.members import not_held, not_released, unmeasured
-from etcdmesos.cluster.reseed.record import Reseed, Reseeded, ReseedStage
 from etcdmesos.cluster.reseed.seed import unverified
 from etcdmesos.cluster.reseed.stages import next_in_hold, overdue
-from etcdmesos.cluster.restore.permission import awaits_answer, unable
-from etcdmesos.cluster.restore.record import (
+from etcdmesos.cluster.restore.permission import awaits_answer
+from etcdmesos.cluster.safety import change_log, gate
+from etcdmesos.cluster.safety.acts import (
+    BeginReseed,
+    DiscardSeed,
+    RestoreOverLiving,
+    StopOldCluster,
+    Wait,
+)
+from etcdmesos.cluster.state.constraints import tally
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.cluster.state.reseed import Reseed, Reseeded, ReseedStage
+from etcdmesos.cluster.state.restore import (
     CAVEAT,
     CLOSED,
     MOVED,
@@ -38,17 +45,6 @@ from etcdmesos.cluster.restore.record import (
     RestorePoint,
     RestoreStage,
 )
-from etcdmesos.cluster.safety import change_log, gate
-from etcdmesos.cluster.safety.acts import (
-    BeginReseed,
-    DiscardSeed,
-    RestoreOverLiving,
-    StopOldCluster,
-    Wait,
-)
-from etcdmesos.cluster.safety.origin import obstacle
-from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso, iso_ms
@@ -312,7 +308,7 @@ def _of_the_point(point: RestorePoint) -> dict[str, str | int]:
     return {"backup": point.name, "revision": point.revision}
 
 
-def before_setting_back(model: Model, now: float) -> Iterator[Reason]:
+def before_rollback(model: Model, now: float) -> Iterator[Reason]:
     """What an order to set a living cluster back is waiting for."""
     order = model.restore_prepared()
     if order is None:
@@ -414,7 +410,7 @@ def restore_stats(model: Model) -> dict[str, Any]:
     """The part of /stats about restoring."""
     record, restore = model.record, model.record.restore
     return {
-        "restore": _setting_back(model)
+        "restore": _rollback(model)
         if restore is None
         else {
             "source": str(restore.source),
@@ -453,11 +449,11 @@ def _as_of(point: RestorePoint | None) -> dict[str, str]:
     return {} if point is None else {"as_of": iso_ms(point.taken_at), "caveat": point.caveat}
 
 
-def _setting_back(model: Model) -> dict[str, Any] | None:
+def _rollback(model: Model) -> dict[str, Any] | None:
     """The same of a living cluster that is set back, or was not after all; None for neither."""
-    order, reseed = model.setting_back, model.record.reseed
+    order, reseed = model.rollback, model.record.reseed
     told = {"why": "the operator requested it", "by_operator": True}
-    if reseed is not None and reseed.sets_back:
+    if reseed is not None and reseed.is_rollback:
         point = reseed.point
         assert point is not None
         stage = "fetching" if reseed.stage is ReseedStage.COPYING else reseed.stage.value
@@ -491,7 +487,7 @@ def restore_news(before: Model, after: Model) -> Iterator[HistoryEntry]:
 
 
 def _restore_steps(before: Model, after: Model) -> Iterator[str]:
-    order, former = after.setting_back, before.setting_back
+    order, former = after.rollback, before.rollback
     if order is not None and order.failure and (former is None or not former.failure):
         yield f"the cluster was not restored from {order.source}: {order.failure}"
     if before.record is after.record:

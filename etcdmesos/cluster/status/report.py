@@ -9,11 +9,13 @@ from __future__ import annotations
 from typing import Any
 
 from etcdmesos.cluster.cutover import highest_revision
-from etcdmesos.cluster.health.assessment import Assessment, assess, fresh_view, kinds_of, quorum
-from etcdmesos.cluster.leftovers.room import with_kept_data
+from etcdmesos.cluster.queries.alarms import kinds_of
+from etcdmesos.cluster.queries.health import Assessment, assess, fresh_view
+from etcdmesos.cluster.queries.kept_data import with_kept_data
+from etcdmesos.cluster.queries.quorum import quorum
+from etcdmesos.cluster.queries.quota import quota_of
+from etcdmesos.cluster.queries.recovery_attempt import under_way
 from etcdmesos.cluster.reason import sentence
-from etcdmesos.cluster.restore.permission import under_way
-from etcdmesos.cluster.rollout.given import quota_of
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DestroyVolume
 from etcdmesos.cluster.state.model import Model
@@ -24,7 +26,7 @@ from etcdmesos.cluster.status import recovery as telling
 from etcdmesos.cluster.status.closing import closure_stats
 from etcdmesos.cluster.status.corruption import comparison_stats
 from etcdmesos.cluster.status.findings import Finding, findings
-from etcdmesos.cluster.status.moving import outside
+from etcdmesos.cluster.status.migration import outside
 from etcdmesos.cluster.status.progress import progress_of
 from etcdmesos.cluster.status.why import reasons, standing_by, why
 from etcdmesos.etcd.members import MemberHealth

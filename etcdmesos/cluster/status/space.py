@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from etcdmesos.cluster.health.assessment import NOSPACE, Assessment
 from etcdmesos.cluster.health.space import disk_of, spaces
+from etcdmesos.cluster.queries.alarms import NOSPACE
+from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.state.model import Model
 

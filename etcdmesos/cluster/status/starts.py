@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from etcdmesos.cluster.queries.copies import member_name
+from etcdmesos.cluster.queries.launch_config import RAISED_MEMORY
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.rollout.given import RAISED_MEMORY
-from etcdmesos.cluster.safety.copies import member_name
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.mesos.tasks import TaskState, TaskStatus

@@ -14,7 +14,7 @@ from typing import Any
 from attrs import frozen
 
 from etcdmesos.cluster.data_loss import unacknowledged
-from etcdmesos.cluster.membership.mixed_versions import auth_enabled
+from etcdmesos.cluster.queries.mixed_versions import auth_enabled
 from etcdmesos.cluster.reason import sentence
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Step, encode

@@ -6,8 +6,10 @@ from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.cluster.corruption.comparing import disagree
-from etcdmesos.cluster.health.assessment import assess, fresh_view, refuses, silent_for, voters
 from etcdmesos.cluster.health.availability import availability, failed, is_up, seed_serves, unseen
+from etcdmesos.cluster.queries.health import assess, fresh_view
+from etcdmesos.cluster.queries.members import refuses, silent_for
+from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
@@ -106,7 +108,7 @@ def verdict_news(before: Model, after: Model, now: float) -> Iterator[HistoryEnt
 
 def _cause(model: Model, now: float) -> str:
     reseed = model.record.reseed
-    if reseed is not None and reseed.sets_back:
+    if reseed is not None and reseed.is_rollback:
         return "an operator restored a backup over the running cluster"
     if assess(model, now).alarms:
         return _explanation(model, now)

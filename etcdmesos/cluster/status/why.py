@@ -8,34 +8,25 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from etcdmesos.cluster.connections import missing_link, unaccounted
 from etcdmesos.cluster.defrag.running import doing
-from etcdmesos.cluster.health.assessment import (
-    Assessment,
-    assess,
-    has_quorum,
-    learner,
-    refuses,
-    silent_for,
-    statuses,
-    undecided,
-    voters,
-)
 from etcdmesos.cluster.health.availability import unseen
 from etcdmesos.cluster.membership.bootstrap import hopeless
 from etcdmesos.cluster.membership.departure import WHY, leaving
 from etcdmesos.cluster.membership.departure import why as why_it_leaves
-from etcdmesos.cluster.membership.own_data import out_of_use
 from etcdmesos.cluster.membership.replacement import blocked
-from etcdmesos.cluster.moving.adoption import adopts
-from etcdmesos.cluster.moving.members import outsiders
+from etcdmesos.cluster.migration.adoption import adopts
 from etcdmesos.cluster.operator_tasks import obstacle_to_rebuild, tasks_left
 from etcdmesos.cluster.placement import offered
-from etcdmesos.cluster.placement.constraints import tally
+from etcdmesos.cluster.queries.health import Assessment, assess, undecided
+from etcdmesos.cluster.queries.members import outsiders, refuses, silent_for, statuses
+from etcdmesos.cluster.queries.new_cluster import obstacle
+from etcdmesos.cluster.queries.own_data import out_of_use
+from etcdmesos.cluster.queries.quorum import has_quorum, learner, voters
+from etcdmesos.cluster.queries.readiness import missing_link, unaccounted
 from etcdmesos.cluster.reason import Code, Reason, sentence
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BootstrapEmpty, RestoreLost
-from etcdmesos.cluster.safety.origin import obstacle
+from etcdmesos.cluster.state.constraints import tally
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
 from etcdmesos.cluster.state.settings import RunMode
@@ -44,10 +35,10 @@ from etcdmesos.cluster.status.closing import of_the_closure
 from etcdmesos.cluster.status.findings import FindingKind, findings
 from etcdmesos.cluster.status.ignored_flags import ignored_origins
 from etcdmesos.cluster.status.leftovers import of_the_room
-from etcdmesos.cluster.status.moving import of_the_adoption, of_the_move
+from etcdmesos.cluster.status.migration import of_the_adoption, of_the_move
 from etcdmesos.cluster.status.progress import of_the_rollout
 from etcdmesos.cluster.status.recovery import (
-    before_setting_back,
+    before_rollback,
     before_the_loss_is_reported,
     of_the_attempt,
     of_the_failure,
@@ -216,7 +207,7 @@ def _wanted(model: Model, now: float) -> Iterator[Reason]:
             said = WHY.get(member.renewal, member.renewal)
             yield Reason(Code.MEMBER_TO_RESTART, member=member.name, said=said)
     yield from of_the_rollout(model, now)
-    yield from before_setting_back(model, now)
+    yield from before_rollback(model, now)
     if len(members) > size + bool(leaving(model.record)):
         yield Reason(Code.MEMBERS_TOO_MANY, size=size)
 

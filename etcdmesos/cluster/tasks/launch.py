@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterable, Mapping
 from typing import Self
 
@@ -11,9 +10,9 @@ from attrs import evolve, frozen
 
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.placement.places import Place
-from etcdmesos.cluster.rollout.given import MACHINE, ROLE, given, spoken
+from etcdmesos.cluster.queries.launch_config import MACHINE, ROLE, _any_peer, etcd_options
 from etcdmesos.cluster.state.commands import SendMessage
+from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import (
     Member,
     Purpose,
@@ -410,18 +409,6 @@ def _room(member: Member, place: Place, record: Record, settings: Settings) -> _
     )
 
 
-def etcd_options(record: Record, settings: Settings) -> tuple[str, ...]:
-    """The options for etcd of a member launched now, without those for its name and addresses."""
-    return (*compaction_options(record.auto_compaction), *settings.etcd_options)
-
-
-def options_had(record: Record, had: Mapping[str, str]) -> tuple[str, ...]:
-    """`Settings.etcd_options` of the time when a member was launched with what `had` says."""
-    told = re.split(r" (?=--)", had.get("options", ""))
-    derived = compaction_options(record.auto_compaction)
-    return tuple(text for text in told if text and text not in derived)
-
-
 def _metrics(member: Member) -> tuple[str, ...]:
     """etcd's option for the port that has the member's metrics, if there is one."""
     return (f"--listen-metrics-urls={member.metrics_url}",) if member.metrics_port else ()
@@ -431,26 +418,6 @@ def _discovered_metrics(member: Member) -> tuple[DiscoveryPort, ...]:
     if not member.metrics_port:
         return ()
     return (DiscoveryPort(number=member.metrics_port, name="metrics", protocol="metrics"),)
-
-
-def given_now(record: Record, settings: Settings) -> dict[str, str]:
-    """What a member launched now gets, as texts."""
-    told = given(settings, etcd_options(record, settings), spoken(record, settings))
-    if _any_peer(record):
-        told["authority"] += " for any peer"
-    return told
-
-
-def _any_peer(record: Record) -> bool:
-    """Whether some members outside use TLS: their certificates do not say that they are members."""
-    return any(m.outside is not None and m.scheme == "https" for m in record.members)
-
-
-def compaction_options(retention: str) -> tuple[str, ...]:
-    """etcd's options for compaction, the same for every member."""
-    if retention in ("", "0"):
-        return ()
-    return "--auto-compaction-mode=periodic", f"--auto-compaction-retention={retention}"
 
 
 def _programs(artifacts: Artifacts) -> tuple[Uri, ...]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from etcdmesos.cluster.health.assessment import down
+from etcdmesos.cluster.queries.members import down
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask

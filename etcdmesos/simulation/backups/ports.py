@@ -26,7 +26,6 @@ from etcdmesos.backups.changes import Revision, Segment
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source
 from etcdmesos.change_log.model import DiscardChanges, OpenLog, ReadChanges, StoreSegment
-from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state.commands import (
     CheckBackup,
     FindChanges,
@@ -43,6 +42,7 @@ from etcdmesos.cluster.state.events import (
     ChangesPublished,
     SnapshotPublished,
 )
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.simulation.backups.rebuild import find_moment
 from etcdmesos.simulation.backups.storage import CLUSTER, Loan, TargetFrom

@@ -11,11 +11,11 @@ from typing import Any
 
 from attrs import define, field, frozen
 
-from etcdmesos.cluster.reseed.record import Reseed, Reseeded, ReseedStage
-from etcdmesos.cluster.restore.record import RestoreStage
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Record, Role
+from etcdmesos.cluster.state.reseed import Reseed, Reseeded, ReseedStage
+from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.simulation import facts as f

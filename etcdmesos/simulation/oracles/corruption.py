@@ -6,10 +6,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.cluster.reason import Code
-from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.state.commands import DisarmAlarm
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import ChangeKind
+from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.status.why import reasons, why
 from etcdmesos.simulation.facts import BackupCounts, DamagedDataDestroyed, Released, Settled, Stored
 from etcdmesos.simulation.invariants import Invariant

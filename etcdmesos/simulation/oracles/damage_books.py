@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from attrs import define, field
 
-from etcdmesos.cluster.health.assessment import has_quorum
+from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.state.commands import HashMembers, PrepareUpload, RemoveMember
 from etcdmesos.cluster.state.events import MembersHashed, ReseedAsked
 from etcdmesos.cluster.state.record import Record

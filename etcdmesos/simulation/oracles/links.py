@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.cluster.reseed.record import ReseedStage
-from etcdmesos.cluster.restore.record import Restore, RestoreStage
 from etcdmesos.cluster.state.commands import (
     DeleteRecord,
     DestroyVolumes,
@@ -18,6 +16,8 @@ from etcdmesos.cluster.state.commands import (
 )
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.record import Record, Step
+from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.cluster.tasks.launch import initial_cluster
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import MemberSpec

@@ -9,14 +9,14 @@ from collections import Counter
 from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import origin_in
-from etcdmesos.cluster.health.assessment import has_quorum, quorum
-from etcdmesos.cluster.moving.record import MoveStage
-from etcdmesos.cluster.reseed.record import ReseedStage
-from etcdmesos.cluster.restore.record import RestoreStage
+from etcdmesos.cluster.queries.quorum import has_quorum, quorum
 from etcdmesos.cluster.state.commands import Launch, RemoveMember
 from etcdmesos.cluster.state.events import MemberProbed
+from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_OPERATOR, Record, Role, Step
+from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.why import why
 from etcdmesos.protocol.member_spec import MemberSpec

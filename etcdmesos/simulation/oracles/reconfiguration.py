@@ -10,8 +10,8 @@ import json
 from base64 import b64decode
 from collections.abc import Iterator, Mapping
 
-from etcdmesos.cluster.health.assessment import has_quorum
-from etcdmesos.cluster.rollout.given import AMOUNTS
+from etcdmesos.cluster.queries.launch_config import AMOUNTS
+from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.rollout.running import UNDONE
 from etcdmesos.cluster.state.commands import AddLearner, Launch, PromoteLearner, RemoveMember
 from etcdmesos.cluster.state.events import TaskUpdated

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.cluster.health.assessment import has_quorum
-from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
+from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.state.record import Record, Role, Step
+from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
 from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol import orders

@@ -7,11 +7,11 @@ from attrs import define, field, frozen
 
 from etcdmesos.backups.manifest import Manifest, generation_in
 from etcdmesos.cluster.leftovers import export
-from etcdmesos.cluster.reseed.record import Reseeded
-from etcdmesos.cluster.restore.record import Restore, Restored, RestoreStage
 from etcdmesos.cluster.state.commands import AbandonBackup, Command, PrepareUpload, SendMessage
 from etcdmesos.cluster.state.events import BackupChecked, RestoreAsked
 from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.cluster.state.reseed import Reseeded
+from etcdmesos.cluster.state.restore import Restore, Restored, RestoreStage
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.facts import DataRestored, MomentBuilt, Released, Stepped
 

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.restore.record import Restore, RestorePoint, RestoreStage
 from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.cluster.state.restore import Restore, RestorePoint, RestoreStage
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation.facts import (
     Committed,

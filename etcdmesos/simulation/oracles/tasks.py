@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.cluster.health.assessment import has_quorum
-from etcdmesos.cluster.placement.constraints import Agent, refusal
+from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.state.commands import Acknowledge, DestroyVolumes, Kill, Launch, Shutdown
+from etcdmesos.cluster.state.constraints import Agent, refusal
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.cluster.status import report

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import origin_in, origin_of
-from etcdmesos.cluster.moving.members import outsiders
-from etcdmesos.cluster.moving.record import MoveStage
+from etcdmesos.cluster.queries.members import outsiders
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.commands import PrepareUpload
+from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
 from etcdmesos.cluster.status.recovery import of_the_failure

@@ -8,8 +8,9 @@ from attrs import evolve
 
 from etcdmesos.cluster.backups import schedule
 from etcdmesos.cluster.corruption import alarm, comparing
-from etcdmesos.cluster.health.assessment import assess, voters
 from etcdmesos.cluster.membership import changes, replacement
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.state.commands import DisarmAlarm
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Record

@@ -5,8 +5,9 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.operator_tasks import SKIPPED_GENERATIONS
+from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety import acts, copies, leftovers, recovery, seed_choice
+from etcdmesos.cluster.safety import acts, leftovers, recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.health.assessment import assess
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import Acknowledge, ProbeMember
 from etcdmesos.cluster.state.model import Context, Model, without

@@ -8,7 +8,8 @@ from collections.abc import Callable, Collection, Mapping
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.health.assessment import assess, has_quorum, learner
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.quorum import has_quorum, learner
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import DestroyVolume, Wait
 from etcdmesos.cluster.safety.budget import serving_ids

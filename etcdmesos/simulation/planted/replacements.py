@@ -7,7 +7,8 @@ from collections.abc import Callable
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.health.assessment import assess, learner
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import (
     AddLearner,

@@ -8,12 +8,12 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.health.assessment import voters
-from etcdmesos.cluster.reseed.record import ReseedStage
+from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.safety import seed_choice
 from etcdmesos.cluster.safety.acts import Granted
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.model import Context, Model, ProgressView
+from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.executor.commands import PutBack, RunCopy, StartEtcd
 from etcdmesos.executor.controller import CONDITIONS as EXECUTOR_GUARDS
 from etcdmesos.executor.model import Context as ExecutorDraft

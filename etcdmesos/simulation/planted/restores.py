@@ -11,18 +11,15 @@ from etcdmesos.adapters.restore.checking import point_of
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.restore.permission import (
-    known_backup,
-    objection_to_restore,
-    under_way,
-)
-from etcdmesos.cluster.restore.record import Restore, RestoreStage
-from etcdmesos.cluster.restore.setting_back import stop_members
+from etcdmesos.cluster.queries.recovery_attempt import under_way
+from etcdmesos.cluster.restore.permission import known_backup, objection_to_restore
+from etcdmesos.cluster.restore.rollback import stop_members
 from etcdmesos.cluster.restore.stages import begin, chosen
 from etcdmesos.cluster.safety.gate import seed_order
 from etcdmesos.cluster.state.commands import DeleteBackup, PrepareUpload, ReadCatalogue, SendMessage
 from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.cluster.state.views import BackupStage
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.options import Cores
@@ -83,9 +80,9 @@ def takes_the_last_backup_for_a_new_one() -> Cores:
         order, last = context.model.restore_prepared(), context.model.backups.last
         if order is not None and order.point is not None and last is not None:
             return stop_members(context, order.point, last.name)
-        return ACTIONS["plan_setting_back"](context)
+        return ACTIONS["plan_rollback"](context)
 
-    return scheduler_with(actions={"plan_setting_back": act})
+    return scheduler_with(actions={"plan_rollback": act})
 
 
 @planted("only_the_lost_are_restored")

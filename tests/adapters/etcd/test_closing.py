@@ -8,7 +8,7 @@ import pytest
 
 from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.cluster.closing.alarm import closing_alarm
+from etcdmesos.cluster.queries.closing_alarm import closing_alarm
 from tests.real_etcd import PATIENCE, VERSIONS, EtcdCluster, EtcdProcess, etcd_cluster
 from tests.waiting import until
 

@@ -22,10 +22,10 @@ from etcdmesos.adapters.admin.posts import ASKED, BODY_BYTES
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.http.server import HttpServer, Json, Text
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.restore.record import Restore, Restored, RestoreStage
 from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.state.events import CommandDone, Event, UninstallAsked
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.restore import Restore, Restored, RestoreStage
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.errors import BadUsage
 from tests.admin_stand import HOLDER, TOKEN, TOKENS, Scheduler, scheduler

@@ -13,8 +13,8 @@ from attrs import evolve
 
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.backups.retention import Keep
-from etcdmesos.cluster.reseed.record import Reseeded
-from etcdmesos.cluster.restore.record import Restored
+from etcdmesos.cluster.state.reseed import Reseeded
+from etcdmesos.cluster.state.restore import Restored
 from etcdmesos.cluster.state.settings import BackupSettings
 from tests.adapters.http.test_metrics import START, scraped
 from tests.cluster import backed_up, make

@@ -15,7 +15,7 @@ from etcdmesos.adapters.admin.v1 import MemberLogs
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cluster.membership.departure import as_mortal
-from etcdmesos.cluster.moving.members import outsider
+from etcdmesos.cluster.migration.members import outsider
 from tests.adapters.mesos.test_sandboxes import mesos
 from tests.cluster import make
 

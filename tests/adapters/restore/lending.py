@@ -21,9 +21,9 @@ from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.adapters.sandbox.data_copy import download
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.restore.record import RestorePoint
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot
 from etcdmesos.cluster.state.events import BackupChecked, SnapshotPublished
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.executor.commands import FetchSnapshot
 from etcdmesos.protocol.orders import SavedSnapshot
 from etcdmesos.statemachine.step import Command, Event

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from attrs import define, evolve
 
-from etcdmesos.cluster.health.assessment import has_quorum, voters
+from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Member

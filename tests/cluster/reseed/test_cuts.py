@@ -11,9 +11,9 @@ from functools import partial
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdmesos.cluster.reseed.record import ReseedStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.settings import ReseedPolicy
 from tests.cluster import make
 from tests.cluster.reseed.survivors import Scene, Survivor

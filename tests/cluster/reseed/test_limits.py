@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.reseed.record import ReseedStage
+from etcdmesos.cluster.state.reseed import ReseedStage
 from tests.cluster.stage import Stage
 
 LARGE = 8 * 1024**3

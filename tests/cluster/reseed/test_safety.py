@@ -8,7 +8,7 @@ from itertools import product
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.reseed.safety import configurations, may_still_serve, proven
+from etcdmesos.cluster.queries.quorum import configurations, may_still_serve, proven
 from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Record, Role, Step
 from tests.cluster import make
 

@@ -11,9 +11,9 @@ from collections.abc import Callable
 from attrs import define, evolve, field
 
 from etcdmesos.backups.manifest import origin_of
-from etcdmesos.cluster.restore.record import RestorePoint, RestoreStage
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.restore import RestorePoint, RestoreStage
 from etcdmesos.mesos.tasks import Task, TaskState
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import MemberSpec

@@ -10,9 +10,9 @@ from attrs import evolve
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.restore.record import Restored, RestorePoint, with_caveat, with_refused
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.restore import Restored, RestorePoint, with_caveat, with_refused
 from etcdmesos.cluster.state.settings import RestoreSettings
 from etcdmesos.cluster.status import v1
 from etcdmesos.cluster.status.change_log import log_news

@@ -13,9 +13,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.restore.record import RestoreStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import RestoreSettings
 from etcdmesos.cluster.status.why import why
 from tests.cluster import backed_up, make

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Change, ChangeKind
+from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm
 from etcdmesos.simulation import facts as f

@@ -6,10 +6,10 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.placement.places import Place
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import MesosLink, Model, StoreLink
+from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import Member, Pause, Purpose, Record, RecordedTask, Role
 from etcdmesos.cluster.state.record import Step as MemberStep
 from etcdmesos.cluster.state.settings import Settings

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.moving.record import Move, MoveStage, Outside
+from etcdmesos.cluster.state.migration import Move, MoveStage, Outside
 from etcdmesos.cluster.state.record import BY_OPERATOR, Change, ChangeKind, Member, Role, Step
 from etcdmesos.simulation import facts as f
 from tests.simulation.oracles import make

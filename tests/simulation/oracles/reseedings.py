@@ -6,9 +6,9 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.reseed.record import Chosen, Reseed, Reseeded, ReseedStage
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded, ReseedStage
 from etcdmesos.etcd.members import ListedMember, MemberList
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol import orders

@@ -7,11 +7,11 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.reseed.record import Reseed, ReseedStage
-from etcdmesos.cluster.restore.record import Restore, RestorePoint, RestoreStage
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.record import Step as MemberStep
+from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
+from etcdmesos.cluster.state.restore import Restore, RestorePoint, RestoreStage
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.protocol import orders
 from etcdmesos.simulation import facts as f

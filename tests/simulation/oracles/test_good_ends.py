@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.moving.record import Move, MoveStage, Outside
+from etcdmesos.cluster.state.migration import Move, MoveStage, Outside
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from tests.simulation.oracles import make
 

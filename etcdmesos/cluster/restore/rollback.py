@@ -16,31 +16,26 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.schedule import chosen
 from etcdmesos.cluster.cutover import raises_revisions
 from etcdmesos.cluster.decisions import decide, refused_in
-from etcdmesos.cluster.health.assessment import assess
-from etcdmesos.cluster.membership.newcomers import backup_unfit
-from etcdmesos.cluster.moving.members import outsiders
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.launch_blockers import backup_unfit, unable
+from etcdmesos.cluster.queries.launch_config import programs
+from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
-from etcdmesos.cluster.restore.permission import (
-    awaits_answer,
-    failure_of,
-    origin_wanted,
-    room,
-    unable,
-)
-from etcdmesos.cluster.restore.record import RestorePoint, with_caveat, with_refused
-from etcdmesos.cluster.rollout.given import programs, quota_of
+from etcdmesos.cluster.restore.permission import awaits_answer, failure_of, origin_wanted, room
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreOverLiving
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupDamaged, RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.views import SettingBack
+from etcdmesos.cluster.state.restore import RestorePoint, with_caveat, with_refused
+from etcdmesos.cluster.state.views import Rollback
 from etcdmesos.statemachine.context import SOON
 
 
-def objection_to_setting_back(model: Model, now: float) -> str:
+def rollback_blocker(model: Model, now: float) -> str:
     """Why the operator can't have this living cluster set back now; "" when he can."""
     if refusal := refused_in(model.phase, RestoreAsked, "over_living"):
         return refusal
@@ -82,18 +77,18 @@ def _runs_our_executor(model: Model, member: Member) -> bool:
 
 def begin(context: Context, source: Source, *, older: bool) -> Context:
     """Prepare to set the cluster back to what `source` means."""
-    order = SettingBack(source=source, older=older, since=context.now, seen_at=context.now)
-    return context.update(setting_back=order).wake_by(context.now + SOON)
+    order = Rollback(source=source, older=older, since=context.now, seen_at=context.now)
+    return context.update(rollback=order).wake_by(context.now + SOON)
 
 
 def give_up(context: Context, why: str) -> Context:
     """The cluster stays as it is."""
-    order = context.model.setting_back
+    order = context.model.rollback
     assert order is not None
-    return context.update(setting_back=evolve(order, failure=why))
+    return context.update(rollback=evolve(order, failure=why))
 
 
-def plan_setting_back(context: Context) -> Context:
+def plan_rollback(context: Context) -> Context:
     """Have the backup checked, then the cluster backed up, and then begin."""
     model, now = context.model, context.now
     order = model.restore_prepared()
@@ -104,7 +99,7 @@ def plan_setting_back(context: Context) -> Context:
     if unstoppable := _unstoppable(model):
         return give_up(context, unstoppable)
     order = evolve(order, seen_at=now)
-    context = context.update(setting_back=order).wake_by(now + model.settings.watch_gap / 2)
+    context = context.update(rollback=order).wake_by(now + model.settings.watch_gap / 2)
     if order.point is None:
         return _check(context, order)
     waits = gate.objection(context.model, RestoreOverLiving(), now)
@@ -114,7 +109,7 @@ def plan_setting_back(context: Context) -> Context:
     if waits.code is not Code.BACKING_UP_FIRST:
         # That may take long, and the backup that undoes the restore is to have all that is written
         # until the members are stopped.
-        return context.update(setting_back=evolve(order, saving_since=None))
+        return context.update(rollback=evolve(order, saving_since=None))
     if order.saving_since is None:
         return _save(context, order)
     if model.backups.failed > order.failed_before:
@@ -122,7 +117,7 @@ def plan_setting_back(context: Context) -> Context:
     return context
 
 
-def _check(context: Context, order: SettingBack) -> Context:
+def _check(context: Context, order: Rollback) -> Context:
     if awaits_answer(context.model):
         return context
     return context.ask(backup_check(context.model, order.source, tuple(order.refused)))
@@ -144,21 +139,21 @@ def backup_check(model: Model, source: Source, refused: tuple[str, ...] = ()) ->
     )
 
 
-def _save(context: Context, order: SettingBack) -> Context:
+def _save(context: Context, order: Rollback) -> Context:
     """Ask for a backup of the cluster as it is; `plan_backups` takes it."""
     view = context.model.backups
     order = evolve(order, saving_since=context.now, failed_before=view.failed)
-    return context.update(setting_back=order, backups=evolve(view, asked=True))
+    return context.update(rollback=order, backups=evolve(view, asked=True))
 
 
 def stop_members(context: Context, point: RestorePoint, before: str) -> Context:
     """Begin to make the cluster anew out of `point`; the backup `before` leads back."""
-    order = context.model.setting_back
+    order = context.model.rollback
     moment = f" at {point.moment}" if point.moment is not None else ""
     why = with_caveat(f"the operator requested a rollback to {point.name}{moment}", point)
     why = with_refused(why, order.refused if order is not None else {})
     begun = Begun(why=why, unproven=False, by_operator=True, point=point, before=before)
-    context = decide(RESEED, context.update(setting_back=None), begun)
+    context = decide(RESEED, context.update(rollback=None), begun)
     return context.wake_by(context.now + SOON).check_again()
 
 
@@ -173,7 +168,7 @@ def take_point(context: Context, point: RestorePoint) -> Context:
     unfit = backup_unfit(model, point.name, point.size, point.etcd_version)
     if why := str(unfit or _outgrown(model, point)):
         return give_up(context, why)
-    return context.update(setting_back=evolve(order, point=point))
+    return context.update(rollback=evolve(order, point=point))
 
 
 def _outgrown(model: Model, point: RestorePoint) -> str:
@@ -200,5 +195,5 @@ def take_damage(context: Context, damage: BackupDamaged) -> Context:
     assert order is not None
     if damage.name and order.source.newest and order.older:
         refused = {**order.refused, damage.name: damage.reason}
-        return context.update(setting_back=evolve(order, refused=refused))
+        return context.update(rollback=evolve(order, refused=refused))
     return give_up(context, with_refused(failure_of(damage, living=True), order.refused))

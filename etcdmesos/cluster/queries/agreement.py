@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.health.assessment import voters
+from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.state.model import Model
 
 

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from etcdmesos.cluster.health.assessment import (
-    FRESH_INTERVALS,
-    busy_with_data,
-    copying,
-    corrupt,
-    silent_for,
-    statuses,
-)
-from etcdmesos.cluster.membership.newcomers import barred
-from etcdmesos.cluster.membership.own_data import stays
+from etcdmesos.cluster.queries.alarms import corrupt
+from etcdmesos.cluster.queries.busy_members import busy_with_data, copying
+from etcdmesos.cluster.queries.health import FRESH_INTERVALS
+from etcdmesos.cluster.queries.launch_blockers import barred
+from etcdmesos.cluster.queries.members import silent_for, statuses
+from etcdmesos.cluster.queries.own_data import stays
 from etcdmesos.cluster.reason import Code, Reason, of_an_end
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Role, Step

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.moving.members import outsiders
+from etcdmesos.cluster.queries.members import outsiders
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_MOVE, Record

@@ -11,8 +11,9 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from etcdmesos.cluster.membership import newcomers
-from etcdmesos.cluster.rollout.given import launched_with, programs
+from etcdmesos.cluster.queries.launch_config import launched_with, programs
+from etcdmesos.cluster.queries.quota import too_small
+from etcdmesos.cluster.queries.versions import mismatch, unfit_for_data, unread_log
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_ROLLOUT, Member
 from etcdmesos.cluster.state.settings import Artifacts, Settings
@@ -27,10 +28,10 @@ def beside_others(model: Model, member: Member) -> Artifacts | None:
     this scheduler has none that fit."""
     found = to_go_on(model, member) or model.settings.artifacts
     given = evolve(model, settings=evolve(_with_room(model, member), artifacts=found))
-    if newcomers.too_small(given) is not None:
+    if too_small(given) is not None:
         return None
     had = numbers(version_of(member))
-    objection = newcomers.mismatch(given) or newcomers.unread_log(given, member, had)
+    objection = mismatch(given) or unread_log(given, member, had)
     return found if objection is None else None
 
 
@@ -39,7 +40,7 @@ def to_go_on(model: Model, member: Member) -> Artifacts | None:
     none that leave a way back."""
     ours, rollout = model.settings.artifacts, model.record.rollout
     offered = (model.flags or model.settings).artifacts
-    fits = newcomers.unfit_for_data(model) is None
+    fits = unfit_for_data(model) is None
     # The operator wants this member updated; or changed back, when `settings` are the former ones.
     if fits and (member.renewal or model.flags is not None):
         return ours

@@ -16,11 +16,12 @@ from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.history import Coverage, coverage, reach
 from etcdmesos.backups.installation import Installation
 from etcdmesos.backups.manifest import Catalogue, Manifest, origin_of
-from etcdmesos.cluster.health.assessment import last_report, memoised
-from etcdmesos.cluster.reseed.members import seed_of
-from etcdmesos.cluster.restore.record import RestoreStage
+from etcdmesos.cluster.queries.members import last_report
+from etcdmesos.cluster.queries.memo import memoised
+from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import NOWHERE, Leftover, Member, Record, number_of
+from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.protocol.orders import CopyReport
 
 

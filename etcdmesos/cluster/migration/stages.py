@@ -12,9 +12,8 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import decide, refused_in
-from etcdmesos.cluster.health.assessment import assess, learner
 from etcdmesos.cluster.membership.departure import in_leaving_order
-from etcdmesos.cluster.moving.decisions import (
+from etcdmesos.cluster.migration.decisions import (
     MOVE,
     AllInside,
     AllOutside,
@@ -22,12 +21,15 @@ from etcdmesos.cluster.moving.decisions import (
     OutsiderInvited,
     OutwardOrdered,
 )
-from etcdmesos.cluster.moving.failures import forget_failures, stopped
-from etcdmesos.cluster.moving.members import OURS, outsiders
-from etcdmesos.cluster.moving.record import MoveStage
+from etcdmesos.cluster.migration.failures import forget_failures, stopped
+from etcdmesos.cluster.migration.members import OURS
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.state.commands import FindOutsiders
 from etcdmesos.cluster.state.events import MoveOutAsked
+from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_MOVE, Member, Step
 from etcdmesos.etcd.members import place_of

@@ -1,61 +1,14 @@
-"""Could a new member join the cluster, with this scheduler's etcd and quota?"""
+"""These queries check that this scheduler's etcd version is compatible with the cluster."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 
-from etcdmesos.cluster.health.assessment import NOSPACE, memoised
-from etcdmesos.cluster.membership.mixed_versions import auth_enabled, would_mix
-from etcdmesos.cluster.reason import Code, Reason, mebibytes
-from etcdmesos.cluster.reseed.members import in_reach
-from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.queries.mixed_versions import auth_enabled, would_mix
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.cluster.tasks.launch import message
 from etcdmesos.etcd.versions import Version, dotted, numbers
-from etcdmesos.protocol.orders import CheckLog, CheckV2Store
-from etcdmesos.statemachine.context import changed
-
-# Does the database fit into the quota that new members get?
-#
-# The smallest quota decides for the whole cluster: a member that reaches its own raises an alarm,
-# and then etcd refuses all writes.
-
-
-FULL = 1.1
-"""A database can exceed its quota by this factor, as etcd checks its size only now and then."""
-
-
-def too_small(model: Model) -> Reason | None:
-    """Why no member can be launched with this quota, and what to do; None when one can be.
-
-    Where the alarm is raised already, another member makes nothing worse.
-    """
-    quota = model.settings.quota_bytes
-    for member in model.record.members:
-        latest = model.view(member.name).latest
-        if latest is None or latest.db_size <= quota or model.ended(member):
-            continue
-        if not any(alarm.kind == NOSPACE for alarm in latest.alarms):
-            sizes = {"quota": mebibytes(quota), "size": mebibytes(latest.db_size)}
-            limit = quota_limit(model.settings)
-            return Reason(Code.QUOTA_TOO_SMALL, member=member.name, limit=limit, **sizes)
-    return None
-
-
-def too_small_for(model: Model, backup: str, octets: int) -> Reason | None:
-    """Why `backup`, a database of `octets` bytes, cannot be restored; None when it can be."""
-    quota = model.settings.quota_bytes
-    if octets <= quota * FULL:
-        return None
-    sizes = {"quota": mebibytes(quota), "size": mebibytes(octets)}
-    return Reason(Code.BACKUP_TOO_LARGE, backup=backup, limit=quota_limit(model.settings), **sizes)
-
-
-def quota_limit(settings: Settings) -> str:
-    """The flag that bounds the quota: it is at most a quarter of the disk that the data is on."""
-    return "-sandbox-disk-limit" if settings.volumes is None else "-volume-size"
-
 
 # Can a member with this scheduler's version of etcd join those that run?
 #
@@ -151,47 +104,3 @@ def running(model: Model) -> dict[str, Version]:
         if version is not None and not model.ended(member):
             found[member.name] = version
     return found
-
-
-@memoised
-def barred(model: Model) -> Reason | None:
-    """Why no new member can be launched, and what to do; None when one can be."""
-    return mismatch(model) or too_small(model)
-
-
-def backup_unfit(model: Model, name: str, size: int, etcd_version: str) -> Reason | None:
-    """Why the backup `name` can't be restored, and what to do; None when it can be."""
-    return too_old_for(model, name, etcd_version) or too_small_for(model, name, size)
-
-
-# Asks executors whether the etcd of -etcd-bin could read their members' logs.
-#
-# Only where this matters: `newcomers` then launches no member with it until all have said yes.
-
-
-_CHECKED_BY_EXECUTORS = (Code.ETCD_V2_KEYS, Code.ETCD_LOG_OLD, Code.ETCD_LOG_UNKNOWN)
-
-
-def plan_log_checks(context: Context) -> Context:
-    """Ask those that have not said yes, now and then.
-
-    For 3.7, not while an etcd of before 3.6 runs: what it writes would come after the answer.
-    """
-    model = context.model
-    given = model if model.flags is None else changed(model, {"settings": model.flags})
-    objection = mismatch(given)
-    if objection is None or objection.code not in _CHECKED_BY_EXECUTORS:
-        return context
-    runs, asked = running(model), {}
-    for member in in_reach(model):
-        if unread_log(given, member, runs.get(member.name)) is None:
-            continue
-        task_id = member.tasks[-1].id
-        asked[task_id] = model.check_log_at.get(task_id, 0.0)
-        if context.now >= asked[task_id]:
-            asked[task_id] = context.now + model.settings.check_log_again
-            check = CheckV2Store if runs[member.name][:2] < NO_V2_STORE else CheckLog
-            order = check(task_id=task_id, epoch=model.record.epoch)
-            context = context.emit(message(member, order))
-        context = context.wake_by(asked[task_id])
-    return context.update(check_log_at=asked)

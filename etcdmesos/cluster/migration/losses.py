@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.cluster.membership.newcomers import quota_limit
-from etcdmesos.cluster.moving.decisions import named
+from etcdmesos.cluster.migration.decisions import named
+from etcdmesos.cluster.queries.quota import quota_limit
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.etcd.members import ETCD_DEFAULT_QUOTA, FoundCluster, V2Api

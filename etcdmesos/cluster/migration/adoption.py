@@ -12,19 +12,20 @@ from attrs import evolve
 
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.membership.departure import LARGEST
-from etcdmesos.cluster.membership.mixed_versions import would_mix
-from etcdmesos.cluster.membership.newcomers import barred, running
-from etcdmesos.cluster.moving.decisions import MOVE, Adopted, named, taken_in
-from etcdmesos.cluster.moving.losses import PEERS, losses, tolerated
+from etcdmesos.cluster.migration.decisions import MOVE, Adopted, named, taken_in
+from etcdmesos.cluster.migration.losses import PEERS, losses, tolerated
+from etcdmesos.cluster.queries.launch_blockers import barred
+from etcdmesos.cluster.queries.launch_config import etcd_options
+from etcdmesos.cluster.queries.mixed_versions import would_mix
+from etcdmesos.cluster.queries.new_cluster import awaits, obstacle
+from etcdmesos.cluster.queries.versions import running
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.origin import awaits, obstacle
 from etcdmesos.cluster.state.commands import Command, FindOutsiders
 from etcdmesos.cluster.state.events import OutsidersFound
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.views import AdoptionView
-from etcdmesos.cluster.tasks.launch import etcd_options
 from etcdmesos.etcd.members import (
     MOST_TXN_OPS_MEASURED,
     FoundCluster,

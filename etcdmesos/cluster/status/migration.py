@@ -9,16 +9,17 @@ from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.certificates.contents import members_name
-from etcdmesos.cluster.health.assessment import learner
-from etcdmesos.cluster.moving.adoption import objections, refusals
-from etcdmesos.cluster.moving.failures import stopped
-from etcdmesos.cluster.moving.members import outsiders
-from etcdmesos.cluster.moving.record import MoveStage
+from etcdmesos.cluster.migration.adoption import objections, refusals
+from etcdmesos.cluster.migration.failures import stopped
+from etcdmesos.cluster.queries.launch_config import etcd_options
+from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Step
 from etcdmesos.cluster.status.ignored_flags import deferred_tls
-from etcdmesos.cluster.tasks.launch import etcd_options, initial_cluster
+from etcdmesos.cluster.tasks.launch import initial_cluster
 from etcdmesos.etcd.members import bracketed, secure_options
 
 

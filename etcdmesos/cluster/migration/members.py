@@ -7,17 +7,13 @@ import re
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.moving.record import Outside
+from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.state.migration import Outside
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
 from etcdmesos.etcd.members import ListedMember, addresses, from_elsewhere, is_local, place_of
 
 OURS = re.compile(r"etcd-\d+")
 """What members here are called."""
-
-
-def outsiders(record: Record) -> tuple[Member, ...]:
-    """The members that run outside."""
-    return tuple([member for member in record.members if member.outside is not None])
 
 
 def halved(record: Record) -> str:

@@ -13,8 +13,8 @@ from typing import TypeVar
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.decisions import Decision, Machine
-from etcdmesos.cluster.moving.members import outsider, with_client_url
-from etcdmesos.cluster.moving.record import Invitation, Move, MoveStage
+from etcdmesos.cluster.migration.members import outsider, with_client_url
+from etcdmesos.cluster.state.migration import Invitation, Move, MoveStage
 from etcdmesos.cluster.state.model import Context, MembershipView, MemberView, Model
 from etcdmesos.cluster.state.record import Member, Origin, Role, Step
 from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember

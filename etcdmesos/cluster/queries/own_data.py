@@ -6,29 +6,24 @@ than a new member, which would need a copy of everything.  Pure; asks for nothin
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
-from attrs import frozen
-
-from etcdmesos.cluster.connections import missing_link
-from etcdmesos.cluster.health.assessment import assess, corrupt, memoised, silent_for, statuses
-from etcdmesos.cluster.membership.restart_terms import (
-    amounts_for,
-    beside_others,
+from etcdmesos.cluster.queries.alarms import corrupt
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.launch_config import role_missed
+from etcdmesos.cluster.queries.members import dead, statuses
+from etcdmesos.cluster.queries.memo import memoised
+from etcdmesos.cluster.queries.quorum import configurations, proven
+from etcdmesos.cluster.queries.quorum_loss import quorum_gone
+from etcdmesos.cluster.queries.recovery_attempt import seed_of
+from etcdmesos.cluster.queries.restart_config import (
     to_go_on,
     version_of,
 )
-from etcdmesos.cluster.placement.places import NO_VOLUME, Place, own_place
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.reseed.members import dead, nobody_left, seed_of
-from etcdmesos.cluster.reseed.safety import configurations, proven, quorum_gone
-from etcdmesos.cluster.restore.permission import under_way
-from etcdmesos.cluster.rollout.given import launches_unread, role_missed
-from etcdmesos.cluster.state.commands import ReadMasterState
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.placement import NO_VOLUME
 from etcdmesos.cluster.state.record import Member, Role, Step
-from etcdmesos.cluster.state.settings import Artifacts, Settings
-from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.tasks import TaskState
 
 DRAINED = "REASON_AGENT_DRAINING"
@@ -41,10 +36,10 @@ may fail for another reason than the data."""
 
 def has_data(model: Model, member: Member) -> bool:
     """Whether `member` has ended and, as far as is known, its data is still on its agent."""
-    return model.ended(member) and _left_data(model, member)
+    return model.ended(member) and left_data(model, member)
 
 
-def _left_data(model: Model, member: Member) -> bool:
+def left_data(model: Model, member: Member) -> bool:
     """Whether `member` left data that a new task could use, once no other task does."""
     change = model.record.change
     # Its removal may never have been carried out; if it was, the restarted etcd exits at once.
@@ -57,15 +52,6 @@ def _left_data(model: Model, member: Member) -> bool:
     # If the operator says that the agent is gone for good, so is its disk.
     gone = last is not None and last.state is TaskState.GONE_BY_OPERATOR
     return not gone
-
-
-def _replaced(model: Model, member: Member, now: float) -> bool:
-    """Whether the agent of `member` may have come back under another id: Mesos no longer knows the
-    task, and the member does not answer.  If it still runs after all, the new executor notices."""
-    unheard = model.mesos.unaccounted
-    unseen = [t for t in member.tasks if t.id in model.out_of_reach or t.id in unheard]
-    silent = silent_for(model, member, now) > model.settings.probe_patience
-    return bool(unseen) and silent and _left_data(model, member)
 
 
 def stays(model: Model, member: Member, now: float) -> bool:
@@ -146,53 +132,6 @@ def without_etcd(model: Model, now: float) -> Reason | None:
     return Reason(Code.ETCD_OF_THE_DATA, members=names, ran=ran, given=given)
 
 
-def _programs(model: Model, member: Member, now: float) -> Artifacts | None:
-    """The programs to restart `member` with; None if this scheduler has none that fit its data."""
-    return to_go_on(model, member) if quorum_missing(model, now) else beside_others(model, member)
-
-
-@memoised
-def to_restart(model: Model, now: float) -> tuple[Member, ...]:
-    """The members to be restarted on their data, as soon as there is room.
-
-    While no quorum serves, these are all that left data, however long ago: agents may be away for
-    days.
-    """
-    if (seed := seed_of(model.record)) is not None:
-        watched = model.phase in ("reseeding", "restoring")
-        left = has_data(model, seed) or _replaced(model, seed, now)
-        return (seed,) if watched and left and to_go_on(model, seed) else ()
-    if not _may_restart(model, now):
-        return ()
-    missing = quorum_missing(model, now)
-    return tuple(
-        member
-        for member in model.record.members
-        if (
-            has_data(model, member) or _replaced(model, member, now)
-            if missing
-            else stays(model, member, now)
-        )
-        and _programs(model, member, now) is not None
-    )
-
-
-def _may_restart(model: Model, now: float) -> bool:
-    """Whether members may be restarted in this phase.  That includes recovering: a new master says
-    nothing for ten minutes about agents that have not registered again."""
-    if launches_unread(model) and model.under_way(ReadMasterState):
-        return False  # they go on with what they had, which is about to be known
-    if model.phase == "reseeding":
-        return nobody_left(model)  # which also ends the attempt
-    if model.phase == "restoring":
-        return under_way(model) is None  # it has just been taken back
-    if model.phase != "recovering":
-        return model.phase in ("healthy", "degraded", "reconfiguring", "closed", "lost")
-    record = model.record
-    other = record.uninstalling or record.reseed or under_way(model) or model.pause(now)
-    return missing_link(model) is None and model.mesos.subscribed and record.served and not other
-
-
 @memoised
 def quorum_missing(model: Model, now: float) -> bool:
     """Whether there is no quorum: too many members have ended, quorum is lost for another reason,
@@ -202,58 +141,6 @@ def quorum_missing(model: Model, now: float) -> bool:
     if proven(configurations(model.record), dead(model), frozenset()):
         return model.record.served
     return quorum_gone(model, now) or (bool(model.restarts) and not assess(model, now).serving)
-
-
-def due(model: Model, now: float) -> Iterator[Member]:
-    """Those of `to_restart` whose pause after the last try is over."""
-    for member in to_restart(model, now):
-        known = model.restarts.get(member.name)
-        if known is None or now >= known.again_at:
-            yield member
-
-
-@frozen
-class Restartable:
-    """A member that can be restarted now: with its place, and the programs to run."""
-
-    member: Member
-    place: Place
-    programs: Artifacts
-    amounts: Settings
-    """With the resources that its place has."""
-
-
-def next_restart(model: Model, now: float) -> Restartable | None:
-    """The next member to restart on its data; None while there is no room for any.
-
-    Without a quorum nobody can be added to etcd's list, so restarts take the room that is held for
-    members to be added.
-    """
-    missing = quorum_missing(model, now)
-    reserved = frozenset[str]() if missing else model.reserved_offers()
-    offers = [held.offer for i, held in model.offers.items() if i not in reserved]
-    for member in due(model, now) if offers else ():
-        claim = model.record.claim_of(member.name)
-        fit = _fit(offers, model, member, missing)
-        programs = _programs(model, member, now)
-        if programs is None:
-            continue
-        for amounts in amounts_for(model, member):
-            if (place := own_place(fit, member, amounts, claim)) is not None:
-                return Restartable(member, place, programs, amounts)
-    return None
-
-
-def _fit(offers: Iterable[Offer], model: Model, member: Member, missing: bool) -> list[Offer]:
-    """The offers of agents that run no other member, and no task of this one, on machines that are
-    not known as another member's; `missing`: there is no quorum."""
-    elsewhere = (other for other in model.record.members if other.host != member.host)
-    names = {other.hostname for other in elsewhere} - {member.hostname}
-    barred = {task.agent_id for task in member.tasks if not model.known_dead(task.id)}
-    if model.settings.single_instance_per_agent:
-        others = (other for other in model.record.members if other.name != member.name)
-        barred |= {other.agent_id for other in others if other.tasks or not missing}
-    return [o for o in offers if o.agent_id not in barred and o.hostname not in names]
 
 
 def lacks_room(model: Model, member: Member) -> bool:

@@ -5,68 +5,15 @@ Pure; asks for nothing.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 
-from attrs import evolve
-
-from etcdmesos.cluster.placement.constraints import refusal
+from etcdmesos.cluster.queries.tls_mode import ONLY, spoken
+from etcdmesos.cluster.state.constraints import refusal
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Member, Record, Step
+from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.mesos.resources import is_offered
-
-# Moving a cluster from plain connections to TLS, and back, while it serves.
-#
-# etcd accepts peers either with TLS or without, never both.  So this takes two passes.  First
-# every member is restarted with a certificate: clients can then connect either way, and the member
-# can reach peers of both kinds.  Then members that use only TLS replace the others one by one.
-
-
-OPTIONAL, ONLY = "optional", "only"
-
-
-def spoken(record: Record, settings: Settings) -> str:
-    """Whether members launched now use TLS: OPTIONAL, ONLY, or "" for not at all."""
-    plain = any(
-        member.scheme == "http" and not member.certified
-        for member in record.members
-        if member.step is not Step.REMOVING
-    )
-    asked = asked_for(settings)
-    return OPTIONAL if plain and asked else asked
-
-
-def asked_for(settings: Settings) -> str:
-    """The same for the last pass: what the flags say."""
-    if settings.tls is None:
-        return ""
-    return OPTIONAL if settings.tls.optional else ONLY
-
-
-def of_newcomer(member: Member, record: Record, settings: Settings) -> Member:
-    """`member`, a new one, with TLS or without, so that all others can reach it."""
-    tls = spoken(record, settings)
-    return evolve(member, scheme="https" if tls == ONLY else "http", certified=tls == OPTIONAL)
-
-
-def of_restarted(member: Member, settings: Settings) -> Member:
-    """`member` in its next task.  etcd keeps its URL for peers with the data."""
-    if member.scheme == "https":
-        return member
-    return evolve(member, certified=settings.tls is not None)
-
-
-def as_reached(record: Record, settings: Settings) -> Record:
-    """`record` as this scheduler reaches the members: those with optional TLS answer one without
-    certificates, too, and have theirs still when one with certificates is back."""
-
-    def reached(member: Member) -> Member:
-        had = member.given.get("tls")
-        certified = member.certified or (member.scheme == "http" and had == OPTIONAL)
-        return evolve(member, certified=certified and settings.tls is not None)
-
-    return evolve(record, members=tuple(map(reached, record.members)))
-
 
 AMOUNTS = ("cpus", "mem", "disk")
 SHOWN = 8
@@ -121,12 +68,6 @@ def launches_unread(model: Model) -> list[Member]:
         return []
     members = (m for m in model.record.members if m.outside is None and m.tasks)
     return [m for m in members if not m.given]
-
-
-def quota_of(member: Member, settings: Settings) -> int:
-    """The size in bytes at which `member` refuses writes.  It goes on with what it was launched
-    with, whatever the present flags say."""
-    return int(member.given.get("quota-backend-bytes", settings.quota_bytes))
 
 
 def programs(artifacts: Artifacts) -> dict[str, str]:
@@ -210,3 +151,35 @@ def moves(model: Model, member: Member, wanted: Mapping[str, str]) -> bool:
     unoffered = bool(role_missed(member, model.settings))
     elsewhere = larger or other_disk or other_user or other_url or unoffered
     return elsewhere or bool(_misplaced(model, member))
+
+
+def given_now(record: Record, settings: Settings) -> dict[str, str]:
+    """What a member launched now gets, as texts."""
+    told = given(settings, etcd_options(record, settings), spoken(record, settings))
+    if _any_peer(record):
+        told["authority"] += " for any peer"
+    return told
+
+
+def _any_peer(record: Record) -> bool:
+    """Whether some members outside use TLS: their certificates do not say that they are members."""
+    return any(m.outside is not None and m.scheme == "https" for m in record.members)
+
+
+def etcd_options(record: Record, settings: Settings) -> tuple[str, ...]:
+    """The options for etcd of a member launched now, without those for its name and addresses."""
+    return (*compaction_options(record.auto_compaction), *settings.etcd_options)
+
+
+def options_had(record: Record, had: Mapping[str, str]) -> tuple[str, ...]:
+    """`Settings.etcd_options` of the time when a member was launched with what `had` says."""
+    told = re.split(r" (?=--)", had.get("options", ""))
+    derived = compaction_options(record.auto_compaction)
+    return tuple(text for text in told if text and text not in derived)
+
+
+def compaction_options(retention: str) -> tuple[str, ...]:
+    """etcd's options for compaction, the same for every member."""
+    if retention in ("", "0"):
+        return ()
+    return "--auto-compaction-mode=periodic", f"--auto-compaction-retention={retention}"

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from attrs import frozen
 
-from etcdmesos.cluster.restore.record import RestorePoint
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.etcd.raft_log import LogPosition, Tail
 
 
@@ -100,7 +100,7 @@ class Reseed:
         return bool(self.before)
 
     @property
-    def sets_back(self) -> bool:
+    def is_rollback(self) -> bool:
         """Whether a living cluster is being set back, and that was not given up."""
         return self.living and self.stage is not ReseedStage.RELEASING
 

@@ -1,0 +1,144 @@
+"""This planner decides when to probe each member, and when to test that etcd commits writes."""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.queries.health import ELECTION_WITHIN, serves
+from etcdmesos.cluster.queries.members import leader_ended, statuses
+from etcdmesos.cluster.queries.quorum import tolerated, voters
+from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
+from etcdmesos.cluster.state.model import Context, MemberView, Model, without
+from etcdmesos.cluster.state.record import Member, Role, Step
+from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.mesos.tasks import TaskState
+
+LEARNS_WITHIN = 10.0
+"""Seconds; a learner that takes longer has much to copy, and can wait for half a second more."""
+
+
+def plan_probes(context: Context) -> Context:
+    """Probe every member that is due and may run, and try a write through one that serves."""
+    for member in context.model.record.members:
+        if _worth_probing(context.model, member):
+            context = _plan_member_probe(context, member)
+    return _plan_progress_probe(context)
+
+
+def _worth_probing(model: Model, member: Member) -> bool:
+    """Whether `member` may answer: it was launched, and is not known to have ended.
+
+    A voter is probed even before Mesos has reported on its task, which can take minutes after a
+    restart of the master.  A standby probes nobody, as Mesos reports nothing to it.
+    """
+    if member.outside is not None:
+        return bool(member.client_url) and not member.tasks and model.in_charge
+    heard = statuses(model, member)
+    if not all(status.dead for status in heard):
+        return True
+    unheard = not heard or any(task.id in model.mesos.unaccounted for task in member.tasks)
+    return unheard and member.step is Step.VOTER and model.in_charge
+
+
+def _plan_member_probe(context: Context, member: Member) -> Context:
+    view = context.model.view(member.name)
+    due = view.probe_at
+    if (hurry := _between_leaders(context.model, view, context.now)) is not None:
+        due = min(due, view.latest_at + hurry)
+    if context.now < due:
+        return context.wake_by(due)
+    with_fsyncs = context.now >= view.disk.read_at
+    return context.ask(ProbeMember(member=member.name, with_fsyncs=with_fsyncs, **member.reached))
+
+
+def _between_leaders(model: Model, view: MemberView, now: float) -> float | None:
+    """Seconds between two probes of a member that will soon have another leader, or none: it knows
+    none, names one that has ended, or names one that has lost its quorum.  None for all others."""
+    latest, settings = view.latest, model.settings
+    if latest is None or view.failing_since is not None or view.refusal:
+        return None  # it gives no newer answer, however often it is asked
+    if view.leaderless_since is not None:
+        waits = now - view.leaderless_since < ELECTION_WITHIN
+        return settings.probe_interval_joining if waits else None
+    if leader_ended(model, latest.leader):
+        return settings.probe_interval_joining
+    if not _too_many_ended(model):
+        return None
+    # The leader steps down within two election time-outs (raft's CheckQuorum).  A reseed waits for
+    # that.
+    committed_at = model.progress.made_at
+    steps_down = committed_at is not None and now - committed_at < ELECTION_WITHIN
+    return settings.probe_interval_settling if steps_down else settings.probe_interval_joining
+
+
+def _too_many_ended(model: Model) -> bool:
+    config = voters(model.record)
+    return sum(model.ended(member) for member in config) > tolerated(len(config))
+
+
+def _plan_progress_probe(context: Context) -> Context:
+    model, progress = context.model, context.model.progress
+    if model.under_way(ProbeProgress):
+        return context
+    asked = [m for m in voters(model.record) if _may_show_progress(model, m)]
+    if not asked:
+        return context
+    if context.now < progress.probe_at:
+        return context.wake_by(progress.probe_at)
+    member = asked[progress.tries % len(asked)]
+    return context.ask(ProbeProgress(member=member.name, **member.reached))
+
+
+def _may_show_progress(model: Model, member: Member) -> bool:
+    """Whether a write through `member` may succeed; it would only time out at one that is dead or
+    silent, or that follows a dead leader."""
+    view = model.view(member.name)
+    latest = view.latest
+    return (
+        latest is not None
+        and view.failing_since is None
+        and not latest.defragmenting
+        and serves(model.record, latest)
+        and not model.ended(member)
+        and not leader_ended(model, latest.leader)
+    )
+
+
+def next_probe_at(
+    model: Model, member: str, now: float, failing_since: float | None = None
+) -> float:
+    """When to probe `member` (or, for "", to try a write) again, after a probe that ended `now`.
+
+    Probes with the same interval happen at the same moments: their results can be compared, and the
+    scheduler wakes up once for all of them.
+    """
+    interval = _probe_interval(model, member, now)
+    if failing_since is not None and now - failing_since > model.settings.probe_patience:
+        interval = max(interval, model.settings.probe_interval_joining)
+    return next_moment(now, interval)
+
+
+def next_moment(now: float, interval: float) -> float:
+    """The next multiple of `interval` (seconds) after `now`."""
+    at = (now // interval + 1) * interval
+    return at if at > now else at + interval
+
+
+def _probe_interval(model: Model, member: str, now: float) -> float:
+    settings = model.settings
+    probed, reseed = model.record.member(member), model.record.reseed
+    if probed is not None and probed.role is Role.LEARNER:
+        soon = now - model.joining_since.get(member, now) < LEARNS_WITHIN
+        return settings.probe_interval_settling if soon else settings.probe_interval_joining
+    if reseed is not None and reseed.stage is ReseedStage.SEEDING and member in ("", reseed.seed):
+        return settings.probe_interval_settling
+    if model.phase not in ("bootstrapping", "restoring"):
+        return settings.probe_interval
+    states = [status.state for status in statuses(model, probed)] if probed is not None else []
+    if member and TaskState.RUNNING not in states:
+        return settings.probe_interval_joining
+    return settings.probe_interval_settling
+
+
+def missed_anew(context: Context, name: str) -> Context:
+    """That member may answer from now on: for how long it did not is forgotten."""
+    since = context.model.apart_since
+    return context.update(apart_since=without(since, name)) if name in since else context

@@ -1,0 +1,42 @@
+"""This planner asks the executors whether the etcd of -etcd-bin can read their members' logs.
+
+It asks only before an upgrade that drops support for old data.  No member is launched with the new
+etcd until every executor has confirmed.
+"""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.queries.members import in_reach
+from etcdmesos.cluster.queries.versions import NO_V2_STORE, mismatch, running, unread_log
+from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.tasks.launch import message
+from etcdmesos.protocol.orders import CheckLog, CheckV2Store
+from etcdmesos.statemachine.context import changed
+
+_CHECKED_BY_EXECUTORS = (Code.ETCD_V2_KEYS, Code.ETCD_LOG_OLD, Code.ETCD_LOG_UNKNOWN)
+
+
+def plan_log_checks(context: Context) -> Context:
+    """Ask those that have not said yes, now and then.
+
+    For 3.7, not while an etcd of before 3.6 runs: what it writes would come after the answer.
+    """
+    model = context.model
+    given = model if model.flags is None else changed(model, {"settings": model.flags})
+    objection = mismatch(given)
+    if objection is None or objection.code not in _CHECKED_BY_EXECUTORS:
+        return context
+    runs, asked = running(model), {}
+    for member in in_reach(model):
+        if unread_log(given, member, runs.get(member.name)) is None:
+            continue
+        task_id = member.tasks[-1].id
+        asked[task_id] = model.check_log_at.get(task_id, 0.0)
+        if context.now >= asked[task_id]:
+            asked[task_id] = context.now + model.settings.check_log_again
+            check = CheckV2Store if runs[member.name][:2] < NO_V2_STORE else CheckLog
+            order = check(task_id=task_id, epoch=model.record.epoch)
+            context = context.emit(message(member, order))
+        context = context.wake_by(asked[task_id])
+    return context.update(check_log_at=asked)

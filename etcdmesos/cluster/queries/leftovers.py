@@ -1,0 +1,50 @@
+"""These queries read the state of a leftover: a former member whose data is kept."""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.queries.members import STOPPED
+from etcdmesos.cluster.state.model import TAKES_ORDERS, Model
+from etcdmesos.cluster.state.record import Leftover
+from etcdmesos.cluster.state.views import LeftoverView
+from etcdmesos.mesos.tasks import ALIVE
+from etcdmesos.protocol.orders import Report, SavedSnapshot
+
+
+def view_of(model: Model, leftover: Leftover) -> LeftoverView:
+    """What was observed about the present task of `leftover`."""
+    return model.leftover_views.get(leftover.task.id, LeftoverView())
+
+
+def runs(model: Model, leftover: Leftover) -> bool:
+    """Whether Mesos reports its task as alive."""
+    status = model.tasks.get(leftover.task.id)
+    return status is not None and status.state in ALIVE
+
+
+def takes_orders(model: Model, leftover: Leftover) -> bool:
+    """Whether its executor is reachable, and is not being killed."""
+    status = model.tasks.get(leftover.task.id)
+    reachable = status is not None and status.state in TAKES_ORDERS
+    return reachable and leftover.task.id not in model.kills
+
+
+def held(model: Model, leftover: Leftover) -> Report | None:
+    """The report in which its executor confirms that etcd is stopped; None if there is none."""
+    report = view_of(model, leftover).report
+    if report is None or report.standing not in STOPPED:
+        return None
+    return report if report.generation == model.record.generation else None
+
+
+def snapshot_of(model: Model, leftover: Leftover) -> SavedSnapshot | None:
+    """The snapshot in its sandbox that has all of its data; None if there is none yet."""
+    report = held(model, leftover)
+    return None if report is None else report.complete_snapshot
+
+
+def ignores_hold(model: Model, leftover: Leftover) -> bool:
+    """Whether its executor has had enough time to stop etcd, and has not confirmed that.  Orders
+    are counted instead of seconds, as a scheduler that was suspended has sent none."""
+    settings = model.settings
+    waited = (view_of(model, leftover).holds - 1) * settings.order_again
+    return held(model, leftover) is None and waited >= settings.grace + settings.hold_patience

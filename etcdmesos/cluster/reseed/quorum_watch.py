@@ -1,0 +1,50 @@
+"""These actions track how long quorum has been lost."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.cluster.queries.health import writes_stopped_at
+from etcdmesos.cluster.queries.members import in_reach
+from etcdmesos.cluster.queries.quorum_loss import majority_reachable, quorum_gone
+from etcdmesos.cluster.state.model import Context, QuorumWatch
+
+
+def watch(context: Context) -> Context:
+    """Measure for how long quorum has been lost without a break.
+
+    After a time in which this process did not look, because it was stopped, say, that begins anew.
+    """
+    model, now = context.model, context.now
+    if not quorum_gone(model, now):
+        return quorum_is_back(stop_watching(context))
+    known = model.quorum_watch
+    if known is None or now - known.seen_at > model.settings.watch_gap:
+        known = QuorumWatch(since=now, seen_at=now)
+    record = model.record
+    if not record.quorum_lost_at:
+        lost_at = model.unix_time(writes_stopped_at(model, now)) or 1.0  # 0 would mean not lost
+        context = context.update_record(
+            quorum_lost_at=lost_at, quorum_losses=record.quorum_losses + 1
+        )
+    since = now if known.reached_since is None else known.reached_since
+    reached_since = since if in_reach(model) else None
+    since = now if known.majority_since is None else known.majority_since
+    majority_since = since if majority_reachable(model) else None
+    known = evolve(known, seen_at=now, reached_since=reached_since, majority_since=majority_since)
+    context = context.update(quorum_watch=known)
+    return context.wake_by(now + min(model.settings.probe_interval, model.settings.watch_gap / 2))
+
+
+def quorum_is_back(context: Context) -> Context:
+    """Take a loss of quorum off the record."""
+    record = context.model.record
+    if not record.quorum_lost_at and not record.reseed_failures:
+        return context
+    context = context.update(unread_backup=None, restarted_intact={})
+    return context.update_record(quorum_lost_at=0.0, reseed_failures=0, reseed_setback="")
+
+
+def stop_watching(context: Context) -> Context:
+    """Forget since when quorum has been lost."""
+    return context if context.model.quorum_watch is None else context.update(quorum_watch=None)

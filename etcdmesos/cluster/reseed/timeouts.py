@@ -1,0 +1,35 @@
+"""The timeouts of a reseed's stages grow with the size of the database."""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.queries.busy_members import copying
+from etcdmesos.cluster.queries.recovery_attempt import report_of
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.protocol.orders import COPIED
+
+# How long each stage may take
+
+
+def measure_limit(model: Model) -> float:
+    """How long survivors may take to save a snapshot."""
+    return model.settings.measure_limit + _longer(model)
+
+
+def copy_limit(model: Model) -> float:
+    """How long the best candidate may take until it has a snapshot."""
+    return model.settings.copy_limit + _longer(model)
+
+
+def seed_limit(model: Model) -> float:
+    """How long a seed may take from the order until it serves."""
+    return model.settings.seed_limit + _longer(model)
+
+
+def _longer(model: Model) -> float:
+    """The time for the size of a backup, or of the database."""
+    reseed = model.record.reseed
+    if reseed is not None and reseed.point is not None:
+        return reseed.point.size / model.settings.restore.slowest
+    reports = [report_of(model, member) for member in model.record.members]
+    saved = [report.snapshot.size for report in reports if report and report.snapshot]
+    return max(copying(model), max(saved, default=0) // COPIED)

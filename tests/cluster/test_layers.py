@@ -1,0 +1,22 @@
+"""The rules for the layers of `cluster/` that the import contract in pyproject.toml cannot see."""
+
+import re
+from pathlib import Path
+
+from etcdmesos import cluster
+
+CLUSTER = Path(cluster.__file__).parent
+
+
+def files_that_mention(word: str, folder: Path) -> list[Path]:
+    paths = sorted(folder.rglob("*.py"))
+    assert paths
+    return [path for path in paths if re.search(rf"{word}\b", path.read_text(encoding="utf-8"))]
+
+
+def test_queries_cannot_change_the_model_or_send_commands():
+    assert files_that_mention("Context", CLUSTER / "queries") == []
+
+
+def test_no_import_is_hidden_from_the_contract():
+    assert files_that_mention("TYPE_CHECKING", CLUSTER) == []
