@@ -35,14 +35,15 @@ from etcdmesos.adapters.secret_file import make_token
 from etcdmesos.apache_mesos.control import VERSION, LocalMesos
 from etcdmesos.backups.timelines import never_ended
 from etcdmesos.cli import (
-    backup_flags,
     flags,
-    master_flags,
     scheduler_flags,
-    scheduler_settings,
     tls_flags,
 )
 from etcdmesos.cluster.status.entry import phase_and_why
+from etcdmesos.config.master import framework_name
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.config.scheduler_warnings import warnings
+from etcdmesos.config.target import TargetConfig, target_access
 from etcdmesos.embedded import EmbeddedMesos
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
@@ -141,10 +142,9 @@ def run(arguments: list[str]) -> int:
     try:
         values["start_empty"] = values["start_empty"] or _earlier_runs(values)
         scheduler = None if values["mesos_only"] else _scheduler_command(values)
-        master_flags.read_zookeeper_urls(values, "zk-framework-persist")
         log_to(PROGRAM, str(work_dir / "log"), values["log_format"], on_stderr=False)
-        repository, which = _apache_mesos(values)
-        with _mesos(repository, values, work_dir) as mesos:
+        library, which = _apache_mesos(values)
+        with _mesos(library, values, work_dir) as mesos:
             say(f"Mesos: {which}")
             say(f"Mesos master: http://{mesos.master} with {values['agents']} agents")
             # Programs look for this line, whichever Mesos it is.
@@ -153,9 +153,10 @@ def run(arguments: list[str]) -> int:
             if scheduler is None:
                 return _wait()
             idle = flags.without_effect((*OWN_FLAGS, *PASSED_ON), values, os.environ)
-            for warning in (*idle, *scheduler_settings.warnings(values)):
-                say(f"warning: {warning}")
             master = values["zk"] or mesos.master
+            config = f.to_config(SchedulerConfig, {**values, "master": master})
+            for warning in (*idle, *scheduler_flags.warnings(config), *warnings(config)):
+                say(f"warning: {warning}")
             return _run_scheduler([*scheduler, f"-master={master}"], values, work_dir)
     finally:
         if not values["work_dir"]:
@@ -194,7 +195,7 @@ def _apache_mesos(values: Mapping[str, Any]) -> tuple[Path | None, str]:
 
 @contextmanager
 def _mesos(
-    repository: Path | None, values: Mapping[str, Any], work_dir: Path
+    library: Path | None, values: Mapping[str, Any], work_dir: Path
 ) -> Iterator[EmbeddedMesos | LocalMesos]:
     """A running Mesos.  Raises BadUsage if its flags or ports are wrong."""
     options: dict[str, Any] = {
@@ -214,10 +215,10 @@ def _mesos(
     with ExitStack() as stack:
         try:
             mesos: EmbeddedMesos | LocalMesos
-            if repository is None:
+            if library is None:
                 mesos = stack.enter_context(embedded.running(folder, **options))
             else:
-                mesos = stack.enter_context(apache_mesos.running(repository, folder, **options))
+                mesos = stack.enter_context(apache_mesos.running(library, folder, **options))
         except (ValueError, OSError) as error:
             raise BadUsage(getattr(error, "strerror", None) or str(error)) from None
         yield mesos
@@ -239,20 +240,21 @@ def _prepare(given: str) -> Path:
     return path
 
 
-def _earlier_runs(values: Mapping[str, Any]) -> str:
+def _earlier_runs(values: Mapping[str, Any]) -> tuple[str, ...]:
     """The value of -start-empty that gives up the clusters of earlier runs, which ended with their
     Mesos.  Raises BadUsage."""
     starts_empty = not (values["mesos_only"] or values["restore_from"] or values["adopt"])
-    if not starts_empty or (access := backup_flags.access(values)) is None:
-        return ""
-    cluster, owner = values["cluster_name"], master_flags.framework_name(values)
+    if not starts_empty or (access := target_access(f.to_config(TargetConfig, values))) is None:
+        return ()
+    cluster = values["cluster_name"]
+    owner = framework_name(cluster, values["framework_name"])
     try:
         catalogue = BackupRepository(opener(access, cluster)(), cluster, time.time).catalogue()  # noqa: TID251
     except TargetFailed:
-        return ""  # the scheduler reports it
+        return ()  # the scheduler reports it
     timelines = never_ended(catalogue, owner)
-    if names := ",".join(timeline.backups[0].name for timeline in timelines):
-        say(f"starting empty; the earlier cluster's backups are kept, up to {names}")
+    if names := tuple(timeline.backups[0].name for timeline in timelines):
+        say(f"starting empty; the earlier cluster's backups are kept, up to {','.join(names)}")
     return names
 
 
@@ -271,7 +273,9 @@ def _scheduler_command(values: Mapping[str, Any]) -> list[str]:
             # It may hold a password, which the list of processes would show.
             os.environ[flag.variable] = value
             continue
-        command += [f"-{flag.name}={one}" for one in (value if flag.repeatable else [value])]
+        if not flag.repeatable:
+            value = [",".join(value) if isinstance(value, tuple) else value]
+        command += [f"-{flag.name}={item}" for item in value]
     return command
 
 

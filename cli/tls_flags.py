@@ -1,6 +1,6 @@
 """Flags for the certificate files that TLS connections to Mesos and ZooKeeper need.
 
-`master_flags` reads the files.  The flags are here so that a program can list them without
+They are apart from `master_flags`, so that a program can list them without
 importing the clients for Mesos and ZooKeeper.
 """
 

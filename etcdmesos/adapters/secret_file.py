@@ -7,12 +7,10 @@ import logging
 import os
 import re
 import secrets
-import stat
 from collections.abc import Callable, ItemsView, Iterator, Mapping
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from etcdmesos.errors import BadUsage
 from etcdmesos.untrusted_text import decoded
@@ -25,16 +23,16 @@ U = TypeVar("U")
 COMMENT = "#"
 
 
-def read_secret(flag: str, path: str, how: str = "") -> str:
+def read_secret(flag: str, path: str, advice: str = "") -> str:
     """The content of a secret file, without comments and surrounding space.
 
-    `how` tells how to make a missing file.  Raises BadUsage, also for an empty file, which would
-    silently turn authentication off.
+    `advice` says how to create a missing file.  Raises BadUsage, also for an empty file, which
+    would silently turn authentication off.
     """
     try:
         text = decoded(Path(path).read_bytes()).strip()
     except FileNotFoundError as error:
-        raise BadUsage(f"-{flag}={path}: {error.strerror}; {how}".rstrip("; ")) from None
+        raise BadUsage(f"-{flag}={path}: {error.strerror}; {advice}".rstrip("; ")) from None
     except OSError as error:
         raise BadUsage(f"-{flag}={path}: {error.strerror}") from None
     except ValueError:
@@ -65,14 +63,18 @@ def read_secret_of(principal: str, flag: str, path: str) -> str:
     if len(words) == 2 and words[0] == principal:
         return words[1]
     try:
-        told = json.loads(text)
+        document = json.loads(text)
     except ValueError:
-        told = None
-    if isinstance(told, dict):
-        several = told.get("credentials")
-        for one in several if isinstance(several, list) else [told]:
-            if isinstance(one, dict) and one.get("principal") == principal and one.get("secret"):
-                return str(one["secret"])
+        document = None
+    if isinstance(document, dict):
+        entries = document.get("credentials")
+        for entry in entries if isinstance(entries, list) else [document]:
+            if (
+                isinstance(entry, dict)
+                and entry.get("principal") == principal
+                and entry.get("secret")
+            ):
+                return str(entry["secret"])
         raise BadUsage(f"-{flag}={path}: the JSON has no secret for the principal {principal}")
     if "\n" in text:
         raise BadUsage(f"-{flag}={path}: must contain only the secret, on one line")
@@ -97,14 +99,14 @@ class SecretFile(Generic[T]):
         if self._is_pipe:
             return self._last_valid
         try:
-            self._last_valid = found = self._reread(self._read)
+            self._last_valid = secret = self._reread(self._read)
         except BadUsage as error:
             if str(error) != self._problem:
                 log.warning("a secret file is unusable: repair it", extra={"reason": str(error)})
             self._problem = str(error)
             return self._fallback(self._last_valid)
         self._problem = ""
-        return found
+        return secret
 
     def _reread(self, read: Callable[[], U]) -> U:
         if os.path.exists(self._path) and not os.path.isfile(self._path):  # a pipe would block
@@ -124,16 +126,16 @@ SHORTEST = 16
 
 def read_token(flag: str, path: str) -> str:
     """The token in the file `path`.  Raises BadUsage, naming `flag`; its text holds no token."""
-    how = "it must contain a token from the schedulers' -admin-token-file"
-    return checked_token(read_secret(flag, path, how), f"-{flag}={path}")
+    advice = "it must contain a token from the schedulers' -admin-token-file"
+    return checked_token(read_secret(flag, path, advice), f"-{flag}={path}")
 
 
 def read_tokens(flag: str, path: str) -> dict[str, str]:
     """The tokens in the file `path` by operator name: lines of `name:token`, or one
     token without a name, which is "" then.  Raises BadUsage, as `read_token` does."""
-    how = f"create it with (umask 077; openssl rand -hex 32 >{path})"
-    lines = [line.strip() for line in read_secret(flag, path, how).split("\n") if line.strip()]
-    found = dict[str, str]()
+    advice = f"create it with (umask 077; openssl rand -hex 32 >{path})"
+    lines = [line.strip() for line in read_secret(flag, path, advice).split("\n") if line.strip()]
+    tokens = dict[str, str]()
     for line in lines:
         name, _, token = line.partition(":")
         named = _NAME.fullmatch(name) is not None and len(token) >= SHORTEST
@@ -141,13 +143,13 @@ def read_tokens(flag: str, path: str) -> dict[str, str]:
             raise BadUsage(f"-{flag}={path}: its only line is a comment ({COMMENT})")
         if len(lines) == 1 and not named:
             return {"": checked_token(line, f"-{flag}={path}")}
-        if not named or name in found:
+        if not named or name in tokens:
             raise BadUsage(
                 f"-{flag}={path}: each line must be name:token, with a unique name and a token of "
                 f"at least {SHORTEST} characters"
             )
-        found[name] = checked_token(token, f"-{flag}={path}, {name}")
-    return found
+        tokens[name] = checked_token(token, f"-{flag}={path}, {name}")
+    return tokens
 
 
 class TokenFile(SecretFile[dict[str, str]], Mapping[str, str]):
@@ -207,22 +209,3 @@ def make_token(path: Path) -> None:
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "w") as file:
         file.write(secrets.token_urlsafe(32) + "\n")
-
-
-def readable_by_all(values: Mapping[str, Any]) -> list[str]:
-    """One line for each secret file among the flags' `values` that everybody here can read."""
-    lines = []
-    for key, path in values.items():
-        if not (path and key.endswith(_SECRETS)):
-            continue
-        with suppress(OSError):  # nothing may have needed it yet
-            if Path(path).stat().st_mode & stat.S_IROTH:
-                flag = key.replace("_", "-")
-                lines.append(
-                    f"every user of this machine can read -{flag}={path}: run chmod o= {path}"
-                )
-    return lines
-
-
-_SECRETS = ("key_file", "secret_file", "token_file", "credentials_file", "authentication_file")
-"""How the names of their flags end."""

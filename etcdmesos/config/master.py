@@ -14,6 +14,7 @@ from etcdmesos.adapters.mesos.http import Credentials, MasterAddress
 from etcdmesos.adapters.secret_file import SecretFile, read_secret_of, read_user
 from etcdmesos.adapters.zookeeper.client import ZooKeeperTls, ZooKeeperUrl
 from etcdmesos.adapters.zookeeper.sessions import ZooKeeperSessions
+from etcdmesos.config.field_types import check_types
 from etcdmesos.config.secrets import masked_repr
 from etcdmesos.config.tls import tls_files
 from etcdmesos.errors import BadUsage
@@ -42,6 +43,7 @@ class MasterConfig:
     zk_session_timeout_seconds: float = 10.0
 
     def __attrs_post_init__(self) -> None:
+        check_types(self)
         if not self.master:
             raise BadUsage(
                 "-master is missing: set it to the Mesos master's host:port or zk://…/mesos"

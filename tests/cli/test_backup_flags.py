@@ -9,18 +9,19 @@ import pytest
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source
-from etcdmesos.cli import backup_flags, ctl
-from etcdmesos.cli import scheduler_flags as flags
+from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.client import NoAnswer
 from etcdmesos.cluster.state.settings import RestoreSettings
+from etcdmesos.config.scheduler_setup import SchedulerSetup
+from etcdmesos.config.target import source_access, target_access
 from etcdmesos.errors import BadUsage
+from tests.cli.scheduler_setups import config_of, setup_of
 
 NAME = "20261122T204500Z-0a0b0c0d-g1-e4"
 
 
 def settings(*arguments: str) -> object:
-    values = flags.parse(["-master=m:5050", *arguments], {})
-    return backup_flags.settings(values)
+    return setup_of(["-master=m:5050", *arguments]).backups.settings
 
 
 def test_without_an_address_none_are_taken() -> None:
@@ -121,7 +122,7 @@ def test_without_a_scheduler_it_must_be_told_where_backups_are() -> None:
 
 
 def restoring(*arguments: str) -> RestoreSettings:
-    return backup_flags.restore_settings(flags.parse(["-master=m:5050", *arguments], {}))
+    return setup_of(["-master=m:5050", *arguments]).backups.restore
 
 
 def test_nothing_is_restored_without_being_asked() -> None:
@@ -176,8 +177,8 @@ def test_credentials_are_shown_only_to_those_they_are_for(tmp_path: Path) -> Non
     theirs = f"-restore-credentials-file={tmp_path}/theirs"
 
     def secrets(folder: str, *arguments: str) -> tuple[str, ...]:
-        values = flags.parse(["-master=m:5050", *own, *arguments], {})
-        return backup_flags.elsewhere(values, folder)[0].secrets
+        config = config_of(["-master=m:5050", *own, *arguments])
+        return source_access(config, folder)[0].secrets
 
     assert secrets("https://h/old/cluster") == ("Bearer own",)
     assert secrets("https://other/etcd/cluster") == ()
@@ -193,8 +194,8 @@ def test_the_source_of_a_restore_has_its_own_s3_server() -> None:
     def server(access) -> tuple[str, str, str]:
         return access.s3_endpoint, access.s3_region, access.s3_addressing
 
-    values = flags.parse([*west, *east, "-restore-s3-addressing=virtual"], {})
-    folder = backup_flags.restore_settings(values).source.folder
-    assert server(backup_flags.elsewhere(values, folder)[0]) == ("http://east", "e", "virtual")
-    by_default = backup_flags.elsewhere(flags.parse(west, {}), folder)[0]
-    assert server(backup_flags.access(values)) == server(by_default) == ("http://west", "w", "")
+    config = config_of([*west, *east, "-restore-s3-addressing=virtual"])
+    folder = SchedulerSetup.read(config).backups.restore.source.folder
+    assert server(source_access(config, folder)[0]) == ("http://east", "e", "virtual")
+    by_default = source_access(config_of(west), folder)[0]
+    assert server(target_access(config)) == server(by_default) == ("http://west", "w", "")

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.cli import encryption_flags, scheduler_flags
 from etcdmesos.errors import BadUsage
 from tests.age_keys import Key
+from tests.cli.scheduler_setups import setup_of
 
 KEY, OTHER = Key.new(), Key.new()
 PUBLIC, PRIVATE = "-backup-public-key=", "-backup-private-key-file="
@@ -23,17 +23,17 @@ def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Path("typo").write_text(KEY.private[:-1])
 
 
-def parsed(*arguments: str, **environment: str) -> dict[str, object]:
-    return scheduler_flags.parse(["-master=m:5050", "-backup-url=s3://b", *arguments], environment)
+def parsed(*arguments: str, **environment: str):
+    return setup_of(["-master=m:5050", "-backup-url=s3://b", *arguments], environment).backups
 
 
 def test_several_public_keys_may_be_given() -> None:
-    for values in (
+    for backups in (
         parsed(PUBLIC + KEY.public, PUBLIC + OTHER.public, PUBLIC + KEY.public),
         parsed(f"{PUBLIC}{KEY.public}, {OTHER.public}"),
         parsed(ETCD_MESOS_BACKUP_PUBLIC_KEY=f"{KEY.public} {OTHER.public}"),
     ):
-        assert encryption_flags.public_keys(values) == (KEY.public, OTHER.public)
+        assert backups.public_keys == (KEY.public, OTHER.public)
 
 
 @pytest.mark.parametrize(
@@ -59,7 +59,7 @@ def test_bad_keys_are_refused_at_the_start_and_never_shown(arguments: list[str],
 
 def test_keys_that_do_not_fit_together_get_a_warning() -> None:
     def warned(*arguments: str) -> str:
-        return "".join(encryption_flags.warnings(parsed(*arguments)))
+        return "".join(parsed(*arguments).warnings())
 
     assert "new backups are not encrypted" in warned(PRIVATE + "key")
     assert "cannot decrypt new backups" in warned(PRIVATE + "key", PUBLIC + OTHER.public)
@@ -68,7 +68,7 @@ def test_keys_that_do_not_fit_together_get_a_warning() -> None:
 
 
 def test_the_file_of_private_keys_is_read_again_for_each_use() -> None:
-    keys = encryption_flags.private_keys(parsed(PRIVATE + "key"))
+    keys = parsed(PRIVATE + "key").private_keys
     stored = b"".join(age.encrypt([b"data"], 4, [OTHER.public])[1])
     Path("key").write_text(f"{KEY.private}\n\n# the new one\n{OTHER.private}\n")
     assert list(age.decrypt([stored], keys, "x")) == [b"data"]

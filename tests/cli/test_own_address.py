@@ -10,8 +10,12 @@ import pytest
 from etcdmesos.adapters.http.server import listen
 from etcdmesos.adapters.mesos.framework import FixedMaster, ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
-from etcdmesos.cli.scheduler import _address_towards_any, _addresses, _Moved
-from etcdmesos.cluster.state.events import StopAsked
+from etcdmesos.daemons.scheduler import SchedulerConfig
+from etcdmesos.daemons.scheduler.addresses import (
+    AddressCheck,
+    _address_towards_any,
+    choose_addresses,
+)
 from etcdmesos.errors import BadUsage, Unavailable
 
 ROUTES = {"node1": "127.0.0.1", "node2": "10.0.0.5", "node3": "10.0.0.5"}
@@ -59,11 +63,13 @@ def test_it_starts_again_if_the_first_master_is_on_another_network(
     session.close()
     monkeypatch.setattr(socket, "socket", Routed)
     detector, posted = ZooKeeperMaster(session, "/mesos"), list[object]()
-    values = {"address": given, "advertise_address": ""}
-    moved = _Moved(values, reached, detector, posted.append)
+    monkeypatch.setitem(ROUTES, "earlier", reached)
+    config = SchedulerConfig(master="earlier:5050", address=given)
+    addresses = choose_addresses(config, FixedMaster(config.master))
+    check = AddressCheck(addresses, detector, lambda: posted.append("stop"))
     detector._learn("node2:5050")
-    assert posted == [StopAsked()] * ends
-    assert ("10.0.0.5" in moved.why) == ends
+    assert posted == ["stop"] * ends
+    assert ("10.0.0.5" in check.error) == ends
 
 
 @pytest.mark.parametrize(
@@ -71,10 +77,10 @@ def test_it_starts_again_if_the_first_master_is_on_another_network(
 )
 def test_who_listens_on_all_addresses_tells_others_one(given: str, told: str) -> None:
     """And IPv4 is among them."""
-    values = {"address": given, "advertise_address": ""}
-    address, reached = _addresses(values, FixedMaster("127.0.0.1:5050"))
-    assert reached == told
-    with listen(address, 0) as door:
+    config = SchedulerConfig(master="127.0.0.1:5050", address=given)
+    addresses = choose_addresses(config, FixedMaster(config.master))
+    assert addresses.advertised == told
+    with listen(addresses.listen, 0) as door:
         socket.create_connection((told, door.getsockname()[1])).close()
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.processes import programs
+from etcdmesos.adapters.stores.kept_programs import keep
 from etcdmesos.errors import BadUsage, Unavailable
 from tests.real_etcd import VERSIONS, binary
 
@@ -89,7 +90,7 @@ def test_the_etcd_of_members_is_kept_however_often_the_scheduler_is_upgraded(
         files = {"etcd": tmp_path / "etcd", "executor": tmp_path / "executor"}
         files["etcd"].write_text(f"{etcd}")
         files["executor"].write_text(f"{scheduler}")
-        found = programs.keep(tmp_path / "kept", files)
+        found = keep(tmp_path / "kept", files)
         for one in found:  # as if days lay between the starts
             os.utime(one, ns=(0, one.stat().st_mtime_ns - 10**12))
         return [(one / "etcd").read_text() for one in found]

@@ -29,16 +29,17 @@ from etcdmesos.adapters.certificates.authority import (
 )
 from etcdmesos.adapters.certificates.identity import of_files
 from etcdmesos.certificates.contents import DAY, of_application, of_member
-from etcdmesos.cli import backup_flags, ctl, proxy
-from etcdmesos.cli import scheduler_flags as flags
+from etcdmesos.cli import ctl, proxy
 from etcdmesos.cli.flags import parse as parse_flags
 from etcdmesos.cli.flags import to_config
-from etcdmesos.cli.scheduler import _serving
 from etcdmesos.cluster.state.commands import SignCertificate
 from etcdmesos.cluster.state.events import CertificateSigned, CommandFailed, Event
+from etcdmesos.config.certificates import admin_identity
 from etcdmesos.config.proxy import ProxyConfig, read_tls_identity
+from etcdmesos.config.target import target_access
 from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.units import iso
+from tests.cli.scheduler_setups import config_of, setup_of
 
 MADE = new_authority(time.time() - DAY, time.time() + 100 * DAY)
 PARAMETERS = b"""-----BEGIN EC PARAMETERS-----
@@ -69,13 +70,15 @@ def parse(folder: Path, certificate: bytes, key: bytes):
     (folder / "ca.crt").write_bytes(certificate)
     (folder / "ca.key").write_bytes(key)
     files = (f"-ca-cert-file={folder}/ca.crt", f"-ca-key-file={folder}/ca.key")
-    return flags.parse(["-master=127.0.0.1:5050", *files], {})
+    return setup_of(["-master=127.0.0.1:5050", *files])
 
 
 @pytest.mark.parametrize("how", SAVED)
 def test_an_authority_however_it_was_saved(tmp_path, how) -> None:
     """What members are sent of it is its certificate, and not a letter more."""
-    authority = parse(tmp_path, SAVED[how](MADE.certificate), SAVED[how](MADE.key))["authority"]
+    authority = parse(
+        tmp_path, SAVED[how](MADE.certificate), SAVED[how](MADE.key)
+    ).certificates.authority
     assert authority.certificates == MADE.certificate
     assert authority.issue(member()).certificate.count(b"BEGIN") == 1
 
@@ -96,7 +99,7 @@ def test_certificates_of_others_however_they_were_saved(tmp_path, how) -> None:
 )
 def test_a_certificate_that_expires_is_told_in_time(tmp_path, caplog, days, said) -> None:
     """Once a day, however often it is used and read; one of a year more than a month ahead."""
-    authority = parse(tmp_path, *still_good())["authority"]
+    authority = parse(tmp_path, *still_good()).certificates.authority
     until = time.time() + days * DAY
     issued = authority.issue(of_application("shop", until - 365 * DAY, 365 * DAY))
     path = tmp_path / "shop.crt"
@@ -158,7 +161,7 @@ def test_files_that_are_not_there(tmp_path) -> None:
     (tmp_path / "ca.crt").write_bytes(MADE.certificate)
     files = (f"-ca-cert-file={tmp_path}/ca.crt", f"-ca-key-file={tmp_path}/ca.key")
     with pytest.raises(BadUsage, match=r"^-ca-key-file=.*/ca\.key: No such file"):
-        flags.parse(["-master=127.0.0.1:5050", *files], {})
+        setup_of(["-master=127.0.0.1:5050", *files])
 
 
 def member(*places: str):
@@ -235,7 +238,7 @@ def test_an_authority_that_is_not_valid(tmp_path) -> None:
 def test_an_authority_for_some_addresses_alone(tmp_path) -> None:
     """No agent is known at the start; a member elsewhere is refused its certificate."""
     certificate, key = authority(constraints(x509.IPAddress(ip_network("10.0.0.0/8"))))
-    signing: Authority = parse(tmp_path, pem(certificate), private_pem(key))["authority"]
+    signing: Authority = parse(tmp_path, pem(certificate), private_pem(key)).certificates.authority
     signing.try_out(member("10.1.2.3"))
     with pytest.raises(NotAccepted, match="permitted subtree violation"):
         signing.try_out(member("192.168.1.1"))
@@ -247,17 +250,20 @@ def test_an_authority_for_members_alone(tmp_path) -> None:
     certificate, key = authority(constraints(x509.DNSName("members.etcd-mesos")))
     signing = parse(tmp_path, pem(certificate), private_pem(key))
     said: queue.SimpleQueue[Event] = queue.SimpleQueue()
-    port, public = CertificatePort(said.put, signing["authority"]), public_pem(new_key()).decode()
+    port, public = (
+        CertificatePort(said.put, signing.certificates.authority),
+        public_pem(new_key()).decode(),
+    )
     contents = member("10.1.2.3", "agent1.example.com")
     port.submit(SignCertificate(task_id="t", public_key=public, contents=contents))
     signed = said.get(timeout=60.0)
     port.close()
     assert isinstance(signed, CertificateSigned)
     assert places(signed.certificate.encode()) == ["10.1.2.3", contents.names[0]]
-    serving = _serving(signing["authority"], ("0.0.0.0", "10.1.2.3"))
+    serving = admin_identity(signing.certificates.authority, "0.0.0.0", "10.1.2.3")
     assert places(serving.certificate) == ["0.0.0.0", "10.1.2.3", "127.0.0.1", "::1"]
     with pytest.raises(BadUsage, match=r"^-admin-tls: .* not allowed to sign for node1: permitted"):
-        _serving(signing["authority"], ("0.0.0.0", "node1"))
+        admin_identity(signing.certificates.authority, "0.0.0.0", "node1")
 
 
 def places(certificate: bytes) -> list[str]:
@@ -271,7 +277,9 @@ def test_an_authority_that_was_renewed(tmp_path) -> None:
     """Beside its certificate of before, with the same key."""
     certificate, key = authority(days=(-30, -1))
     renewed = authority(key=key)[0]
-    signing = parse(tmp_path, pem(certificate) + pem(renewed), private_pem(key))["authority"]
+    signing = parse(
+        tmp_path, pem(certificate) + pem(renewed), private_pem(key)
+    ).certificates.authority
     assert signing.until == renewed.not_valid_after_utc.timestamp()
 
 
@@ -281,7 +289,7 @@ def test_an_authority_below_another_one(tmp_path, with_the_top) -> None:
     top = authority()
     certificate, key = authority(above=top)
     saved = pem(certificate) + (pem(top[0]) if with_the_top else b"")
-    signing: Authority = parse(tmp_path, saved, private_pem(key))["authority"]
+    signing: Authority = parse(tmp_path, saved, private_pem(key)).certificates.authority
     shown = x509.load_pem_x509_certificates(signing.issue(member()).certificate)
     assert shown[1:] == [certificate]
     assert isinstance(shown[0].public_key(), ec.EllipticCurvePublicKey)
@@ -295,7 +303,7 @@ def test_the_flag_of_a_wrong_file_is_named(tmp_path) -> None:
     for key, said in (("other.key", "does not match"), ("none", "No such file")):
         arguments = ["-master=127.0.0.1:5050", *given, f"-mesos-key-file={tmp_path}/{key}"]
         with pytest.raises(BadUsage, match=f"^-mesos-key-file={tmp_path}/{key}: {said}"):
-            flags.parse(arguments, {})
+            setup_of(arguments)
 
 
 def secret_file(folder: Path, content: str) -> Path:
@@ -311,15 +319,15 @@ def secret_file(folder: Path, content: str) -> Path:
 def test_comments_are_no_part_of_a_user(tmp_path, content) -> None:
     """Otherwise the user would be called `# of the cluster`."""
     file = secret_file(tmp_path, content)
-    values = flags.parse(["-master=m:1", f"-etcd-credentials-file={file}"], {})
-    assert flags.etcd_credentials(values) == ("root", "p#w")
+    setup = setup_of(["-master=m:1", f"-etcd-credentials-file={file}"])
+    assert setup.etcd_user._credentials() == ("root", "p#w")
 
 
 @pytest.mark.parametrize("content", ["# root:pw", "# a\n# root:pw", "a:b\nc:d"])
 def test_a_user_that_is_none_or_two(tmp_path, content) -> None:
     """It is refused, not guessed."""
     with pytest.raises(BadUsage, match=r"must contain user:password|is a comment"):
-        flags.parse(["-master=m:1", f"-etcd-credentials-file={secret_file(tmp_path, content)}"], {})
+        setup_of(["-master=m:1", f"-etcd-credentials-file={secret_file(tmp_path, content)}"])
 
 
 PRINCIPAL = "-mesos-authentication-principal=etcd"
@@ -337,7 +345,7 @@ PRINCIPAL = "-mesos-authentication-principal=etcd"
 def test_a_secret_of_mesos_however_it_is_kept(tmp_path, content) -> None:
     """Alone, or as Mesos' own programs want it."""
     file = f"-mesos-authentication-secret-file={secret_file(tmp_path, content)}"
-    assert flags.parse(["-master=m:1", PRINCIPAL, file], {})["secret"] == "#s3cret"
+    assert setup_of(["-master=m:1", PRINCIPAL, file]).master.credentials.secret == "#s3cret"
 
 
 @pytest.mark.parametrize(
@@ -347,7 +355,7 @@ def test_a_secret_that_is_somebody_elses(tmp_path, content) -> None:
     """Mesos would refuse it for ever."""
     file = f"-mesos-authentication-secret-file={secret_file(tmp_path, content)}"
     with pytest.raises(BadUsage, match=r"^-mesos-authentication-secret-file=") as refused:
-        flags.parse(["-master=m:1", PRINCIPAL, file], {})
+        setup_of(["-master=m:1", PRINCIPAL, file])
     assert "s3" not in str(refused.value)
 
 
@@ -355,14 +363,14 @@ def test_a_header_with_its_name(tmp_path) -> None:
     """As it stands in what people copy."""
     file = secret_file(tmp_path, "# for the store\nAuthorization: Bearer x\nBearer y\n")
     given = ["-master=m:1", "-backup-url=https://h/x", f"-backup-credentials-file={file}"]
-    access = backup_flags.access(flags.parse(given, {}))
+    access = target_access(config_of(given))
     assert access is not None
     assert access.secrets == ("Bearer x", "Bearer y")
 
 
 def certified(folder: Path, *, as_user: bool = False) -> list[str]:
     """The flags of a proxy with a certificate of its own."""
-    authority = parse(folder, MADE.certificate, MADE.key)["authority"]
+    authority = parse(folder, MADE.certificate, MADE.key).certificates.authority
     issued = authority.issue(of_application("shop", time.time(), DAY, as_user=as_user))
     (folder / "own.crt").write_bytes(issued.certificate)
     (folder / "own.key").write_bytes(issued.key)
@@ -401,13 +409,13 @@ def test_credentials_as_the_tools_of_aws_keep_them(tmp_path) -> None:
     """One profile is understood; of several, or with a token that ends soon, none is guessed."""
     given = ["-master=m:1", "-backup-url=s3://b", f"-backup-credentials-file={tmp_path}/secret"]
     secret_file(tmp_path, PROFILE)
-    access = backup_flags.access(flags.parse(given, {}))
+    access = target_access(config_of(given))
     assert access is not None
     assert access.key_and_secret() == ("AKIA", "a/b+c=")
     for content in (PROFILE + PROFILE.replace("default", "x"), PROFILE + "aws_session_token = t"):
         secret_file(tmp_path, content)
         with pytest.raises(BadUsage, match=r"^-backup-credentials-file="):
-            flags.parse(given, {})
+            setup_of(given)
 
 
 def test_a_wrong_file_for_the_admin_interface(tmp_path) -> None:
@@ -421,7 +429,7 @@ def test_members_certificates_are_signed_by_a_clock_that_is_wrong(tmp_path) -> N
     """Their executors judge when they are good; for whom they are is judged before."""
     certificate, key = authority(constraints(x509.IPAddress(ip_network("10.0.0.0/8"))))
     said: queue.SimpleQueue[Event] = queue.SimpleQueue()
-    signing = parse(tmp_path, pem(certificate), private_pem(key))["authority"]
+    signing = parse(tmp_path, pem(certificate), private_pem(key)).certificates.authority
     port, public = CertificatePort(said.put, signing), public_pem(new_key()).decode()
     for place, days in (("10.1.2.3", 0), ("10.1.2.3", 5), ("192.168.1.1", 0)):
         contents = evolve(

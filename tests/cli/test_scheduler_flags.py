@@ -7,26 +7,33 @@ import os
 import pwd
 import re
 from pathlib import Path
-from typing import Any
 
 import pytest
+from attrs import asdict
 
 from etcdmesos.cli import scheduler_flags as flags
-from etcdmesos.cli import scheduler_settings
 from etcdmesos.cluster.state.settings import Artifacts, RunMode, Settings
+from etcdmesos.config import scheduler_warnings
+from etcdmesos.config.scheduler import failover_timeout
+from etcdmesos.daemons.scheduler.addresses import loopback_warnings
 from etcdmesos.errors import BadUsage
+from tests.cli.scheduler_setups import setup_of
 
 MASTER = "-master=127.0.0.1:5050"
 ARTIFACTS = Artifacts(executor_uri="http://x/e", etcd_uri="http://x/d", etcd_sha256="ab")
 MIB = 1024 * 1024
 
 
-def parse(*arguments: str, **environment: str) -> dict[str, Any]:
-    return flags.parse([MASTER, *arguments], environment)
+def parse(*arguments: str, **environment: str):
+    return setup_of([MASTER, *arguments], environment)
+
+
+def warnings(setup) -> list[str]:
+    return [*flags.warnings(setup.config), *scheduler_warnings.warnings(setup.config)]
 
 
 def settings(*arguments: str) -> Settings:
-    return scheduler_settings.settings(parse(*arguments), ARTIFACTS)
+    return parse(*arguments).settings(ARTIFACTS)
 
 
 def refused(*arguments: str) -> str:
@@ -41,7 +48,7 @@ def refused(*arguments: str) -> str:
 
 def test_the_seeds_own_invocation() -> None:
     """The command of the seed's README is understood as it stands."""
-    values = flags.parse(
+    setup = setup_of(
         [
             "-log_dir=/var/log/etcd-mesos",
             "-master=127.0.0.1:5050",
@@ -52,9 +59,9 @@ def test_the_seeds_own_invocation() -> None:
         ],
         {},
     )
-    assert values["framework_name"] == "etcd-mycluster"
-    assert values["executor_bin"] == "/x/etcd-mesos-executor"
-    made = scheduler_settings.settings(values, ARTIFACTS)
+    assert setup.config.framework == "etcd-mycluster"
+    assert setup.config.executor_bin == "/x/etcd-mesos-executor"
+    made = setup.settings(ARTIFACTS)
     assert (made.cluster_name, made.framework_name, made.cluster_size) == (
         "mycluster",
         "etcd-mycluster",
@@ -64,11 +71,11 @@ def test_the_seeds_own_invocation() -> None:
 
 def test_the_documented_defaults() -> None:
     """The defaults that design and original promise."""
-    values = parse()
-    assert (values["admin_port"], values["artifact_port"]) == (23400, 12300)
-    assert values["failover_timeout_seconds"] == 7 * 24 * 3600
-    assert values["mesos_offer_refuse_seconds"] == 15
-    made = scheduler_settings.settings(values, ARTIFACTS)
+    setup = parse()
+    assert (setup.config.admin_port, setup.config.artifact_port) == (23400, 12300)
+    assert setup.config.failover_timeout_seconds == 7 * 24 * 3600
+    assert setup.config.mesos_offer_refuse_seconds == 15
+    made = setup.settings(ARTIFACTS)
     assert (made.cluster_size, made.single_instance_per_agent, made.refuse) == (3, True, 15)
 
 
@@ -107,9 +114,9 @@ def test_what_can_mean_one_thing_alone_is_understood(
     """With units or without, on the command line and in the environment."""
     flag, _, value = argument.removeprefix("-").partition("=")
     variable = {f"ETCD_MESOS_{flag.replace('-', '_').upper()}": value}
-    from_environment = flags.parse([] if flag == "master" else [MASTER], variable)
-    assert parse(argument).items() >= means.items()
-    assert from_environment.items() >= means.items()
+    from_environment = setup_of([] if flag == "master" else [MASTER], variable)
+    for setup in (parse(argument), from_environment):
+        assert (asdict(setup.config) | {"master": setup.master.master}).items() >= means.items()
 
 
 @pytest.mark.parametrize("master", ["nonsense:port", "127.0.0.1:99999", "https://x:port", "a/b"])
@@ -146,8 +153,8 @@ def test_a_file_of_secrets_that_is_empty(
 def test_the_user_is_the_present_one(monkeypatch: pytest.MonkeyPatch) -> None:
     """Tasks run as the user whose rights the scheduler has, unless told otherwise."""
     monkeypatch.setenv("LOGNAME", "whoever-started-us")
-    assert parse()["mesos_user"] == pwd.getpwuid(os.getuid()).pw_name
-    assert parse("-mesos-user=nobody")["mesos_user"] == "nobody"
+    assert parse().task_user == pwd.getpwuid(os.getuid()).pw_name
+    assert parse("-mesos-user=nobody").task_user == "nobody"
 
 
 @pytest.mark.parametrize("error", [KeyError("getpwuid(): uid not found: 4711"), OSError("no name")])
@@ -160,7 +167,7 @@ def test_a_user_without_a_name(error: Exception, monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(getpass, "getuser", getuser)
     monkeypatch.setattr(os, "getuid", lambda: 4_000_000_000)
     assert refused().startswith("-mesos-user is missing")
-    assert parse("-mesos-user=nobody")["mesos_user"] == "nobody"
+    assert parse("-mesos-user=nobody").task_user == "nobody"
 
 
 def test_members_run_as_the_user() -> None:
@@ -173,23 +180,22 @@ def test_the_failover_timeout_leaves_time_for_a_takeover() -> None:
     and not refused: an upgrade that fails would let that very time pass."""
     persists = "-zk-framework-persist=file:///x"
     for given, used in (("0", 70.0), ("69", 70.0), ("70", 70.0), ("100", 100.0)):
-        values = parse(f"-failover-timeout-seconds={given}", persists)
-        assert scheduler_settings.failover_timeout(values) == used
+        setup = parse(f"-failover-timeout-seconds={given}", persists)
+        assert failover_timeout(setup.config) == used
         raised = [
-            f"-failover-timeout-seconds={given} is raised to 70" in w
-            for w in scheduler_settings.warnings(values)
+            f"-failover-timeout-seconds={given} is raised to 70" in w for w in warnings(setup)
         ]
         assert raised == ([True] if float(given) < used else [])
     slow = parse("-failover-timeout-seconds=0", "-zk-session-timeout-seconds=60")
-    assert scheduler_settings.failover_timeout(slow) == 120.0
+    assert failover_timeout(slow.config) == 120.0
 
 
 def test_a_member_is_silent_once_it_was_asked() -> None:
     """Seldom asked, it is replaced later than -member-timeout says."""
     flags_ = ("-probe-interval-seconds=30s", "-zk-framework-persist=file:///x")
-    (line,) = scheduler_settings.warnings(parse(*flags_))
+    (line,) = warnings(parse(*flags_))
     assert line.startswith("-member-timeout=60 is raised to 90: ")
-    assert scheduler_settings.warnings(parse(*flags_, "-member-timeout=90s")) == []
+    assert warnings(parse(*flags_, "-member-timeout=90s")) == []
 
 
 def test_an_election_is_no_lost_quorum() -> None:
@@ -197,7 +203,7 @@ def test_an_election_is_no_lost_quorum() -> None:
     slow = "-etcd-option=election-timeout=50000"
     for flags_, used in (((), 240.0), ((slow,), 250.0), ((slow, "-reseed-timeout=300"), 300.0)):
         assert settings(*flags_).reseed_timeout == used
-        raised = [w for w in scheduler_settings.warnings(parse(*flags_)) if "is raised to 250" in w]
+        raised = [w for w in warnings(parse(*flags_)) if "is raised to 250" in w]
         assert len(raised) == (used == 250.0)
 
 
@@ -220,7 +226,7 @@ def test_an_address_that_agents_cannot_reach(
 ) -> None:
     """With -master=localhost:5050 it is the one that leads there; Debian has a machine's own name
     at 127.0.1.1.  Who gives such an address means it."""
-    lines = scheduler_settings.warnings_about_address(given, address, here)
+    lines = loopback_warnings(given, address, here)
     assert ["-address" in line for line in lines] == [True] * warns
 
 
@@ -301,7 +307,7 @@ def test_one_operation_at_a_time() -> None:
 def test_no_master() -> None:
     """There is no default master."""
     with pytest.raises(BadUsage, match="-master is missing"):
-        flags.parse([], {})
+        setup_of([])
 
 
 @pytest.mark.parametrize(
@@ -435,8 +441,8 @@ def test_the_secret_comes_from_a_file(tmp_path: Path) -> None:
     line."""
     file = tmp_path / "secret"
     file.write_text("hush\n")
-    values = parse("-mesos-authentication-principal=p", f"-mesos-authentication-secret-file={file}")
-    assert values["secret"] == "hush"
+    setup = parse("-mesos-authentication-principal=p", f"-mesos-authentication-secret-file={file}")
+    assert setup.master.credentials.secret == "hush"
 
 
 @pytest.mark.parametrize(
@@ -454,8 +460,8 @@ def test_a_secret_is_the_same_whatever_editor_saved_it(saved: bytes, tmp_path: P
     """Marks, encodings, line ends and space around it are no part of a password."""
     file = tmp_path / "secret"
     file.write_bytes(saved)
-    values = parse(f"-etcd-credentials-file={file}")
-    assert flags.etcd_credentials(values) == ("root", "h\u00fcsh")
+    setup = parse(f"-etcd-credentials-file={file}")
+    assert setup.etcd_user._credentials() == ("root", "h\u00fcsh")
 
 
 @pytest.mark.parametrize(
@@ -474,29 +480,24 @@ def test_a_bad_secret_file_is_one_line(content: bytes | None, tmp_path: Path) ->
 
 def test_an_even_size_is_allowed_and_warned_of() -> None:
     """Four members survive no more failures than three; that is said, in one line."""
-    (line,) = scheduler_settings.warnings(
-        parse("-cluster-size=4", "-zk-framework-persist=file:///x")
-    )
+    (line,) = warnings(parse("-cluster-size=4", "-zk-framework-persist=file:///x"))
     assert "-cluster-size=4 is even: it survives no more failures than -cluster-size=3" in line
-    assert (
-        scheduler_settings.warnings(parse("-cluster-size=5", "-zk-framework-persist=file:///x"))
-        == []
-    )
+    assert warnings(parse("-cluster-size=5", "-zk-framework-persist=file:///x")) == []
 
 
 def test_a_record_in_memory_is_warned_of_once() -> None:
     """Without a place for the record a restart orphans the tasks: one warning."""
-    (line,) = scheduler_settings.warnings(parse())
+    (line,) = warnings(parse())
     assert "-zk-framework-persist" in line
 
 
 def test_the_environment_sets_them_all() -> None:
     """Every flag can come from the environment."""
-    values = flags.parse(
+    parsed = flags.parse(
         [],
         {"ETCD_MESOS_MASTER": "m:1", "ETCD_MESOS_CLUSTER_NAME": "env", "ETCD_MESOS_LOG_DIR": "/l"},
     )
-    assert (values["master"], values["cluster_name"], values["log_dir"]) == ("m:1", "env", "/l")
+    assert (parsed["master"], parsed["cluster_name"], parsed["log_dir"]) == ("m:1", "env", "/l")
 
 
 def test_constraints() -> None:
@@ -510,8 +511,8 @@ def test_constraints() -> None:
         "a:UNIQUE",
     ]
     said = '[["hostname", "UNIQUE"], ["a", "LIKE", "b c"]]'
-    values = parse(ETCD_MESOS_CONSTRAINTS=said)
-    (one, other) = scheduler_settings.settings(values, ARTIFACTS).constraints
+    setup = parse(ETCD_MESOS_CONSTRAINTS=said)
+    (one, other) = setup.settings(ARTIFACTS).constraints
     assert (str(one), str(other)) == ("hostname:UNIQUE", "a:LIKE:b c")
     assert settings().constraints == ()
 
@@ -534,19 +535,19 @@ def test_bad_constraints_are_one_line(text: str, said: str) -> None:
 
 def test_zookeeper_urls_are_read_and_masked(tmp_path: Path) -> None:
     """What is shown and logged holds no password; one in a URL is warned of, a file keeps it."""
-    values = parse("-master=zk://me:secret-1@h1/mesos", "-zk-framework-persist=zk://h1,h2/etcd")
-    assert values["master"] == "zk://me:***@h1:2181/mesos"
-    assert values["master_zookeeper"].password == "secret-1"
-    assert values["zk_framework_persist_zookeeper"].user == ""
-    assert "secret-1" not in str(values)
-    line, _record_is_open = scheduler_settings.warnings(values)
+    setup = parse("-master=zk://me:secret-1@h1/mesos", "-zk-framework-persist=zk://h1,h2/etcd")
+    assert setup.master.master == "zk://me:***@h1:2181/mesos"
+    assert setup.master.zookeeper.password == "secret-1"
+    assert setup.record_zookeeper.user == ""
+    assert "secret-1" not in str(setup)
+    line, _record_is_open = warnings(setup)
     assert "-master contains a password" in line
     assert "secret-1" not in line
 
 
 def test_a_record_that_anybody_may_overwrite_is_warned_of() -> None:
     """Once; with credentials, or a record on disk, it is not so."""
-    (line,) = scheduler_settings.warnings(parse("-zk-framework-persist=zk://zk1/etcd"))
+    (line,) = warnings(parse("-zk-framework-persist=zk://zk1/etcd"))
     assert line.startswith(
         "no -zk-authentication-file: any client that can reach ZooKeeper can overwrite"
     )
@@ -556,13 +557,13 @@ def test_zookeeper_credentials_come_from_a_file(tmp_path: Path) -> None:
     """They are for every zk:// URL that brings none."""
     file = tmp_path / "credentials"
     file.write_text("me:se:cret\n")
-    values = parse(
+    setup = parse(
         "-master=zk://you:other@h1/mesos",
         "-zk-framework-persist=zk://h1/etcd",
         f"-zk-authentication-file={file}",
     )
-    assert values["master_zookeeper"].user == "you"
-    persist = values["zk_framework_persist_zookeeper"]
+    assert setup.master.zookeeper.user == "you"
+    persist = setup.record_zookeeper
     assert (persist.user, persist.password) == ("me", "se:cret")
     file.write_text("no colon here")
     with pytest.raises(BadUsage, match="must contain user:password") as caught:
@@ -574,10 +575,10 @@ def test_a_user_at_etcd(tmp_path: Path) -> None:
     """As editors of all kinds leave it, and as it is when it is asked for."""
     file = tmp_path / "user"
     file.write_bytes(b"\xef\xbb\xbfroot:with:colon\r\n\r\n")
-    values = parse(f"-etcd-credentials-file={file}")
-    assert flags.etcd_credentials(values) == ("root", "with:colon")
+    setup = parse(f"-etcd-credentials-file={file}")
+    assert setup.etcd_user._credentials() == ("root", "with:colon")
     file.write_text("root:another\n")
-    assert flags.etcd_credentials(values) == ("root", "another")
+    assert setup.etcd_user._credentials() == ("root", "another")
 
 
 @pytest.mark.parametrize("content", ["root", "root:", ":secret", "root:secret\nmore"])
@@ -607,12 +608,12 @@ def test_secrets_that_everybody_can_read(tmp_path: Path) -> None:
     """Whatever they open; the group may be how the scheduler itself reads them."""
     file = tmp_path / "user"
     file.write_text("root:secret")
-    values = parse(f"-etcd-credentials-file={file}", "-zk-framework-persist=file:///x")
+    setup = parse(f"-etcd-credentials-file={file}", "-zk-framework-persist=file:///x")
     file.chmod(0o644)
-    (line,) = scheduler_settings.warnings(values)
+    (line,) = warnings(setup)
     assert line.endswith(f"can read -etcd-credentials-file={file}: run chmod o= {file}")
     file.chmod(0o640)
-    assert scheduler_settings.warnings(values) == []
+    assert warnings(setup) == []
 
 
 @pytest.mark.parametrize(
@@ -631,6 +632,8 @@ def test_releases_of_etcd_with_known_bugs_are_warned_of(
     """With users, a member of 3.4.16 that had joined refused the tokens of clients and backups."""
     user = tmp_path / "user"
     user.write_text("root:pw")
-    assert len(scheduler_settings.warnings_about_etcd(version, parse())) == without_users
-    lines = scheduler_settings.warnings_about_etcd(version, parse(f"-etcd-credentials-file={user}"))
+    assert len(scheduler_warnings.warnings_about_etcd(version, parse().config)) == without_users
+    lines = scheduler_warnings.warnings_about_etcd(
+        version, parse(f"-etcd-credentials-file={user}").config
+    )
     assert len(lines) == with_users

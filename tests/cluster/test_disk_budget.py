@@ -7,10 +7,10 @@ import re
 import pytest
 from attrs import evolve
 
-from etcdmesos.cli.member_disk import quota
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.rollout.running import outdated
 from etcdmesos.cluster.status.findings import FindingKind, findings
+from etcdmesos.config.member_disk import quota
 from etcdmesos.etcd.disk_budget import MEBIBYTE
 from etcdmesos.executor.plans import log_arguments
 from tests.cluster.test_findings import ALL, staged

@@ -13,8 +13,8 @@ from etcdmesos.adapters.etcd import etcdrpc as rpc
 from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.files import sha256_of, size_of
 from etcdmesos.adapters.sandbox.reseed import Reseed
-from etcdmesos.cli import member_disk
 from etcdmesos.cluster.state.commands import PublishChanges
+from etcdmesos.config import member_disk
 from etcdmesos.etcd.disk_budget import LOG_FILES, MEBIBYTE, PROGRAMS
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Room, SaveSnapshot, WriteExtended

@@ -47,8 +47,8 @@ _SOCKETS = ("--listen-peer-urls=unix://peers:1", "--listen-client-urls=unix://cl
 _HOST = "127.0.0.1"
 _QUICK = ("--heartbeat-interval=10", "--election-timeout=100")
 """So that it elects itself at once."""
-_LOOK_EVERY = 0.02
-_FOR_GOOD = 1.0
+_POLL = 0.02
+_GRACE = 1.0
 """Seconds for which a wrong answer may be due to a member that is still starting."""
 _NO_ANSWER = (Outcome.UNREACHABLE, Outcome.UNKNOWN)
 MEBIBYTE = 1024 * 1024
@@ -135,18 +135,18 @@ def check_options(
 
 
 def _check_command_line(member: _Member) -> None:
-    if not (said := _complaint(member)):
+    if not (problem := _startup_error(member)):
         return
     # Is it due to the operator's options, the derived ones, or this machine?
-    if _complaint(evolve(member, options=(), derived=Derived())):
-        log.warning("could not test etcd on this machine", extra={"reason": said})
-    elif without_options := _complaint(evolve(member, options=())):
+    if _startup_error(evolve(member, options=(), derived=Derived())):
+        log.warning("could not test etcd on this machine", extra={"reason": problem})
+    elif without_options := _startup_error(evolve(member, options=())):
         raise BadUsage(
             f"-etcd-bin={member.etcd}: rejects an option that every member needs: "
             f"{without_options}; use another release of etcd"
         )
     else:
-        raise BadUsage(f"-etcd-option: {member.etcd} rejects it: {said}")
+        raise BadUsage(f"-etcd-option: {member.etcd} rejects it: {problem}")
 
 
 def check_member(
@@ -158,41 +158,42 @@ def check_member(
 ) -> None:
     """Raises BadUsage if a member with these options, or with certificates of this authority, would
     run but not serve."""
-    here = [option for option in options if not _is_elsewhere(option)]
-    if not (here or authority):
+    testable = [option for option in options if not _needs_agent_files(option)]
+    if not (testable or authority):
         return
-    member = _Member(etcd, version, derived, here, authority)
-    if not (said := _trial(member)):
+    member = _Member(etcd, version, derived, testable, authority)
+    if not (problem := _serving_error(member)):
         return
     # Is it due to the options, the authority, or this machine?
-    if here and not _trial(evolve(member, options=())):
-        flags = " ".join(f"-etcd-option={option[2:]}" for option in here)
-        raise BadUsage(f"{flags}: a test member failed to serve with this configuration: {said}")
-    if authority is not None and not _trial(_Member(etcd, version, derived, ())):
+    if testable and not _serving_error(evolve(member, options=())):
+        flags = " ".join(f"-etcd-option={option[2:]}" for option in testable)
+        raise BadUsage(f"{flags}: a test member failed to serve with this configuration: {problem}")
+    if authority is not None and not _serving_error(_Member(etcd, version, derived, ())):
         raise BadUsage(
-            f"-ca-cert-file: a test member failed to serve with a certificate from this CA: {said}"
+            f"-ca-cert-file: a test member failed to serve with a certificate from this CA: "
+            f"{problem}"
         )
-    log.warning("could not test etcd on this machine", extra={"reason": said})
+    log.warning("could not test etcd on this machine", extra={"reason": problem})
 
 
-def _is_elsewhere(option: str) -> bool:
+def _needs_agent_files(option: str) -> bool:
     """Whether `option` depends on the agent's files."""
     value = option.partition("=")[2]
     files = [part.rpartition("=")[2] for part in value.split(",")]
     return any(file.startswith("/") and not Path(file).exists() for file in files)
 
 
-def _trial(tried: _Member) -> str:
+def _serving_error(trial: _Member) -> str:
     """Why this member does not serve; "" when it does."""
     try:
-        return _tried(tried)
+        return _run_member(trial)
     except OSError as error:  # there may be no room here for a trial
         return str(error)
 
 
-def _tried(tried: _Member) -> str:
-    """The same.  Raises OSError."""
-    spec, authority = tried.spec(free_port(), free_port(), free_port()), tried.authority
+def _run_member(trial: _Member) -> str:
+    """Start the member, and return why it does not serve.  Raises OSError."""
+    spec, authority = trial.spec(free_port(), free_port(), free_port()), trial.authority
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="etcd-mesos-trial-")))
         member, scheduler = _identities(authority) if authority else (None, None)
@@ -205,32 +206,32 @@ def _tried(tried: _Member) -> str:
         inherited = (int(Path(key_file).name),) if key_file else ()
         programs = Programs(folder, threading.Event(), lambda: inherited)
         stack.callback(programs.close)
-        command = [*tried.command(spec, "data", key_file), *_QUICK]
+        command = [*trial.command(spec, "data", key_file), *_QUICK]
         running = stack.enter_context(programs.serving(command, spec.client_url))
-        return _unlike_a_member(running, spec, member, scheduler)
+        return _response_error(running, spec, member, scheduler)
 
 
 def _identities(authority: Authority) -> tuple[Identity, Identity]:
-    """A member's, and this scheduler's."""
+    """Issue the TLS identities of a member and of this scheduler."""
     now, name = datetime.now(UTC).timestamp(), members_name("trial")
     contents = (
         of_member(framework="trial", member="trial", places=(), now=now, lifetime=DAY),
         of_application("trial", now, DAY),
     )
-    issued = [authority.issue(one) for one in contents]
+    issued = [authority.issue(content) for content in contents]
     member, scheduler = (
         Identity(
             authorities=authority.certificates,
-            certificate=one.certificate,
-            key=one.key,
+            certificate=pair.certificate,
+            key=pair.key,
             server_name=name,
         )
-        for one in issued
+        for pair in issued
     )
     return member, scheduler
 
 
-def _unlike_a_member(
+def _response_error(
     running: Running, spec: MemberSpec, member: Identity | None, scheduler: Identity | None
 ) -> str:
     """What is wrong with the member's answers; "" for nothing, or if none came in time."""
@@ -240,7 +241,7 @@ def _unlike_a_member(
     peer = (lambda: member) if member else None
     until, wrong_since, wrong = time.monotonic() + SECONDS, 0.0, ""
     while time.monotonic() < until:
-        if ended := running.ended(_LOOK_EVERY):
+        if ended := running.ended(_POLL):
             return ended
         try:
             if gateway.status().leader:
@@ -250,10 +251,10 @@ def _unlike_a_member(
             wrong = ""
         except (GatewayError, ValueError) as error:
             silent = isinstance(error, GatewayError) and error.outcome in _NO_ANSWER
-            said = "" if silent and not distrusts(str(error)) else str(error)
+            problem = "" if silent and not distrusts(str(error)) else str(error)
             wrong_since = wrong_since if wrong else time.monotonic()
-            wrong = said
-        if wrong and time.monotonic() - wrong_since > _FOR_GOOD:
+            wrong = problem
+        if wrong and time.monotonic() - wrong_since > _GRACE:
             return wrong
     log.warning("the test member on this machine did not respond in time")
     return ""
@@ -273,31 +274,31 @@ def warnings(options: Sequence[str]) -> list[str]:
 def number(options: Sequence[str], name: str) -> int:
     """The value of the option `name`; 0 if it is missing or no number, so etcd's default
     applies."""
-    told = [option.removeprefix(f"--{name}=") for option in options if f"--{name}=" in option]
+    assigned = [option.removeprefix(f"--{name}=") for option in options if f"--{name}=" in option]
     for base in (0, 8):  # Go reads a number that begins with 0 as octal
         with contextlib.suppress(ValueError, IndexError):
-            return int(told[-1], base)
+            return int(assigned[-1], base)
     return 0
 
 
-def _complaint(member: _Member) -> str:
+def _startup_error(member: _Member) -> str:
     """Why etcd exited, if not because it lacked a data directory."""
     try:
         with tempfile.TemporaryDirectory(prefix="etcd-mesos-options-") as folder:
             data = Path(folder) / "data"
             data.symlink_to(Path(folder) / "not" / "there")  # no directory can be created there
             # The second time in case a --log-level hides why it exited.
-            for loudly in ((), ("--log-level=warn",)):
+            for verbose in ((), ("--log-level=warn",)):
                 command = member.command(member.spec(1, 2, 3), str(data))
-                if said := _last_words([*command, *_SOCKETS, *loudly], folder):
-                    return "" if str(data) in said else said
+                if problem := _last_words([*command, *_SOCKETS, *verbose], folder):
+                    return "" if str(data) in problem else problem
     except (OSError, subprocess.TimeoutExpired) as error:
         log.warning("could not test the etcd options", extra={"reason": str(error)})
     return ""
 
 
 def _last_words(command: Sequence[str], folder: str) -> str:
-    """Raises OSError and TimeoutExpired."""
+    """Run etcd, and return the error that it exits with.  Raises OSError and TimeoutExpired."""
     ended = subprocess.run(
         through_loader(command),
         cwd=folder,

@@ -37,12 +37,16 @@ _CLOSE_SECONDS = 2.0
 
 @frozen(kw_only=True)
 class Contender:
-    """What a scheduler says of itself to the others."""
+    """A scheduler that takes part in the election."""
 
     host: str
     pid: int
     admin: str
     """The address of its admin interface, host:port."""
+
+    def __str__(self) -> str:
+        """The name that standbys show, and take the admin address from."""
+        return f"{self.host}, process {self.pid}, admin {self.admin}"
 
     def to_bytes(self) -> bytes:
         return json.dumps({"host": self.host, "pid": self.pid, "admin": self.admin}).encode()
@@ -51,8 +55,8 @@ class Contender:
     def named_in(data: bytes) -> str:
         """Its name for people: `host, process 17, admin 10.0.0.1:23400`."""
         try:
-            told = json.loads(data)
-            return f"{told['host']}, process {told['pid']}, admin {told['admin']}"
+            stored = json.loads(data)
+            return str(Contender(host=stored["host"], pid=stored["pid"], admin=stored["admin"]))
         except (ValueError, TypeError, KeyError, RecursionError):
             return "an unknown scheduler"
 

@@ -12,10 +12,9 @@ import pytest
 
 from etcdmesos.adapters.backups import directory
 from etcdmesos.adapters.backups.target import Target, TargetFailed
-from etcdmesos.adapters.backups.target_url import opener
 from etcdmesos.adapters.backups.upload import UploadFailed, send
 from etcdmesos.adapters.http.client import Limits
-from etcdmesos.cli import backup_flags, scheduler_flags
+from tests.cli.scheduler_setups import setup_of
 
 LIMITS = Limits(total=60.0)
 
@@ -23,9 +22,7 @@ LIMITS = Limits(total=60.0)
 def target(url: str, cluster: str, user: str) -> Target:
     """That of a scheduler whose members run as `user`."""
     given = ("-master=m:5050", f"-backup-url={url}", f"-mesos-user={user}")
-    access = backup_flags.access(scheduler_flags.parse(given, {}))
-    assert access is not None
-    return opener(access, cluster)()
+    return setup_of([*given, f"-cluster-name={cluster}"]).backups.open_target()
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may act as another user")

@@ -17,7 +17,7 @@ from attrs import define, field
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.adapters.backups.target_url import opener
 from etcdmesos.adapters.backups.upload import send
-from etcdmesos.cli import backup_flags
+from etcdmesos.config.target import TargetConfig, target_access
 from tests.adapters.backups.peers import USER, FileServer, Handler, WebHdfsHandler, file_server
 from tests.adapters.backups.places import CLUSTER, LIMITS, access, snapshot_like, target_of
 from tests.free_ports import free_port
@@ -135,13 +135,8 @@ def test_tokens_are_renewed_and_new_ones_taken_from_the_file(
     file = tmp_path / "token"
     file.write_text("first")
     NameNode.ways.tokens = {"first"}
-    place = backup_flags.access(
-        {
-            "backup_url": address(*namenodes),
-            "backup_credentials_file": str(file),
-            "backup_s3_endpoint": "",
-            "backup_s3_region": "",
-        }
+    place = target_access(
+        TargetConfig(backup_url=address(*namenodes), backup_credentials_file=str(file))
     )
     assert place is not None
     target = opener(place, CLUSTER)()

@@ -13,8 +13,6 @@ from etcdmesos.adapters.mesos.framework import FixedMaster, FrameworkDescription
 from etcdmesos.adapters.mesos.http import Credentials
 from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, Unreadable
 from etcdmesos.adapters.mesos.scheduler import MesosScheduler
-from etcdmesos.cli import scheduler_flags
-from etcdmesos.cli.master_flags import credentials_of
 from etcdmesos.cluster.state.commands import Revive, Subscribe
 from etcdmesos.cluster.state.events import (
     CommandDone,
@@ -34,6 +32,7 @@ from tests.adapters.mesos.scripted_master import (
     offer,
     subscribe_and_hold,
 )
+from tests.cli.scheduler_setups import setup_of
 from tests.name_servers import name_servers
 from tests.tls_front import tls_front
 
@@ -332,7 +331,7 @@ def test_a_changed_secret_file_is_used_for_the_next_subscription(
     file = tmp_path / "secret"
     file.write_text("old")
     given = ["-mesos-authentication-principal=etcd", f"-mesos-authentication-secret-file={file}"]
-    credentials = credentials_of(scheduler_flags.parse(["-master=m:1", *given], {}))
+    credentials = setup_of(["-master=m:1", *given]).master.credentials
     scheduler = schedulers(master.address, framework=NAMED, credentials=credentials)
     for content, secret in (("old", "old"), ("new", "new"), ("", "new")):
         file.write_text(content)

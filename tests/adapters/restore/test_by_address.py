@@ -9,11 +9,11 @@ import pytest
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.target_url import opener
 from etcdmesos.backups.source import Source
-from etcdmesos.cli import backup_flags
-from etcdmesos.cli import scheduler_flags as flags
 from etcdmesos.cluster.state.events import BackupDamaged
+from etcdmesos.config.target import source_access
 from tests.adapters.backups.places import CLUSTER, PLACES, access, snapshot_like, target_of
 from tests.adapters.restore.lending import Backups, fetch_of, fetched, scheduler
+from tests.cli.scheduler_setups import config_of
 
 SENT = snapshot_like(300_000)
 
@@ -26,12 +26,10 @@ def test_another_clusters_backup_is_found_and_fetched(kind: str, tmp_path: Path)
         older, newer = backups.add(snapshot_like(1000)), backups.add(SENT, revision=9)
         (tmp_path / "secrets").write_text("\n".join((*place.secrets, "")))
         given = [f"-restore-credentials-file={tmp_path}/secrets"] if place.secrets else []
-        values = flags.parse(
-            ["-master=m:5050", f"-backup-s3-endpoint={place.s3_endpoint}", *given], {}
-        )
+        config = config_of(["-master=m:5050", f"-backup-s3-endpoint={place.s3_endpoint}", *given])
 
         def elsewhere(folder: str) -> Target:
-            return opener(*backup_flags.elsewhere(values, folder))()
+            return opener(*source_access(config, folder))()
 
         folder = f"{place.url}/{CLUSTER}"
         with scheduler(None, elsewhere=elsewhere) as here:

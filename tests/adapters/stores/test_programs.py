@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.processes.programs import KEPT, keep
+from etcdmesos.adapters.stores.kept_programs import KEPT, keep
 from etcdmesos.errors import Unavailable
 
 

@@ -36,15 +36,18 @@ class Quota(NamedTuple):
         return [warning]
 
 
-def quota(sandbox: float, volume: float, given: str | None, options: Sequence[str] = ()) -> Quota:
-    """For a sandbox and a volume (0 for none) of so many MiB.  `given` is the value of
-    quota-backend-bytes, and `options` are etcd's others.  Raises BadUsage."""
+def quota(sandbox: float, volume: float, chosen: str | None, options: Sequence[str] = ()) -> Quota:
+    """Return the quota for a sandbox and a volume (0 for none) with these sizes in MiB.
+
+    `chosen` is the value of quota-backend-bytes, and `options` are etcd's other options.  Raises
+    BadUsage.
+    """
     _check("-sandbox-disk-limit", sandbox, PROGRAMS if volume else _SMALLEST_SANDBOX)
     if volume:
         _check("-volume-size", volume, _SMALLEST_VOLUME)
     disk = DiskBudget.of(sandbox, volume, options)
-    if given is not None:
-        return Quota(disk, _chosen(given, disk.size // 4, disk.flag))
+    if chosen is not None:
+        return Quota(disk, _parse_quota(chosen, disk.size // 4, disk.flag))
     earlier = _earlier_default(disk)
     return Quota(disk, min(earlier, max(disk.largest_database, _SMALL_QUOTA)), earlier)
 
@@ -62,7 +65,7 @@ def _check(flag: str, mebibytes: float, needed: int) -> None:
         )
 
 
-def _chosen(value: str, most: int, flag: str) -> int:
+def _parse_quota(value: str, most: int, flag: str) -> int:
     try:
         chosen = units.size(value, "b")
     except ValueError:

@@ -1,0 +1,92 @@
+"""Keeps the programs of earlier starts in -artifact-dir, for `rollout undo`.
+
+    DIR/<framework name>/<hash>/     the set of programs that one start served, named by its hash
+        etcd, etcdutl, …
+
+A set is complete once it has its name, and is never written to again.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+
+from etcdmesos.errors import Unavailable
+
+KEPT = 3
+"""The number of sets to keep, including the current one.  Each has about 45 MB.  As many different
+etcds are kept too, because members keep theirs however often the scheduler is upgraded."""
+
+
+def keep(folder: Path, files: Mapping[str, Path]) -> list[Path]:
+    """Save `files` under their keys as a set, and return the other sets, newest first.
+
+    Raises Unavailable when `folder` cannot be written to.
+    """
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        current = folder / _set_name(files)
+        if not current.is_dir():
+            _copy(files, current)
+        os.utime(current)
+        sets = sorted(
+            (
+                entry
+                for entry in folder.iterdir()
+                if entry.is_dir() and not entry.name.startswith(".")
+            ),
+            key=lambda entry: (entry == current, entry.stat().st_mtime),
+            reverse=True,
+        )
+        kept = _to_keep(sets)
+        for old in set(sets) - set(kept):
+            shutil.rmtree(old)
+    except OSError as error:
+        raise Unavailable(f"{error.filename or folder}: {error.strerror or error}") from error
+    return kept[1:]
+
+
+def _to_keep(sets: list[Path]) -> list[Path]:
+    """Select from `sets`, which are sorted newest first, those that stay."""
+    if len(sets) <= KEPT:
+        return sets  # without reading each etcd, at every start
+    newest_with = dict[str, Path]()
+    for entry in sets:
+        newest_with.setdefault(_etcd_hash(entry), entry)
+    wanted = {*sets[:KEPT], *[*newest_with.values()][:KEPT]}
+    return [entry for entry in sets if entry in wanted]
+
+
+def _set_name(files: Mapping[str, Path]) -> str:
+    digest = hashlib.sha256()
+    for name, path in sorted(files.items()):
+        digest.update(f"{name} {_sha256(path)}\n".encode())
+    return digest.hexdigest()[:16]
+
+
+def _etcd_hash(folder: Path) -> str:
+    """Return the hash of the set's etcd, or "" if the file was deleted."""
+    etcd = folder / "etcd"
+    return _sha256(etcd) if etcd.is_file() else ""
+
+
+def _sha256(path: Path) -> str:
+    with open(path, "rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def _copy(files: Mapping[str, Path], to: Path) -> None:
+    with tempfile.TemporaryDirectory(dir=to.parent, prefix=".new-") as temporary:
+        staged = Path(temporary) / "set"
+        staged.mkdir(mode=0o755)
+        for name, path in files.items():
+            shutil.copy(path, staged / name)  # with its mode: it is to be executable
+        try:
+            staged.rename(to)
+        except OSError:
+            if not to.is_dir():  # otherwise another scheduler has just done the same
+                raise

@@ -1,0 +1,157 @@
+"""What the scheduler needs for backups and restores: the target, the keys and the settings."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from typing import Self
+
+from attrs import evolve, frozen
+
+from etcdmesos.adapters import moments
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.target import Target
+from etcdmesos.adapters.backups.target_url import opener
+from etcdmesos.backups.retention import Keep
+from etcdmesos.backups.source import Source, shown
+from etcdmesos.cluster.state.settings import BackupSettings, RestoreSettings
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.config.target import (
+    PRIVATE_KEY_FILE,
+    private_keys,
+    reject_private_key,
+    s3_settings,
+    source_access,
+    target_access,
+)
+from etcdmesos.errors import BadUsage
+from etcdmesos.version import VERSION
+
+OpenTarget = Callable[[], Target]
+"""Opens the folder with one cluster's backups.  It may be slow, and may raise TargetFailed."""
+CUSTOM_TARGET = "custom"
+"""What the status shows as the URL of a target that has none."""
+PUBLIC_KEY = "backup-public-key"
+_PROXIES = ("HTTPS_PROXY", "NO_PROXY")
+
+
+@frozen(kw_only=True)
+class BackupSetup:
+    """The part of a SchedulerSetup that is about backups."""
+
+    open_target: OpenTarget | None
+    settings: BackupSettings | None
+    """Both are None if the cluster takes no backups."""
+    restore: RestoreSettings
+    public_keys: tuple[str, ...]
+    private_keys: age.PrivateKeys
+
+    @classmethod
+    def read(cls, config: SchedulerConfig, task_user: str, open_target: OpenTarget | None) -> Self:
+        """`open_target` replaces the target at `backup_url`.  Raises BadUsage."""
+        url = CUSTOM_TARGET if open_target else ""
+        if access := target_access(config):
+            url = str(access.url)
+            open_target = open_target or opener(
+                evolve(access, members_user=task_user), config.cluster_name
+            )
+        public, private = _public_keys(config), private_keys(config)
+        if config.restore_policy == "auto" and public and not _decrypts(private.read(), public):
+            raise BadUsage(
+                f"-restore-policy=auto needs a -{PRIVATE_KEY_FILE} with the private key of a "
+                f"-{PUBLIC_KEY}"
+            )
+        return cls(
+            open_target=open_target,
+            settings=_backup_settings(config, url) if url else None,
+            restore=_restore_settings(config, url),
+            public_keys=public,
+            # The operator reads this advice in another program.
+            private_keys=evolve(private, advice=f"start the scheduler with -{PRIVATE_KEY_FILE}"),
+        )
+
+    def warnings(self) -> list[str]:
+        """Return a warning if the private keys do not match the public keys."""
+        private = self.private_keys.read()
+        if not (private and self.settings) or _decrypts(private, self.public_keys):
+            return []
+        file = f"-{PRIVATE_KEY_FILE}"
+        if not self.public_keys:
+            return [f"new backups are not encrypted: {file} only decrypts; set -{PUBLIC_KEY}"]
+        return [f"{file} cannot decrypt new backups: it has no key for any -{PUBLIC_KEY}"]
+
+
+def _public_keys(config: SchedulerConfig) -> tuple[str, ...]:
+    keys = []
+    for text in (part for value in config.backup_public_key for part in value.split(",")):
+        reject_private_key(PUBLIC_KEY, text, "use the public key, which age-keygen -y FILE prints")
+        try:
+            keys.append(age.public_key(text.strip()))
+        except BadUsage as error:
+            raise BadUsage(f"-{PUBLIC_KEY}={text:.70}: {error}") from None
+    return tuple(dict.fromkeys(keys))
+
+
+def _decrypts(private: Sequence[str], public: Sequence[str]) -> bool:
+    return any(age.public_key_of(key) in public for key in private)
+
+
+def _backup_settings(config: SchedulerConfig, target: str) -> BackupSettings:
+    return BackupSettings(
+        target=target,
+        tool=f"etcd-mesos {VERSION}",
+        **s3_settings(config, "backup"),
+        environment=_proxies(os.environ),
+        change_log_interval=config.change_log_interval,
+        drill_interval=config.backup_drill_interval,
+        interval=config.backup_interval,
+        keep=Keep.parse(config.backup_keep),
+    )
+
+
+def _proxies(environment: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+    """Return the variables for this machine's HTTPS proxy, which agents need as well.
+
+    A proxy with a password is omitted, because a task's environment is public.
+    """
+    variables = {name: environment.get(name) or environment.get(name.lower()) for name in _PROXIES}
+    public = {name: value for name, value in variables.items() if value and "@" not in value}
+    return tuple(public.items()) if _PROXIES[0] in public else ()
+
+
+def _restore_settings(config: SchedulerConfig, target: str) -> RestoreSettings:
+    text = config.restore_from
+    if config.restore_policy == "auto" and not target:
+        raise BadUsage("-restore-policy=auto needs -backup-url")
+    s3 = s3_settings(config, "restore")
+    other_s3 = s3["s3_endpoint"] != config.backup_s3_endpoint
+    try:
+        source = (
+            Source.parse(text, target, config.cluster_name, other_s3=other_s3) if text else None
+        )
+        if source is not None and source.folder:
+            source_access(config, source.folder)
+    except BadUsage as error:
+        raise BadUsage(f"-restore-from={shown(text)}: {error}") from None
+    restore = RestoreSettings(
+        source=source,
+        automatic=config.restore_policy == "auto",
+        older=config.restore_older,
+        **s3,
+    )
+    return _at_moment(restore, config.restore_at)
+
+
+def _at_moment(restore: RestoreSettings, text: str) -> RestoreSettings:
+    """Return `restore` with the moment of -restore-at, which is resolved now.  Raises BadUsage."""
+    if not text or restore.source is None:
+        return restore
+    try:
+        typed = moments.moment(text)
+    except moments.ClockChange as error:
+        # That depends on the day, and must not keep an existing cluster's scheduler from starting.
+        source = evolve(restore.source, at=error.near)
+        return evolve(restore, source=source, refusal=f"-restore-at: {error}")
+    except ValueError as error:
+        raise BadUsage(f"-restore-at: {error}") from None
+    return evolve(restore, source=evolve(restore.source, at=typed.moment), meaning=typed.meaning)

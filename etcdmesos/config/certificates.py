@@ -1,0 +1,129 @@
+"""The cluster's CA, and the TLS identities that the scheduler gets from it.
+
+`adapters.certificates.authority` is imported only where a CA is used, because that is slow.
+"""
+
+from __future__ import annotations
+
+import socket
+from datetime import UTC, datetime
+from functools import partial
+from typing import TYPE_CHECKING, Self
+
+from attrs import evolve, frozen
+
+from etcdmesos.adapters.certificates.identity import (
+    Identity,
+    IdentityProvider,
+    TrialMember,
+    of_files,
+)
+from etcdmesos.certificates.contents import DAY, LONGEST_NAME, members_name, of_member, of_scheduler
+from etcdmesos.cluster.state.settings import RunMode
+from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, run_mode
+from etcdmesos.config.tls import tls_files
+from etcdmesos.errors import BadUsage
+
+if TYPE_CHECKING:
+    from etcdmesos.adapters.certificates.authority import Authority
+
+
+@frozen(kw_only=True)
+class Certificates:
+    """The part of a SchedulerSetup that is about TLS for etcd.  What is not used is None."""
+
+    authority: Authority | None = None
+    tls_identity: IdentityProvider | None = None
+    """For connections to the cluster's own members."""
+    external_tls_identity: IdentityProvider | None = None
+    """For connections to external members."""
+    trial_member: TrialMember | None = None
+    """Creates certificates like those of new members, to test them on external members."""
+
+    @classmethod
+    def read(cls, config: SchedulerConfig) -> Self:
+        """Read the CA and the files for an adoption.  Raises BadUsage and Unavailable."""
+        if not config.ca_cert_file:
+            return cls(external_tls_identity=_external_identity(config, None))
+        from etcdmesos.adapters.certificates import authority as ca
+
+        authority = ca.Authority.read(config.ca_cert_file, config.ca_key_file)
+        if run_mode(config) is RunMode.RUN:
+            _check_member_certificates(config, authority)
+        tls_identity = ca.signed_by_itself(
+            authority,
+            f"scheduler of {config.cluster_name}"[:LONGEST_NAME],
+            members_name(config.framework),
+            certificate_lifetime(config),
+            _now,
+        )
+        return cls(
+            authority=authority,
+            tls_identity=tls_identity,
+            external_tls_identity=_external_identity(config, tls_identity),
+            trial_member=ca.trial_member(authority, config.framework),
+        )
+
+
+def _now() -> float:
+    return datetime.now(UTC).timestamp()
+
+
+def _check_member_certificates(config: SchedulerConfig, authority: Authority) -> None:
+    """Raise BadUsage if members would reject each other's certificates."""
+    from etcdmesos.adapters.certificates.authority import NotAccepted
+
+    certificate = config.ca_cert_file
+    trial = of_member(
+        framework=config.framework,
+        member="trial",
+        places=(),
+        now=_now(),
+        lifetime=DAY,
+        domain=config.certificate_domain,
+    )
+    try:
+        authority.try_out(trial)
+    except NotAccepted as error:
+        raise BadUsage(
+            f"-ca-cert-file={certificate}: members would reject each other's certificates from "
+            f"this CA: {error}; the CA must be allowed to sign for servers, for clients, and for "
+            f"{trial.names[-1]}"
+        ) from None
+
+
+def _external_identity(
+    config: SchedulerConfig, own_identity: IdentityProvider | None
+) -> IdentityProvider | None:
+    """Return the identity in the -adopt-… files, completed by the scheduler's own."""
+    files = tls_files("adopt", config.adopt_ca_file, config.adopt_cert_file, config.adopt_key_file)
+    from_files = of_files(*files) if files else None
+    if own_identity is None or config.adopt_cert_file:
+        return from_files
+
+    def combined() -> Identity:
+        # Certificates of external members name their hosts, not the cluster.
+        identity = evolve(own_identity(), server_name="")
+        return evolve(identity, authorities=from_files().authorities) if from_files else identity
+
+    return combined
+
+
+def admin_identity(authority: Authority, listen: str, advertised: str) -> Identity:
+    """Issue the admin port's certificate, which is valid as long as the CA.  Raises BadUsage."""
+    from etcdmesos.adapters.certificates.authority import NotAccepted
+
+    now = _now()
+    # A scheduler that listens on all addresses also has local clients.
+    local_names = (socket.gethostname(), socket.getfqdn(), "localhost", "127.0.0.1", "::1")
+    contents = partial(of_scheduler, now=now, lifetime=authority.until - now)
+    try:
+        authority.try_out(contents(places=(advertised,)))
+    except NotAccepted as error:
+        raise BadUsage(
+            f"-admin-tls: the CA in -ca-cert-file is not allowed to sign for {advertised}: {error}"
+        ) from None
+    issued = authority.issue(authority.fitting(contents(places=(listen, advertised, *local_names))))
+    return Identity(
+        authorities=authority.certificates, certificate=issued.certificate, key=issued.key
+    )

@@ -1,0 +1,71 @@
+"""The options that an operator passes on to etcd."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from attrs import frozen
+
+from etcdmesos.config import member_disk, syntax
+from etcdmesos.errors import BadUsage
+
+RESERVED = re.compile(
+    r"name|data-dir|wal-dir|initial-.*|listen-.*|advertise-.*|discovery.*|force-new-cluster|proxy.*"
+    r"|config-file|cert-file|key-file|client-cert-auth|trusted-ca-file|auto-tls|peer-.*"
+    r"|experimental-peer-.*|strict-reconfig-check|enable-v2|log-outputs?|logger"
+)
+"""etcd options that the framework sets or relies on: identity, URLs, data directory, cluster."""
+NO_USERS_BY_CERTIFICATE = "client-cert-auth=false"
+"""Members with TLS still require a certificate, but do not treat its common name as a user."""
+
+
+@frozen(kw_only=True)
+class EtcdOptions:
+    """What the operator has chosen for each member's etcd."""
+
+    arguments: tuple[str, ...]
+    """As --NAME=VALUE, without the quota."""
+    quota: member_disk.Quota
+    auto_compaction: str
+    """The retention that the framework sets: "" for its default, "0" for none."""
+
+
+def parse_options(
+    options: Sequence[str], retention: str, sandbox: float, volume: float
+) -> EtcdOptions:
+    """Check NAME=VALUE `options`, for a sandbox and a volume with these sizes in MiB.
+
+    Raises BadUsage.
+    """
+    quota = None
+    arguments: list[str] = []
+    for option in options:
+        name, equals, value = option.lstrip("-").partition("=")
+        if not equals or not name:
+            raise BadUsage(f"-etcd-option={option}: must be NAME=VALUE")
+        if name == "listen-metrics-urls":
+            raise BadUsage(
+                f"-etcd-option={option}: use -plain-metrics instead, because Mesos assigns the port"
+            )
+        if RESERVED.fullmatch(name) and f"{name}={value}" != NO_USERS_BY_CERTIFICATE:
+            raise BadUsage(f"-etcd-option={option}: {name} is set by the framework")
+        if name == "quota-backend-bytes":
+            quota = value
+        else:
+            arguments.append(f"--{name}={value}")
+    return EtcdOptions(
+        arguments=tuple(arguments),
+        quota=member_disk.quota(sandbox, volume, quota, arguments),
+        auto_compaction=_auto_compaction(syntax.auto_compaction(retention), arguments),
+    )
+
+
+def _auto_compaction(retention: str, arguments: Sequence[str]) -> str:
+    """Return `retention`, or "0" if `arguments` configure the compaction themselves."""
+    option = next((text for text in arguments if text.startswith("--auto-compaction-")), "")
+    if option and retention:
+        raise BadUsage(
+            f"-auto-compaction-retention={retention} and -etcd-option={option[2:]}: set only one"
+        )
+    return "0" if option else retention

@@ -1,0 +1,182 @@
+"""Reads the files that a SchedulerConfig names, and derives the controller's settings."""
+
+from __future__ import annotations
+
+import contextlib
+import getpass
+import os
+import pwd
+from collections.abc import Mapping
+from functools import partial
+from typing import Self, TypedDict
+
+from attrs import field, frozen
+
+from etcdmesos.adapters.certificates.identity import IdentityProvider
+from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.secret_file import TokenFile, read_user
+from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl
+from etcdmesos.cluster.state.constraints import parse as parse_constraints
+from etcdmesos.cluster.state.settings import (
+    Artifacts,
+    ReseedPolicy,
+    RollingUpdate,
+    Settings,
+    TlsSettings,
+    VolumeSettings,
+    VolumeType,
+)
+from etcdmesos.config import syntax
+from etcdmesos.config.backups import BackupSetup, OpenTarget
+from etcdmesos.config.certificates import Certificates
+from etcdmesos.config.master import MasterAccess, zookeeper_url
+from etcdmesos.config.scheduler import (
+    DEFAULT_SIZE,
+    SchedulerConfig,
+    certificate_lifetime,
+    etcd_options,
+    reseed_timeout,
+    run_mode,
+)
+from etcdmesos.errors import BadUsage
+
+
+class EtcdAccess(TypedDict):
+    """The arguments with which every adapter for etcd authenticates."""
+
+    user: EtcdUser | None
+    tls_identity: IdentityProvider | None
+    external_tls_identity: IdentityProvider | None
+
+
+@frozen(kw_only=True)
+class SchedulerSetup:
+    """A config together with its secrets, certificates and keys."""
+
+    config: SchedulerConfig
+    master: MasterAccess
+    record_zookeeper: ZooKeeperUrl | None
+    """`zk_framework_persist` with its user, if it is a zk:// URL."""
+    task_user: str
+    certificates: Certificates
+    etcd_user: EtcdUser | None
+    admin_tokens: Mapping[str, str] = field(repr=False)
+    backups: BackupSetup
+
+    @classmethod
+    def read(cls, config: SchedulerConfig, open_target: OpenTarget | None = None) -> Self:
+        """Find every mistake that shows without starting a program or opening a connection.
+
+        Raises BadUsage and Unavailable.
+        """
+        master, task_user = MasterAccess.read(config), config.mesos_user or _current_user()
+        token_file = config.admin_token_file
+        return cls(
+            config=config,
+            master=master,
+            record_zookeeper=zookeeper_url(
+                "zk-framework-persist", config.zk_framework_persist, master.zookeeper_login
+            ),
+            task_user=task_user,
+            certificates=Certificates.read(config),
+            etcd_user=_etcd_user(config.etcd_credentials_file),
+            admin_tokens=TokenFile("admin-token-file", token_file) if token_file else {},
+            backups=BackupSetup.read(config, task_user, open_target),
+        )
+
+    @property
+    def etcd_access(self) -> EtcdAccess:
+        return EtcdAccess(
+            user=self.etcd_user,
+            tls_identity=self.certificates.tls_identity,
+            external_tls_identity=self.certificates.external_tls_identity,
+        )
+
+    def settings(
+        self, artifacts: Artifacts, *, elected: bool = False, wall_clock: float = 0.0
+    ) -> Settings:
+        """Return the controller's settings.  The arguments are fields of Settings."""
+        config, options = self.config, etcd_options(self.config)
+        return Settings(
+            cluster_name=config.cluster_name,
+            framework_name=config.framework,
+            cluster_size=config.cluster_size or DEFAULT_SIZE,
+            cluster_size_given=config.cluster_size is not None,
+            adopt=tuple(map(syntax.client_url, config.adopt)),
+            adopt_accept=config.adopt_accept,
+            start_empty=config.start_empty,
+            artifacts=artifacts,
+            run_mode=run_mode(config),
+            elected=elected,
+            tls=self._tls_settings(),
+            etcd_options=options.arguments,
+            auto_compaction=options.auto_compaction,
+            plain_metrics=config.plain_metrics,
+            task_user=self.task_user,
+            container_image=config.container_image,
+            role=config.mesos_role,
+            single_instance_per_agent=config.single_instance_per_slave,
+            constraints=tuple(
+                rule for text in config.constraints for rule in parse_constraints(text)
+            ),
+            cpus=config.sandbox_cpu_limit,
+            memory=config.sandbox_mem_limit,
+            disk=config.sandbox_disk_limit,
+            volumes=_volume_settings(config),
+            quota_bytes=options.quota.size,
+            earlier_quota_bytes=options.quota.earlier_default,
+            refuse=config.mesos_offer_refuse_seconds,
+            probe_interval=config.probe_interval_seconds,
+            member_timeout=config.member_timeout,
+            compare_interval=config.compare_interval,
+            auto_defrag=config.auto_defrag,
+            rolling_update=RollingUpdate(config.rolling_update),
+            allow_mixed_versions=config.allow_mixed_versions,
+            auto_reseed=config.auto_reseed,
+            reseed_timeout=reseed_timeout(config),
+            reseed_policy=ReseedPolicy(config.reseed_policy),
+            wall_clock=wall_clock,
+            backups=self.backups.settings,
+            restore=self.backups.restore,
+        )
+
+    def _tls_settings(self) -> TlsSettings | None:
+        if (authority := self.certificates.authority) is None:
+            return None
+        return TlsSettings(
+            lifetime=certificate_lifetime(self.config),
+            optional=self.config.tls_optional,
+            authorities=authority.names,
+            until=authority.until,
+            domain=self.config.certificate_domain.lower(),
+        )
+
+
+def _volume_settings(config: SchedulerConfig) -> VolumeSettings | None:
+    if not config.volume_size:
+        return None
+    return VolumeSettings(
+        size=config.volume_size,
+        type=VolumeType(config.volume_type),
+        role=config.mesos_role,
+        principal=config.mesos_authentication_principal,
+    )
+
+
+def _etcd_user(path: str) -> EtcdUser | None:
+    read = partial(read_user, "etcd-credentials-file", path)
+    return EtcdUser(read, read()) if path else None
+
+
+def _current_user() -> str:
+    """Return the name of the current user.  Raises BadUsage if the uid has no name."""
+    # $LOGNAME may still name the user who ran su, so it is used only for a uid without a name.
+    with contextlib.suppress(KeyError):
+        return pwd.getpwuid(os.getuid()).pw_name
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):
+        raise BadUsage(
+            f"-mesos-user is missing: this process runs as user {os.getuid()}, which has no name, "
+            "and Mesos needs a user name to run tasks"
+        ) from None

@@ -1,0 +1,111 @@
+"""Warnings about scheduler settings that are allowed, but probably not intended."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from etcdmesos.cluster.queries.health import FRESH_INTERVALS
+from etcdmesos.config.master import zookeeper_url
+from etcdmesos.config.scheduler import (
+    SchedulerConfig,
+    certificate_lifetime,
+    etcd_options,
+    failover_timeout,
+    reseed_timeout,
+)
+from etcdmesos.config.secrets import permission_warnings
+
+
+def warnings(config: SchedulerConfig, *, custom_store: bool = False) -> list[str]:
+    """Return the warnings that follow from `config` alone."""
+    return [
+        *_about_size(config.cluster_size),
+        *_about_raised_values(config),
+        *etcd_options(config).quota.warnings(),
+        *permission_warnings(config),
+        *(() if custom_store else _about_record(config)),
+    ]
+
+
+def _about_size(size: int | None) -> Iterator[str]:
+    if size is not None and size % 2 == 0:
+        yield (
+            f"-cluster-size={size} is even: it survives no more failures than "
+            f"-cluster-size={size - 1}"
+        )
+
+
+def _about_raised_values(config: SchedulerConfig) -> Iterator[str]:
+    chosen, used = config.failover_timeout_seconds, failover_timeout(config)
+    if chosen < used:
+        yield (
+            f"-failover-timeout-seconds={chosen:g} is raised to {used:g}: otherwise Mesos would "
+            "kill the cluster before another scheduler could take over"
+        )
+    chosen, used = config.member_timeout, FRESH_INTERVALS * config.probe_interval_seconds
+    if chosen < used:
+        yield (
+            f"-member-timeout={chosen:g} is raised to {used:g}: it takes {FRESH_INTERVALS} health "
+            "checks to detect an unresponsive member (see -probe-interval-seconds)"
+        )
+    chosen, used = config.reseed_timeout, reseed_timeout(config)
+    if chosen < used:
+        yield (
+            f"-reseed-timeout={chosen:g} is raised to {used:g}: with the configured etcd "
+            "election-timeout, an election could look like a lost quorum"
+        )
+    chosen, used = config.certificate_lifetime, certificate_lifetime(config)
+    if config.ca_cert_file and chosen < used:
+        yield (
+            f"-certificate-lifetime={chosen:g} is raised to {used:g}: certificates must stay valid "
+            "for as long as Mesos keeps members running without a scheduler"
+        )
+
+
+def _about_record(config: SchedulerConfig) -> Iterator[str]:
+    url = zookeeper_url("zk-framework-persist", config.zk_framework_persist)
+    if url is not None and not (url.user or config.zk_authentication_file):
+        yield (
+            "no -zk-authentication-file: any client that can reach ZooKeeper can overwrite the "
+            "record of this cluster"
+        )
+    if not config.zk_framework_persist:
+        yield (
+            "no -zk-framework-persist: the record is in memory only, and a restart of this "
+            "scheduler orphans its tasks"
+        )
+
+
+def warnings_about_etcd(version: tuple[int, ...], config: SchedulerConfig) -> list[str]:
+    """Return the known bugs of this etcd release that would affect the cluster."""
+    lines = []
+    if (3, 5) <= version < (3, 5, 3):
+        lines.append(
+            "this etcd can lose acknowledged writes: use 3.5.3 or newer (etcd issue 13766)"
+        )
+    if config.etcd_credentials_file and (version < (3, 4, 22) or (3, 5) <= version < (3, 5, 6)):
+        lines.append(
+            "in this etcd version, a replacement member may reject every token or lose writes when "
+            "authentication is enabled: use 3.4.22, 3.5.6 or newer (etcd issues 13134 and 14571)"
+        )
+    if config.tls_optional and version < (3, 5):
+        lines.append(
+            "with -tls-optional, etcd 3.4 members may respond only over TLS (always, on a machine "
+            "with a single CPU): upgrade to 3.5 first"
+        )
+    return lines
+
+
+def unencrypted_connections(config: SchedulerConfig) -> str:
+    """List the peers that members and the scheduler connect to without TLS."""
+    uses_zookeeper = any(
+        url.startswith("zk://") for url in (config.master, config.zk_framework_persist)
+    )
+    unencrypted = {
+        "etcd": not config.ca_cert_file,
+        "Mesos": not (config.mesos_ca_file or config.master.startswith("https://")),
+        "ZooKeeper": uses_zookeeper and not config.zk_ca_file,
+        "the admin interface": not config.admin_tls,
+        "agents that fetch programs": True,
+    }
+    return ", ".join(peer for peer in unencrypted if unencrypted[peer])

@@ -1,0 +1,9 @@
+"""The scheduler as a library.  docs/embedding.md shows how to use it."""
+
+from etcdmesos.adapters.zookeeper.election import Contender
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.daemons.adapter import Adapter
+from etcdmesos.daemons.scheduler.scheduler import Scheduler
+from etcdmesos.daemons.scheduler.storage import Election
+
+__all__ = ["Adapter", "Contender", "Election", "Scheduler", "SchedulerConfig"]

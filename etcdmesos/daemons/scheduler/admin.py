@@ -1,0 +1,101 @@
+"""The scheduler's admin interface, with the events and measurements that it shows."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+
+from etcdmesos.adapters.admin.event_log import EventKeeper, EventLog, step_log
+from etcdmesos.adapters.admin.leased_keys import LeasedKeys
+from etcdmesos.adapters.admin.measuring import Measuring
+from etcdmesos.adapters.admin.operations import Operator
+from etcdmesos.adapters.admin.routes import admin_app
+from etcdmesos.adapters.admin.v1 import MemberLogs
+from etcdmesos.adapters.http.server import HttpServer
+from etcdmesos.adapters.mesos.master_reading import Sandboxes
+from etcdmesos.adapters.restore.snapshots import Snapshots
+from etcdmesos.adapters.stores.memory import (
+    HistoryStore,
+)
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.config.certificates import admin_identity
+from etcdmesos.config.scheduler_setup import SchedulerSetup
+from etcdmesos.daemons.scheduler.addresses import Addresses
+from etcdmesos.etcd.members import bracketed
+from etcdmesos.statemachine.runtime import Runtime
+from etcdmesos.statemachine.step import Event, Step
+
+
+class AdminInterface:
+    """Observes the controller's steps, and serves the admin port."""
+
+    def __init__(
+        self, setup: SchedulerSetup, model: Callable[[], Model], history: HistoryStore | None
+    ) -> None:
+        """`model` returns the current model, on any thread."""
+        self._setup = setup
+        self._snapshot = lambda: (model(), time.monotonic())
+        self._events = EventLog()
+        self._log_step = step_log(self._events)
+        self._keeper = None if history is None else EventKeeper(self._events, history)
+        self._measuring = Measuring(self._snapshot, history, setup.certificates.tls_identity)
+
+    def on_step(self, event: Event, before: Model, step: Step[Model, Record]) -> None:
+        """Log a step.  Only the active scheduler measures, and writes the history."""
+        self._log_step(event, before, step)
+        if step.model.in_charge:
+            self._measuring.begin()
+            if self._keeper is not None:
+                self._keeper.begin()
+
+    def serve(
+        self,
+        runtime: Runtime[Model, Record],
+        addresses: Addresses,
+        resources: ExitStack,
+        *,
+        phases: Sequence[str],
+        sandboxes: Sandboxes,
+        snapshots: Callable[[], Snapshots],
+    ) -> str:
+        """Open the admin port, and return its advertised URL.  Raises BadUsage and Unavailable."""
+        setup, config = self._setup, self._setup.config
+        identity = None
+        if config.admin_tls and (authority := setup.certificates.authority):
+            identity = admin_identity(authority, addresses.listen, addresses.advertised)
+        operator = Operator(runtime.post)
+        runtime.attach(operator)
+        mesos_needs_login = bool(setup.master.credentials or config.mesos_cert_file)
+        app = admin_app(
+            self._snapshot,
+            operator,
+            setup.admin_tokens,
+            self._events,
+            phases,
+            tls_identity=(lambda: identity) if identity else None,
+            busy_seconds=lambda: runtime.busy_seconds,
+            logs=MemberLogs(sandboxes, guarded=mesos_needs_login),
+            measured=self._measuring.to_json,
+            leased=LeasedKeys(snapshots, setup.etcd_user, setup.certificates.tls_identity),
+        )
+        server = HttpServer(
+            app, addresses.listen, config.admin_port, tls=identity.serving() if identity else None
+        )
+        server.start()
+        resources.callback(server.close)
+        scheme, port = "https" if identity else "http", config.advertise_admin_port or server.port
+        return f"{scheme}://{bracketed(addresses.advertised)}:{port}"
+
+    def stop_recording(self) -> None:
+        """Write the remaining history, and stop measuring."""
+        if self._keeper is not None:
+            self._keeper.close()
+        self._measuring.close()
+
+    def delete_history(self) -> None:
+        """Delete the history of an uninstalled cluster."""
+        self.stop_recording()
+        if self._keeper is not None:
+            self._keeper.dissolve()

@@ -1,0 +1,59 @@
+"""The dry run of an adoption, which changes nothing."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from typing import NamedTuple
+
+from etcdmesos.adapters.etcd.finder import Finder
+from etcdmesos.adapters.etcd.http import GatewayError
+from etcdmesos.cluster.controller import Controller
+from etcdmesos.cluster.migration.adoption import objections, remarks, steps
+from etcdmesos.cluster.state.settings import Artifacts, Settings
+from etcdmesos.cluster.status.ignored_flags import deferred_by_adoption
+from etcdmesos.config.scheduler_setup import SchedulerSetup
+from etcdmesos.daemons.scheduler.addresses import choose_addresses
+from etcdmesos.daemons.scheduler.programs import find_programs
+from etcdmesos.daemons.scheduler.scheduler import log_warnings
+from etcdmesos.etcd.versions import dotted
+
+
+class AdoptionPlan(NamedTuple):
+    """Whether the cluster can be adopted, with the steps or the blockers for the operator."""
+
+    possible: bool
+    lines: list[str]
+
+
+def plan_adoption(setup: SchedulerSetup) -> AdoptionPlan:
+    """Check the programs as a real start does, then the cluster.  Raises BadUsage, Unavailable."""
+    log_warnings(setup)
+    with (
+        closing(setup.master.sessions()) as sessions,
+        closing(setup.master.detector(sessions)) as detector,
+    ):
+        addresses = choose_addresses(setup.config, detector)
+    version = dotted(find_programs(setup).etcd_version)
+    # The checks infer the agents' network from this URL.
+    url = f"http://{addresses.advertised}:{setup.config.artifact_port}/"
+    artifacts = Artifacts(executor_uri=url, etcd_uri=url, etcd_sha256="", etcd_version=version)
+    finder = Finder(
+        user=setup.etcd_user,
+        tls_identity=setup.certificates.external_tls_identity,
+        trial=setup.certificates.trial_member,
+    )
+    return inspect_cluster(setup.settings(artifacts), finder)
+
+
+def inspect_cluster(settings: Settings, finder: Finder) -> AdoptionPlan:
+    """Query the cluster that `settings` would adopt, and apply the controller's rules to it."""
+    try:
+        cluster = finder.find(settings.adopt)
+    except GatewayError as error:
+        return AdoptionPlan(False, [f"nothing would be done: the cluster does not answer: {error}"])
+    notes = [f"note: {line}" for line in remarks(cluster, settings)]
+    model = Controller().start(settings)
+    if blockers := [f"blocker: {reason}" for reason in objections(model, cluster, 0.0)]:
+        return AdoptionPlan(False, [*notes, *blockers])
+    notes += [f"note: {reason}" for reason in deferred_by_adoption(model, cluster)]
+    return AdoptionPlan(True, [*notes, *steps(cluster)])

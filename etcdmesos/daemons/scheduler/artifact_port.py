@@ -1,0 +1,97 @@
+"""Opens the artifact port, where agents fetch programs and executors exchange snapshots."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from pathlib import Path
+
+from attrs import evolve, frozen
+
+from etcdmesos.adapters.certificates.identity import Identity
+from etcdmesos.adapters.http.artifacts import ArtifactServer, Relay
+from etcdmesos.adapters.http.intake import Intake
+from etcdmesos.adapters.processes.programs import raises_revisions
+from etcdmesos.cluster.state.settings import Artifacts, Restorer
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.daemons.scheduler.addresses import Addresses
+from etcdmesos.daemons.scheduler.programs import EXECUTOR, ProgramSet, keep_programs
+from etcdmesos.etcd.versions import dotted
+
+RESTORER = "etcd-restorer"
+"""The name under which executors fetch etcdutl or etcdctl."""
+
+
+@frozen(kw_only=True)
+class ArtifactPort:
+    """What the open port serves."""
+
+    url: str
+    artifacts: Artifacts
+    relay: Relay
+    intake: Intake
+    certificate: bytes
+    """For snapshots that are sent with TLS; empty if none are."""
+
+
+def open_artifact_port(
+    config: SchedulerConfig, programs: ProgramSet, addresses: Addresses, resources: ExitStack
+) -> ArtifactPort:
+    """Serve `programs`, and those of earlier starts under names such as `etcd.1`.
+
+    Raises BadUsage and Unavailable.
+    """
+    earlier = keep_programs(config, programs)
+    by_suffix = {"": programs} | {f".{number}": earlier[number] for number in earlier}
+    relay, intake, identity = Relay(), Intake(), _identity(config)
+    server = ArtifactServer(
+        {name + suffix: path for suffix in by_suffix for name, path in _files(by_suffix[suffix])},
+        addresses.listen,
+        config.artifact_port,
+        (relay.route, intake.route),
+        config.advertise_artifact_port,
+        identity.serving() if identity else None,
+    )
+    resources.callback(server.close)
+    server.start()
+    current, *kept = (
+        _artifacts(by_suffix[suffix], suffix, server, addresses.advertised) for suffix in by_suffix
+    )
+    return ArtifactPort(
+        url=server.address(addresses.advertised),
+        artifacts=evolve(current, kept=tuple(kept)),
+        relay=relay,
+        intake=intake,
+        certificate=identity.certificate if identity else b"",
+    )
+
+
+def _files(programs: ProgramSet) -> list[tuple[str, Path]]:
+    files = {EXECUTOR: programs.executor, "etcd": programs.etcd, RESTORER: programs.restorer}
+    return [(name, path) for name, path in files.items() if path is not None]
+
+
+def _artifacts(programs: ProgramSet, suffix: str, server: ArtifactServer, host: str) -> Artifacts:
+    restorer = None
+    if programs.restorer is not None:
+        restorer = Restorer(
+            name=programs.restorer_name,
+            uri=server.uri(RESTORER + suffix, host),
+            sha256=server.sha256(RESTORER + suffix),
+            bumps=raises_revisions(programs.restorer),
+        )
+    return Artifacts(
+        executor_uri=server.uri(EXECUTOR + suffix, host),
+        etcd_uri=server.uri("etcd" + suffix, host),
+        etcd_sha256=server.sha256("etcd" + suffix),
+        etcd_version=dotted(programs.etcd_version),
+        restorer=restorer,
+    )
+
+
+def _identity(config: SchedulerConfig) -> Identity | None:
+    """Create the port's TLS identity, which encrypted backups and members in an image need."""
+    if not (config.backup_public_key or config.backup_private_key_file or config.container_image):
+        return None
+    from etcdmesos.adapters.certificates.authority import self_signed  # slow to import
+
+    return self_signed()

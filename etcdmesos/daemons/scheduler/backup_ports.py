@@ -1,0 +1,94 @@
+"""Builds the scheduler's ports for backups, the change log and restores."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+from etcdmesos.adapters.backups.catalogue import CatalogueCache
+from etcdmesos.adapters.backups.checking import Checker, CheckPort
+from etcdmesos.adapters.backups.drill import DrillPort
+from etcdmesos.adapters.backups.following import Following
+from etcdmesos.adapters.backups.following_port import ChangeLogPort, watcher
+from etcdmesos.adapters.backups.forwarding import ForwardingBackupPort
+from etcdmesos.adapters.backups.target_url import opener
+from etcdmesos.adapters.restore.changes import ChangesPort
+from etcdmesos.adapters.restore.port import RestorePort, Tools
+from etcdmesos.adapters.restore.snapshots import Snapshots
+from etcdmesos.config.scheduler_setup import SchedulerSetup
+from etcdmesos.config.target import source_access
+from etcdmesos.daemons.scheduler.artifact_port import ArtifactPort
+from etcdmesos.daemons.scheduler.programs import ProgramSet
+from etcdmesos.statemachine.ports import CommandPort, Post
+from etcdmesos.statemachine.step import Command, Event
+
+
+class BackupServices:
+    """What these ports share: the cached catalogue, and the newest changes in memory."""
+
+    def __init__(self, setup: SchedulerSetup, programs: ProgramSet) -> None:
+        self._config, self._backups = config, backups = setup.config, setup.backups
+        self._cache = CatalogueCache()
+        self._tools = Tools(
+            etcd=programs.etcd,
+            restorer=programs.restorer,
+            version=programs.etcd_version,
+            folder=Path(config.scratch_dir) if config.scratch_dir else None,
+        )
+        self._following = None
+        if backups.open_target is not None:
+            self._following = Following(
+                watcher(**setup.etcd_access), backups.open_target, recipients=backups.public_keys
+            )
+
+    def snapshots(self) -> Snapshots:
+        """Open the backups for a restore, which may also name another target."""
+        return Snapshots(
+            tools=self._tools,
+            opener=self._backups.open_target,
+            cluster=self._config.cluster_name,
+            elsewhere=lambda folder: opener(*source_access(self._config, folder))(),
+            cache=self._cache,
+            keys=self._backups.private_keys,
+            recent=self._following.recent if self._following else lambda: None,
+        )
+
+    def ports(self, post: Post[Event], server: ArtifactPort) -> Iterator[CommandPort[Command]]:
+        """Build the ports.  A cluster without a target needs only the one for restores."""
+        cluster, cache, target = self._config.cluster_name, self._cache, self._backups.open_target
+        recipients, keys = self._backups.public_keys, self._backups.private_keys
+        if target is not None and self._following is not None:
+            yield ForwardingBackupPort(
+                post,
+                target,
+                cluster,
+                recipients=recipients,
+                cache=cache,
+                intake=server.intake,
+                address=server.url,
+                certificate=server.certificate,
+            )
+            yield DrillPort(post, target, cluster, self._tools, keys, cache=cache)
+            over_http = self._config.backup_url.lower().startswith(("http:", "https:"))
+            checker = partial(Checker, recipients=recipients, keys=keys, lists_deleted=over_http)
+            yield CheckPort(post, lambda: checker(target(), cluster, cache))
+            yield ChangeLogPort(post, self._following)
+            yield ChangesPort(
+                post,
+                relay=server.relay,
+                address=server.url,
+                opener=target,
+                cluster=cluster,
+                recent=self._following.recent,
+                cache=cache,
+                keys=keys,
+                certificate=server.certificate,
+            )
+        yield RestorePort(
+            post,
+            relay=server.relay,
+            address=server.url,
+            snapshots=self.snapshots(),
+            certificate=server.certificate,
+        )

@@ -1,0 +1,79 @@
+"""Builds the scheduler's ports for Mesos, etcd and the CA."""
+
+from __future__ import annotations
+
+import socket
+
+from etcdmesos.adapters.etcd.port import EtcdAdapter, EtcdHashing, EtcdMaintenance
+from etcdmesos.adapters.mesos.framework import (
+    FrameworkDescription,
+    MasterDetector,
+    ZooKeeperMaster,
+)
+from etcdmesos.adapters.mesos.master_reading import LastWordsReader, Sandboxes
+from etcdmesos.adapters.mesos.scheduler import MasterStateReader, MesosScheduler
+from etcdmesos.cluster.state.settings import Settings
+from etcdmesos.config.scheduler import failover_timeout
+from etcdmesos.config.scheduler_setup import SchedulerSetup
+from etcdmesos.statemachine.ports import CommandPort, Post
+from etcdmesos.statemachine.step import Command, Event
+
+
+def mesos_ports(
+    post: Post[Event],
+    setup: SchedulerSetup,
+    settings: Settings,
+    detector: MasterDetector,
+    sandboxes: Sandboxes,
+    admin_url: str,
+) -> list[CommandPort[Command]]:
+    """Build the ports for the master and the agents.  They connect when they get a command."""
+    config, master = setup.config, setup.master
+    framework = FrameworkDescription(
+        name=config.framework,
+        user=setup.task_user,
+        failover_timeout_seconds=failover_timeout(config),
+        roles=() if config.mesos_role == "*" else (config.mesos_role,),
+        region_aware=any(constraint.field == "@region" for constraint in settings.constraints),
+        principal=config.mesos_authentication_principal,
+        hostname=socket.gethostname(),
+        webui_url=config.framework_weburi or admin_url,
+    )
+    scheduler = MesosScheduler(
+        detector=detector,
+        framework=framework,
+        post=post,
+        credentials=master.credentials,
+        tls_identity=master.tls_identity,
+    )
+    if isinstance(detector, ZooKeeperMaster):
+        detector.on_change(scheduler.master_changed)
+    state_reader = MasterStateReader(
+        detector=detector,
+        framework_name=config.framework,
+        role=config.mesos_role,
+        post=post,
+        credentials=master.credentials,
+        tls_identity=master.tls_identity,
+    )
+    return [LastWordsReader(sandboxes, post), scheduler, state_reader]
+
+
+def etcd_ports(post: Post[Event], setup: SchedulerSetup) -> list[CommandPort[Command]]:
+    """Build the ports for health checks, membership changes and maintenance."""
+    timeout, access = setup.config.probe_timeout_seconds, setup.etcd_access
+    trial = setup.certificates.trial_member
+    return [
+        EtcdAdapter(post, probe_timeout=timeout, progress_timeout=timeout, trial=trial, **access),
+        EtcdMaintenance(post, **access),
+        EtcdHashing(post, **access),
+    ]
+
+
+def certificate_ports(post: Post[Event], setup: SchedulerSetup) -> list[CommandPort[Command]]:
+    """Build the port that signs members' keys, if there is a CA."""
+    if setup.certificates.authority is None:
+        return []
+    from etcdmesos.adapters.certificates.authority import CertificatePort  # slow to import
+
+    return [CertificatePort(post, setup.certificates.authority)]

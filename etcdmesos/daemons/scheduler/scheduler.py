@@ -1,0 +1,162 @@
+"""Connects the cluster's controller to its adapters."""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from urllib.parse import urlsplit
+
+from attrs import evolve
+
+from etcdmesos.adapters.mesos.master_reading import Sandboxes
+from etcdmesos.adapters.mesos.scheduler import wall_clock
+from etcdmesos.adapters.stores.endings import StoreWithEndings
+from etcdmesos.adapters.zookeeper.election import Contender
+from etcdmesos.cluster.controller import Controller
+from etcdmesos.cluster.state.events import StopAsked
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.settings import Artifacts, RunMode
+from etcdmesos.config.backups import OpenTarget
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.config.scheduler_setup import SchedulerSetup
+from etcdmesos.config.scheduler_warnings import unencrypted_connections, warnings
+from etcdmesos.daemons.adapter import Adapter, attach
+from etcdmesos.daemons.daemon import Daemon
+from etcdmesos.daemons.scheduler.addresses import AddressCheck, choose_addresses
+from etcdmesos.daemons.scheduler.admin import AdminInterface
+from etcdmesos.daemons.scheduler.artifact_port import open_artifact_port
+from etcdmesos.daemons.scheduler.backup_ports import BackupServices
+from etcdmesos.daemons.scheduler.ports import certificate_ports, etcd_ports, mesos_ports
+from etcdmesos.daemons.scheduler.programs import find_programs
+from etcdmesos.daemons.scheduler.storage import Election, Storage, ZooKeeperElection, open_storage
+from etcdmesos.statemachine.ports import ErasableStore
+from etcdmesos.statemachine.runtime import Runtime
+from etcdmesos.statemachine.step import Event, Exit
+from etcdmesos.version import VERSION
+
+log = logging.getLogger("etcdmesos.scheduler")
+
+
+class Scheduler(Daemon):
+    """Runs one etcd cluster on Mesos.  The cluster keeps running when the scheduler stops."""
+
+    def __init__(
+        self,
+        config: SchedulerConfig,
+        *,
+        store: ErasableStore[Record] | None = None,
+        election: Election | None = None,
+        mesos: Adapter | None = None,
+        etcd: Adapter | None = None,
+        backups: OpenTarget | None = None,
+    ) -> None:
+        """Read the files that `config` names, and start nothing.  Raises BadUsage and Unavailable.
+
+        Each adapter defaults to the one that `config` describes.
+        """
+        super().__init__()
+        self.admin_url = ""
+        """The URL of the admin interface, once the scheduler has started."""
+        self._setup = SchedulerSetup.read(config, backups)
+        self._store, self._election, self._mesos, self._etcd = store, election, mesos, etcd
+
+    def _stop_event(self, _signal: int) -> Event:
+        return StopAsked()
+
+    def _start(self, resources: ExitStack) -> Runtime[Model, Record]:
+        setup, config, master = self._setup, self._setup.config, self._setup.master
+        # With fork support, gRPC restarts its threads in our children, and may abort them.
+        os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+        log_warnings(setup, custom_store=self._store is not None)
+
+        with ExitStack() as on_error, ThreadPoolExecutor(1, "load-charts") as pool:
+            if self._store is not None:
+                on_error.callback(self._store.close)  # until the runtime owns it
+            charts = pool.submit(Controller)
+            sessions = resources.enter_context(closing(master.sessions()))
+            detector = resources.enter_context(closing(master.detector(sessions)))
+            programs = find_programs(setup)
+            addresses = choose_addresses(config, detector)
+            artifact_port = open_artifact_port(config, programs, addresses, resources)
+            controller = charts.result()
+            storage = open_storage(setup, sessions, self._store, self._election)
+            runtime = self._create_runtime(controller, storage, artifact_port.artifacts)
+            on_error.pop_all()
+        resources.callback(runtime.close)
+
+        post, backups = runtime.post, BackupServices(setup, programs)
+        sandboxes = Sandboxes(
+            detector, credentials=master.credentials, tls_identity=master.tls_identity
+        )
+        self.admin_url = url = self._admin.serve(
+            runtime,
+            addresses,
+            resources,
+            phases=tuple(controller.chart.definition.states),
+            sandboxes=sandboxes,
+            snapshots=backups.snapshots,
+        )
+        settings = runtime.model.settings
+        attach(runtime, self._mesos, *mesos_ports(post, setup, settings, detector, sandboxes, url))
+        attach(runtime, self._etcd, *etcd_ports(post, setup))
+        for port in (*certificate_ports(post, setup), *backups.ports(post, artifact_port)):
+            runtime.attach(port)
+
+        address = urlsplit(url).netloc
+        if (election := storage.election) is not None:
+            election.start(
+                post, Contender(host=socket.gethostname(), pid=os.getpid(), admin=address)
+            )
+            resources.callback(election.close)
+        resources.callback(self._admin.stop_recording)
+        self._address_check = AddressCheck(addresses, detector, self.stop)
+        log.info("started", extra={"version": VERSION, "admin": address, "master": master.master})
+        log.info("without TLS", extra={"spoken_to": unencrypted_connections(config)})
+        return runtime
+
+    def _create_runtime(
+        self, controller: Controller, storage: Storage, artifacts: Artifacts
+    ) -> Runtime[Model, Record]:
+        settings = self._setup.settings(
+            artifacts, elected=storage.election is not None, wall_clock=wall_clock()
+        )
+        store = storage.store
+        if storage.endings is not None:
+            store = StoreWithEndings(
+                store, storage.endings, settings, lambda event: runtime.post(event)
+            )
+        self._storage = evolve(storage, store=store)
+        self._admin = AdminInterface(self._setup, lambda: runtime.model, storage.history)
+        runtime: Runtime[Model, Record] = Runtime(
+            step=controller.step,
+            model=controller.start(settings, time.monotonic()),
+            store=store,
+            clock=time.monotonic,
+            on_step=self._admin.on_step,
+        )
+        return runtime
+
+    def _finish(self, outcome: Exit) -> Exit:
+        """Delete what is stored beside the record, if it is not needed any more."""
+        if self._address_check.error:
+            return Exit(status=1, reason=self._address_check.error)
+        assert self._runtime is not None
+        model: Model = self._runtime.model
+        if isinstance(self._storage.store, StoreWithEndings):
+            self._storage.store.drop_notes(model.endings.marked)
+        if model.settings.run_mode is RunMode.UNINSTALL and outcome.status == 0:
+            self._admin.delete_history()
+            if isinstance(self._storage.election, ZooKeeperElection):
+                self._storage.election.dissolve()
+        return outcome
+
+
+def log_warnings(setup: SchedulerSetup, *, custom_store: bool = False) -> None:
+    """Log the settings that are allowed, but probably not intended."""
+    for warning in (*warnings(setup.config, custom_store=custom_store), *setup.backups.warnings()):
+        log.warning(warning)

@@ -1,0 +1,117 @@
+"""What the schedulers of a cluster share: the record, the history and the election."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from typing import Protocol
+
+from attrs import frozen
+
+from etcdmesos.adapters.stores import endings
+from etcdmesos.adapters.stores.file import FileStore, directory_of
+from etcdmesos.adapters.stores.memory import (
+    FileHistory,
+    HistoryStore,
+    MemoryStore,
+    ZooKeeperHistory,
+)
+from etcdmesos.adapters.stores.zookeeper import RecordGuard, ZooKeeperStore
+from etcdmesos.adapters.zookeeper import election as zookeeper
+from etcdmesos.adapters.zookeeper.client import ZooKeeperSession
+from etcdmesos.adapters.zookeeper.sessions import ZooKeeperSessions
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.config.scheduler_setup import SchedulerSetup
+from etcdmesos.errors import BadUsage
+from etcdmesos.statemachine.ports import ErasableStore, Post
+from etcdmesos.statemachine.step import Event
+
+_HISTORY = "history"
+
+
+class Election(Protocol):
+    """Chooses the one scheduler of a cluster that acts.  The others are standbys."""
+
+    def start(self, post: Post[Event], contender: zookeeper.Contender, /) -> None:
+        """Join the election, and return at once.
+
+        Post LeadershipGained when this scheduler is elected, LeadershipSuspended while that cannot
+        be confirmed, and LeadershipLost once another may be elected.  On a standby, post LeaderSeen
+        with the `str` of the elected contender.
+        """
+        ...
+
+    def close(self) -> None:
+        """Leave the election, within a few seconds.  The scheduler has stopped acting."""
+        ...
+
+
+class ZooKeeperElection:
+    """The default Election.  With `guarded`, the record's ACLs are set before the winner acts."""
+
+    def __init__(self, session: ZooKeeperSession, path: str, *, guarded: bool) -> None:
+        self._session, self._path, self._guarded = session, path, guarded
+        self._resources = ExitStack()
+
+    def start(self, post: Post[Event], contender: zookeeper.Contender, /) -> None:
+        if self._guarded:
+            guard = RecordGuard(self._session, self._path, post)
+            self._resources.callback(guard.close)
+            post = guard.pass_on
+        self._election = zookeeper.Election(
+            session=self._session, path=self._path, contender=contender, post=post
+        )
+        self._resources.callback(self._election.close)
+        self._election.start()
+
+    def close(self) -> None:
+        self._resources.close()
+
+    def dissolve(self) -> None:
+        """Leave the election of an uninstalled cluster, and delete its znodes."""
+        self.close()
+        self._election.dissolve()
+
+
+@frozen(kw_only=True)
+class Storage:
+    """The stores of one scheduler, and the election that decides whether it may write to them."""
+
+    store: ErasableStore[Record]
+    election: Election | None
+    history: HistoryStore | None = None
+    endings: HistoryStore | None = None
+
+
+def open_storage(
+    setup: SchedulerSetup,
+    sessions: ZooKeeperSessions,
+    store: ErasableStore[Record] | None,
+    election: Election | None,
+) -> Storage:
+    """Open -zk-framework-persist for all that the caller has not supplied.  Raises BadUsage."""
+    name, url = setup.config.framework, setup.record_zookeeper
+    if not setup.config.zk_framework_persist:
+        return Storage(store=MemoryStore() if store is None else store, election=election)
+    try:
+        if url is not None:
+            session = sessions.of(url)
+            if election is None:
+                election = ZooKeeperElection(session, f"{url.path}/{name}", guarded=bool(url.user))
+            return Storage(
+                store=ZooKeeperStore(session, url.path, name) if store is None else store,
+                election=election,
+                history=ZooKeeperHistory(session, url.path, name, _HISTORY),
+                endings=ZooKeeperHistory(session, url.path, name, endings.FOLDER),
+            )
+        directory = directory_of(setup.config.zk_framework_persist)
+        file_store = FileStore(directory, name)  # creates the folder, also for the history
+        if store is None and election is None:
+            file_store.hold()
+        return Storage(
+            store=file_store if store is None else store,
+            election=election,
+            history=FileHistory(directory, name, _HISTORY),
+            endings=FileHistory(directory, name, endings.FOLDER),
+        )
+    except BadUsage as error:
+        raise BadUsage(f"-zk-framework-persist: {error}") from None

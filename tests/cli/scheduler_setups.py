@@ -1,0 +1,14 @@
+"""What the scheduler's program makes of a command line, before it starts anything."""
+
+from etcdmesos.cli import flags, scheduler_flags
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.config.scheduler_setup import SchedulerSetup
+
+
+def setup_of(arguments, environment=None) -> SchedulerSetup:
+    values = scheduler_flags.parse(arguments, environment or {})
+    return SchedulerSetup.read(flags.to_config(SchedulerConfig, values))
+
+
+def config_of(arguments, environment=None) -> SchedulerConfig:
+    return setup_of(arguments, environment).config
