@@ -493,7 +493,7 @@ NAMES: Mapping[str, Mapping[str, str]] = {
     },
     "etcdmesos.cluster.membership": {
         "plan_membership": "etcdmesos.cluster.membership.reconcile:plan_membership",
-        "changing": "etcdmesos.cluster.safety.operations:changing",
+        "changing": "etcdmesos.cluster.safety.operations:membership_changing",
         "place_wanted": "etcdmesos.cluster.membership.reconcile:place_wanted",
     },
     "etcdmesos.cluster.membership.bootstrap": {"shun_the_failed": "back_off_from_failed"},

@@ -10,8 +10,8 @@ from collections.abc import Collection
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.launch_config import launches_unread
-from etcdmesos.cluster.queries.new_cluster import obstacle
+from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
+from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.commands import (
     DeleteRecord,
@@ -50,7 +50,7 @@ def keep_links(context: Context) -> Context:
         return context
     if context.now < mesos.subscribe_at:
         return context.wake_by(mesos.subscribe_at)
-    found = None if context.model.record.framework_id else obstacle(context.model)
+    found = None if context.model.record.framework_id else new_cluster_blocker(context.model)
     if found is not None:
         # A new framework that can't start a cluster yet need not be registered.
         if found.code in (Code.FRAMEWORK_NAME_TAKEN, Code.CLUSTER_EXISTED):
@@ -68,10 +68,10 @@ def read_state(context: Context) -> Context:
     may be forbidden.
     """
     mesos, settings = context.model.mesos, context.model.settings
-    unread = launches_unread(context.model)
+    unread = awaiting_launch_config(context.model)
     urgent = (
         context.model.store.rebuilding
-        or obstacle(context.model)
+        or new_cluster_blocker(context.model)
         or _registrations_matter(context.model)
         or any(context.model.ended(member) for member in unread)
     )

@@ -39,9 +39,9 @@ from etcdmesos.cluster.migration import stages as migration
 from etcdmesos.cluster.observe import copies, etcd, mesos, operator, outcomes, store, tasks
 from etcdmesos.cluster.placement import offers
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.members import nobody_left
+from etcdmesos.cluster.queries.members import all_ended
 from etcdmesos.cluster.queries.own_data import members_awaited
-from etcdmesos.cluster.queries.readiness import missing_link, unaccounted
+from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reseed import newer, quorum_watch, retention
 from etcdmesos.cluster.reseed import stages as reseeding
@@ -50,7 +50,7 @@ from etcdmesos.cluster.restore import stages as restoring
 from etcdmesos.cluster.rollout import running as rollout
 from etcdmesos.cluster.rollout.running import follow
 from etcdmesos.cluster.safety import origin
-from etcdmesos.cluster.safety.operations import Operation, blocker, in_progress
+from etcdmesos.cluster.safety.operations import Operation, in_progress, operation_blocker
 from etcdmesos.cluster.state import events
 from etcdmesos.cluster.state.model import Context, Leadership, Model
 from etcdmesos.cluster.state.record import Record
@@ -66,13 +66,13 @@ from etcdmesos.statemachine.step import Exit, RecordLoaded, Step
 
 def links_lost(context: Context) -> bool:
     """This scheduler may not lead, lacks the record, or has no subscription to the master."""
-    return missing_link(context.model) is not None
+    return readiness_blocker(context.model) is not None
 
 
 def recovered(context: Context) -> bool:
     """Nothing is missing, the master has reported on every recorded task and, for a new cluster,
     its state has been read."""
-    return not links_lost(context) and unaccounted(context.model) is None
+    return not links_lost(context) and reconciliation_blocker(context.model) is None
 
 
 def uninstalls(context: Context) -> bool:
@@ -90,7 +90,7 @@ def to_end(context: Context) -> bool:
 def to_pause(context: Context) -> bool:
     """A pause is saved, and no more urgent operation is in progress."""
     model, now = context.model, context.now
-    return model.pause(now) is not None and blocker(model, Operation.PAUSE, now) is None
+    return model.pause(now) is not None and operation_blocker(model, Operation.PAUSE, now) is None
 
 
 def pause_over(context: Context) -> bool:
@@ -117,7 +117,7 @@ def all_gone(context: Context) -> bool:
     """The cluster has served, all its members have ended, and none can be restarted on its data at
     once or is expected to be."""
     model, now = context.model, context.now
-    if not (model.record.served and nobody_left(model)) or seed_of(model.record) is not None:
+    if not (model.record.served and all_ended(model)) or seed_of(model.record) is not None:
         return False
     return not members_awaited(model, now) and next_restart(model, now) is None
 

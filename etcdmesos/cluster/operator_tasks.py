@@ -13,8 +13,8 @@ from etcdmesos.cluster.connections import read_state
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.migration.decisions import named
 from etcdmesos.cluster.migration.members import OURS, as_listed, outsider
-from etcdmesos.cluster.queries.copies import generations, member_name, newer_than_record
-from etcdmesos.cluster.queries.tls_mode import as_reached
+from etcdmesos.cluster.queries.stale_record import generations, member_name, newer_than_record
+from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.restore.permission import end_loan
 from etcdmesos.cluster.safety import gate
@@ -317,7 +317,7 @@ def rebuilt(model: Model, found: Survivors, listing: MemberList) -> Record | Rea
     )
     if not any(task.id in found.newest for member in members for task in member.tasks):
         return Reason(Code.TASKS_NOT_LISTED, tasks=tuple(sorted(found.newest)))
-    return _objection(record, settings) or as_reached(record, settings)
+    return _objection(record, settings) or with_usable_tls(record, settings)
 
 
 def _objection(record: Record, settings: Settings) -> Reason | None:

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.copies import is_newer
+from etcdmesos.cluster.queries.stale_record import is_newer
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.commands import Reconcile

@@ -341,7 +341,7 @@ class Model(Stateful):
     """Those the agent has not acknowledged, oldest first."""
     updates_made: int = 0
     said: tuple[str, bool | None, Held | None, bool, bool, str] = ("", None, None, False, False, "")
-    """State, health, hold, `draining`, `loading` and `down` as last put into an update."""
+    """State, health, hold, draining, loading and down, as last put into an update."""
     remark: str = ""
     """What the last event came to, in a sentence for the log; "" if nothing worth one."""
 

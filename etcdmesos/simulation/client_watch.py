@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from etcdmesos.cluster.health.availability import availability
-from etcdmesos.cluster.queries.copies import newer_than_record
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
+from etcdmesos.cluster.queries.stale_record import newer_than_record
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.simulation.etcd import EtcdProcess

@@ -13,7 +13,7 @@ from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cluster.placement.places import choose
-from etcdmesos.cluster.queries.versions import too_old_for
+from etcdmesos.cluster.queries.versions import backup_version_blocker
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.rollout.running import outdated
 from etcdmesos.cluster.state import commands as c
@@ -360,7 +360,9 @@ class Operator:
         if model is None:
             return whole
         # A scheduler with an older etcd restores none of a newer one.
-        return tuple(b for b in whole if too_old_for(model, b.name, b.etcd_version) is None)
+        return tuple(
+            b for b in whole if backup_version_blocker(model, b.name, b.etcd_version) is None
+        )
 
     def can_restore(self) -> bool:
         """Whether he answers what is lost, and our etcd takes a backup that there is."""

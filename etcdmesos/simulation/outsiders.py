@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from attrs import define
 
-from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.events import DeclareDeadAsked, MoveInAsked, MoveOutAsked
 from etcdmesos.cluster.state.record import Role
 from etcdmesos.cluster.status.migration import command_line
@@ -141,7 +141,7 @@ class Outsiders:
         """End those that vote for good, and then `POST /declare-dead`."""
         record = self._world.books.durable
         assert record is not None
-        names = [one.name for one in outsiders(record) if one.role is Role.VOTER]
+        names = [one.name for one in external_members(record) if one.role is Role.VOTER]
         for name in names:
             member = self._members[name]
             member.over = True

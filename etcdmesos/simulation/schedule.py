@@ -14,7 +14,7 @@ from attrs import define, field, frozen
 
 from etcdmesos.cluster.migration.failures import stopped
 from etcdmesos.cluster.migration.members import halved
-from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults import registered
@@ -195,7 +195,7 @@ def _at_rest(world: World) -> bool:
     settled = world.observer.settled()
     if unfinished(settled, model) or unrepaired(settled, model):
         return False
-    if settled.lost_majority and outsiders(model.record):
+    if settled.lost_majority and external_members(model.record):
         return False  # the operator may declare them dead a moment after they have ended
     if settled.leaders != 1 or model.record.closure is not None:
         return False

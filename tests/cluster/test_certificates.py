@@ -10,7 +10,7 @@ from attrs import evolve
 from etcdmesos.certificates.contents import DAY, members_name
 from etcdmesos.cluster.migration.stages import objection_to_move_out
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.tls_mode import of_newcomer, of_restarted
+from etcdmesos.cluster.queries.tls_mode import with_launch_tls, with_restart_tls
 from etcdmesos.cluster.rollout.running import OTHER_FLAGS, outdated
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import ListMembers, SendMessage, SignCertificate
@@ -122,7 +122,7 @@ def test_members_are_told_of_tls_only_where_there_is_any(stage) -> None:
 
 def newcomer(record, tls):
     """How a member is added now: its scheme, and whether it has a certificate beside that."""
-    member = of_newcomer(record.members[0], record, make.settings(tls=tls))
+    member = with_launch_tls(record.members[0], record, make.settings(tls=tls))
     return member.scheme, member.certified
 
 
@@ -132,7 +132,7 @@ def test_new_members_speak_what_all_others_can_reach(stage) -> None:
     plain = evolve(record, members=tuple(evolve(m, scheme="http") for m in record.members))
     assert newcomer(plain, tls) == ("http", True)
     settings = make.settings(tls=tls)
-    first, *others = (of_restarted(member, settings) for member in plain.members)
+    first, *others = (with_restart_tls(member, settings) for member in plain.members)
     assert newcomer(evolve(plain, members=(first, *plain.members[1:])), tls) == ("http", True)
     certified = evolve(plain, members=(first, *others))
     assert newcomer(certified, tls) == ("https", False)

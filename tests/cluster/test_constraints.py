@@ -9,7 +9,7 @@ from attrs import evolve
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdmesos.cluster.state.constraints import Constraint, Operator, parse, refusal
+from etcdmesos.cluster.state.constraints import Constraint, Operator, first_violated, parse
 from etcdmesos.mesos.offers import Offer
 from tests.cluster import make
 
@@ -21,7 +21,7 @@ def agent(hostname: str = "h", region: str = "", zone: str = "", **attributes: s
 
 def admits(text: str, one: Offer, *placed: Offer) -> bool:
     """Whether the constraints of `text` allow a member on the agent beside those placed."""
-    return refusal(parse(text), one, placed) is None
+    return first_violated(parse(text), one, placed) is None
 
 
 @pytest.mark.parametrize("field", ["hostname", "@hostname", "@region", "@zone", "rack"])
@@ -91,9 +91,9 @@ def test_all_constraints_must_be_met() -> None:
     """The first one that is not met is named."""
     constraints = parse("hostname:LIKE:h,@zone:UNIQUE,rack:LIKE:r1")
     one = agent("h", zone="z", rack="r2")
-    assert str(refusal(constraints, one, [])) == "rack:LIKE:r1"
-    assert str(refusal(constraints, one, [agent(zone="z")])) == "@zone:UNIQUE"
-    assert refusal(constraints, agent("h", zone="z", rack="r1"), []) is None
+    assert str(first_violated(constraints, one, [])) == "rack:LIKE:r1"
+    assert str(first_violated(constraints, one, [agent(zone="z")])) == "@zone:UNIQUE"
+    assert first_violated(constraints, agent("h", zone="z", rack="r1"), []) is None
 
 
 def test_what_more_members_may_change() -> None:
@@ -101,10 +101,10 @@ def test_what_more_members_may_change() -> None:
     there = [agent(zone="a")]
     one = agent(zone="a")
     for text in ("@zone:GROUP_BY:2", "@zone:UNIQUE"):
-        assert refusal(parse(text), one, there) is not None
-    assert refusal(parse("@zone:GROUP_BY:2"), one, there, more_to_come=True) is None
-    assert refusal(parse("@zone:UNIQUE"), one, there, more_to_come=True) is not None
-    assert refusal(parse("@zone:GROUP_BY"), agent(), [], more_to_come=True) is not None
+        assert first_violated(parse(text), one, there) is not None
+    assert first_violated(parse("@zone:GROUP_BY:2"), one, there, more_to_come=True) is None
+    assert first_violated(parse("@zone:UNIQUE"), one, there, more_to_come=True) is not None
+    assert first_violated(parse("@zone:GROUP_BY"), agent(), [], more_to_come=True) is not None
 
 
 @pytest.mark.parametrize(

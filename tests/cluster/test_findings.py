@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.quota import too_small_for
+from etcdmesos.cluster.queries.quota import backup_size_blocker
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import VolumeSettings
@@ -121,7 +121,7 @@ def test_a_quota_that_is_too_small_is_raised_by_the_flag_of_the_disk(
     small = evolve(model, settings=evolve(model.settings, quota_bytes=2, volumes=volumes))
     [finding] = findings(small, assess(small, now), now)
     assert finding.kind is FindingKind.QUOTA
-    for text in (finding.text, str(too_small_for(small, "latest", 20480))):
+    for text in (finding.text, str(backup_size_blocker(small, "latest", 20480))):
         assert text.endswith(
             f"larger quota-backend-bytes, and set {flag} to at least four times the quota"
         )

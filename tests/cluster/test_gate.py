@@ -128,7 +128,7 @@ def test_a_corrupt_seed_needs_the_operator() -> None:
     corrupt = evolve(stage.model.record.member("etcd-3"), corrupt=True)
     record = stage.model.record.with_member(corrupt)
     act = acts.ChooseSeed(corrupt, stage.model.reports["etcd-3-1"].snapshot, LogPosition())
-    refusal = gate.objection(evolve(stage.model, record=record), act, stage.now)
+    refusal = gate.blocker(evolve(stage.model, record=record), act, stage.now)
     assert refusal.code is Code.ONLY_CORRUPT_LEFT
     named = evolve(record, reseed=evolve(record.reseed, member="etcd-3"))
     assert gate.allows(evolve(stage.model, record=named), act, stage.now)
@@ -137,6 +137,6 @@ def test_a_corrupt_seed_needs_the_operator() -> None:
 def test_only_the_stored_change_log_counts_as_kept() -> None:
     """The scheduler's memory is no reason to release the sandbox of a former member."""
     stage = played("given healthy backups=yes change_log=10", "catalogue 60@50", "followed 130")
-    assert copies.newest_kept(stage.model) == 50
+    assert copies.newest_kept_revision(stage.model) == 50
     stage.play("log-opened 120")
-    assert copies.newest_kept(stage.model) == 120
+    assert copies.newest_kept_revision(stage.model) == 120

@@ -8,8 +8,12 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.cutover import highest_revision
-from etcdmesos.cluster.queries.launch_config import differences, given_now, moves
-from etcdmesos.cluster.queries.restart_config import amounts_for
+from etcdmesos.cluster.queries.launch_config import (
+    current_launch_config,
+    differences,
+    needs_replacement,
+)
+from etcdmesos.cluster.queries.restart_config import resource_choices
 from etcdmesos.cluster.rollout.running import outdated
 from etcdmesos.cluster.state.commands import Launch, ReadMasterState
 from etcdmesos.cluster.state.events import CommandFailed, MasterStateRead, TaskUpdated
@@ -97,10 +101,10 @@ def test_a_member_goes_on_as_the_user_whose_data_it_is() -> None:
     (task,) = next(c for c in reversed(stage.asked) if isinstance(c, Launch)).tasks
     assert (task.id, task.user) == ("etcd-1-2", "old")
     assert stage.model is not None
-    wanted = given_now(stage.model.record, stage.model.settings)
+    wanted = current_launch_config(stage.model.record, stage.model.settings)
     member = stage.model.record.members[0]
     assert differences(stage.model, member, wanted) == ("user old -> new",)
-    assert moves(stage.model, member, wanted)
+    assert needs_replacement(stage.model, member, wanted)
 
 
 def test_who_has_no_room_for_what_the_flags_give_goes_on_with_what_it_had() -> None:
@@ -233,8 +237,10 @@ def test_mesos_knows_what_an_unknown_launch_had() -> None:
     """Its agent has no room for more, and nobody else can read its data."""
     stage = taken_over_from_4a3379c("", """memory=8192 'task_user="new"'""")
     assert stage.model is not None
-    wanted = given_now(stage.model.record, stage.model.settings)
-    assert all(moves(stage.model, member, wanted) for member in stage.model.record.members)
+    wanted = current_launch_config(stage.model.record, stage.model.settings)
+    assert all(
+        needs_replacement(stage.model, member, wanted) for member in stage.model.record.members
+    )
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers a:mem=3000 b:mem=3000 c:mem=3000")
     assert_as_old(stage)
 
@@ -293,7 +299,7 @@ def test_the_volume_of_an_unknown_launch_is_no_room_in_its_sandbox() -> None:
     stage.play(f"etcd etcd-1 etcd-2 etcd-3 db={512 * 1024**2}\ntick 20")
     assert stage.model is not None
     member = evolve(stage.model.record.members[0], volume=3072.0)
-    best = next(amounts_for(stage.model, member))
+    best = next(resource_choices(stage.model, member))
     assert (best.disk, best.quota_bytes) == (1024, 1024**3)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from etcdmesos.cluster.queries.versions import mismatch, too_old_for
+from etcdmesos.cluster.queries.versions import backup_version_blocker, version_blocker
 from tests.cluster import make
 from tests.cluster.stage import Stage
 
@@ -52,7 +52,7 @@ def test_what_may_join(given: str, runs: str, cluster: str, says: str) -> None:
     stage.play(f"given healthy {f'etcd={given}' if given else ''}\n{everybody}\ntick 15")
     stage.play("log etcd-1\nlog etcd-2\nlog etcd-3")
     assert stage.model is not None
-    found = mismatch(stage.model)
+    found = version_blocker(stage.model)
     assert (found is not None) is bool(says)
     assert says in str(found)
 
@@ -70,4 +70,4 @@ def test_what_may_join(given: str, runs: str, cluster: str, says: str) -> None:
 def test_which_backups_are_restored(given: str, taken: str, fits: bool) -> None:
     """Any of the same minor version, or of an older one."""
     settings = make.settings(artifacts=make.artifacts(etcd_version=given))
-    assert (too_old_for(make.CONTROLLER.start(settings), "b", taken) is None) is fits
+    assert (backup_version_blocker(make.CONTROLLER.start(settings), "b", taken) is None) is fits

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
 from tests.simulation.worst_moments import RESEEDS_WITHIN, by_name, durable, healthy, phase, reach
@@ -17,7 +17,7 @@ def a_cluster_is_taken_in(
     world = healthy(
         cores, agents=cluster_size + 1, cluster_size=cluster_size, outsiders=cluster_size, **options
     )
-    reach(world, lambda: len(outsiders(durable(world))) == 1 and phase(world) == "healthy")
+    reach(world, lambda: len(external_members(durable(world))) == 1 and phase(world) == "healthy")
     world.run(60.0)
     return world
 
@@ -26,7 +26,7 @@ def the_last_one_outside_is_away(cores: Cores | None = None) -> World:
     """One of two members here ends for good while the one outside has no power: nobody can tell
     whether that serves, or with whom, until it is back."""
     world = a_cluster_is_taken_in(cores)
-    [last] = outsiders(durable(world))
+    [last] = external_members(durable(world))
     host = world.hosts[last.host]
     host.power_off()
     world.undo_after(2 * RESEEDS_WITHIN, host.power_on)
@@ -53,6 +53,6 @@ def a_cluster_is_let_go(cores: Cores | None = None, **options: Any) -> World:
     assert world.outsiders is not None
     for count in (2, 3):
         world.outsiders.move_out()
-        reach(world, lambda: len(outsiders(durable(world))) == count)  # noqa: B023
+        reach(world, lambda: len(external_members(durable(world))) == count)  # noqa: B023
         reach(world, lambda: len(durable(world).members) == 3)
     return world

@@ -9,7 +9,7 @@ from starlette.responses import Response, StreamingResponse
 from etcdmesos.adapters.admin.posts import Refused
 from etcdmesos.adapters.mesos.master_reading import Sandboxes, Unreadable
 from etcdmesos.cluster.leftovers.export import readable_path
-from etcdmesos.cluster.queries.leftovers import runs, snapshot_of
+from etcdmesos.cluster.queries.leftovers import is_running, snapshot_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.mesos.master_state import sandbox_of
 
@@ -19,7 +19,7 @@ def snapshot_response(sandboxes: Sandboxes, model: Model, member: str) -> Respon
     leftover = model.record.leftover(member)
     if leftover is None or leftover.released:
         raise Refused(404, f"no agent keeps data of a former member {member[:80]!r}")
-    snapshot = snapshot_of(model, leftover) if runs(model, leftover) else None
+    snapshot = snapshot_of(model, leftover) if is_running(model, leftover) else None
     if snapshot is None:
         host = leftover.member.hostname
         raise Refused(409, f"{member} on {host} has not reported a snapshot yet: try again")

@@ -31,7 +31,7 @@ from etcdmesos.adapters.admin.operations import OPERATIONS, NoMoment, Operation,
 from etcdmesos.adapters.admin.posts import Refused, Snapshot, Tokens, answered, operator_name
 from etcdmesos.adapters.http.server import Json, json_line
 from etcdmesos.adapters.mesos.master_reading import Missing, Sandboxes, Unreadable
-from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.status import v1
 from etcdmesos.cluster.status.v1 import written_by
 from etcdmesos.errors import BadUsage
@@ -106,7 +106,7 @@ class MemberLogs:
         model, _now = snapshot()
         task = written_by(model, member, before=before)
         if task is None:
-            if member in [one.name for one in outsiders(model.record)]:
+            if member in [one.name for one in external_members(model.record)]:
                 raise Refused(404, f"{member} is an external member: read its logs on its machine")
             if before:
                 raise Refused(404, f"this scheduler knows of no earlier task of {member[:80]!r}")

@@ -12,7 +12,7 @@ from etcdmesos.cluster.backups.schedule import ask_for_backup, plan_look
 from etcdmesos.cluster.corruption.comparing import suspected
 from etcdmesos.cluster.corruption.suspect_log import plan_marks
 from etcdmesos.cluster.cutover import revision_of
-from etcdmesos.cluster.queries.copies import bases, older_logs, open_log
+from etcdmesos.cluster.queries.copies import base_backups, older_logs, open_log
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state.commands import SaveHash
 from etcdmesos.cluster.state.model import Context, Model
@@ -93,7 +93,7 @@ def _step(context: Context, event: Event) -> Context:
 
 
 def _situation(model: Model, now: float) -> Situation:
-    newest, state, view = bases(model), assess(model, now), model.backups
+    newest, state, view = base_backups(model), assess(model, now), model.backups
     suspect = tuple(s for s in model.record.suspect_logs if s.cluster_id == model.record.cluster_id)
     return Situation(
         interval=model.settings.change_log,

@@ -13,9 +13,9 @@ from etcdmesos.backups.source import NO_WHOLE
 from etcdmesos.change_log.model import OpenLog
 from etcdmesos.cluster.backups.listed import with_catalogue
 from etcdmesos.cluster.backups.schedule import ask_for_backup, chosen, size_of
-from etcdmesos.cluster.queries.copies import bases, installation
+from etcdmesos.cluster.queries.copies import base_backups, installation
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.launch_blockers import backup_unfit
+from etcdmesos.cluster.queries.launch_blockers import backup_blocker
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.commands import (
     CheckRestorable,
@@ -42,7 +42,7 @@ def plan_checks(context: Context) -> Context:
         return context
     if context.now < model.checks.due_at:
         return context.wake_by(model.checks.due_at)
-    newest = next(bases(model), None)
+    newest = next(base_backups(model), None)
     if newest is None and model.phase != "closed" and not model.checks.lost:
         return context  # the first backup is due anyway
     if _must_wait(model, context.now):
@@ -91,10 +91,10 @@ def _with_logs(context: Context, check: CheckRestorable, event: RestorableChecke
 
 def note_catalogue(context: Context, catalogue: Catalogue) -> Context:
     """Use a list that was read from the target, and report if it lacks the newest backup."""
-    newest = next(bases(context.model), None)
+    newest = next(base_backups(context.model), None)
     expected = context.model.checks.lost or (newest.name if newest else "")
     context = with_catalogue(context, catalogue)
-    found = next(bases(context.model), None)
+    found = next(base_backups(context.model), None)
     superseded = found is not None and is_newer(found.name, expected)
     if not expected or superseded or expected in installation(context.model).by_name:
         return _note(context, lost="")
@@ -104,12 +104,12 @@ def note_catalogue(context: Context, catalogue: Catalogue) -> Context:
 
 def _unfit(model: Model, now: float) -> Fault | None:
     """Whether new members could not start from the newest backup."""
-    newest = next(bases(model), None)
-    reason = newest and backup_unfit(model, newest.name, newest.size, newest.etcd_version)
+    newest = next(base_backups(model), None)
+    reason = newest and backup_blocker(model, newest.name, newest.size, newest.etcd_version)
     if reason is None:
         return None
     member = chosen(model, assess(model, now), now)
-    helps = member and not backup_unfit(model, "", size_of(model, member), member.etcd_version)
+    helps = member and not backup_blocker(model, "", size_of(model, member), member.etcd_version)
     return Fault(str(reason), backup_helps=bool(helps))
 
 

@@ -14,7 +14,7 @@ from etcdmesos.backups.purpose import AFTER_FAILED_DRILL
 from etcdmesos.cluster.backups.listed import with_catalogue
 from etcdmesos.cluster.backups.schedule import AVOIDED, ask_for_backup
 from etcdmesos.cluster.corruption.suspect_log import suspect_log_after
-from etcdmesos.cluster.queries.copies import drills, installation, present_backups
+from etcdmesos.cluster.queries.copies import current_backups, drills, installation
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.commands import Command, DrillBackup, SaveDrill
 from etcdmesos.cluster.state.events import BackupDrilled, CommandDone
@@ -45,7 +45,7 @@ def plan_drills(context: Context) -> Context:
 
 def _untried(model: Model) -> Manifest | None:
     """The newest backup of the present cluster, unless it has been drilled."""
-    newest = next(iter(present_backups(model)), None)
+    newest = next(iter(current_backups(model)), None)
     return None if newest is None or newest.name in drills(model) else newest
 
 

@@ -12,7 +12,7 @@ from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.backups.timelines import never_ended
 from etcdmesos.cluster.backups.schedule import plan_look
 from etcdmesos.cluster.queries.new_cluster import awaits
-from etcdmesos.cluster.safety.origin import given_up, unended_backups, wait_for_target
+from etcdmesos.cluster.safety.origin import is_abandoned, unended_backups, wait_for_target
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import Command, MarkUninstalled
 from etcdmesos.cluster.state.model import Context
@@ -66,7 +66,7 @@ def plan_endings(context: Context) -> Context:
         context = context.update_record(unended_backups=blocking)
     for backup in model.endings.unended:
         origin = origin_in(backup.name)
-        if given_up(model, backup.name) and origin != origin_of(model.record.framework_id):
+        if is_abandoned(model, backup.name) and origin != origin_of(model.record.framework_id):
             context = _mark(context, origin)
     return context
 

@@ -11,7 +11,7 @@ from etcdmesos.cluster.backups.listed import with_backup, without_backup
 from etcdmesos.cluster.backups.schedule import fail, with_run
 from etcdmesos.cluster.leftovers.upload import note_upload
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
-from etcdmesos.cluster.queries.copies import bases
+from etcdmesos.cluster.queries.copies import base_backups
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context
@@ -43,7 +43,7 @@ def _next(context: Context, settings: BackupSettings, catalogue: Catalogue) -> f
     """When the next backup is due: one interval after the newest of this cluster, or at once if
     there is none, as after a reseed.  Clusters that started together differ a little."""
     origin = origin_of(context.model.record.framework_id)
-    newest = next(bases(context.model), None)
+    newest = next(base_backups(context.model), None)
     if newest is None:
         return context.now
     part = int(origin, 16) / 0x100000000 * settings.jitter

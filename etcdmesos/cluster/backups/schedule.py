@@ -17,8 +17,8 @@ from etcdmesos.cluster.corruption.comparing import agreed_since, suspected, wait
 from etcdmesos.cluster.cutover import published, revision_of
 from etcdmesos.cluster.leftovers.upload import note_failed_upload
 from etcdmesos.cluster.queries.alarms import CORRUPT
-from etcdmesos.cluster.queries.busy_members import defragmenting, loading
-from etcdmesos.cluster.queries.copies import present_backups
+from etcdmesos.cluster.queries.busy_members import defragmenting, is_loading
+from etcdmesos.cluster.queries.copies import current_backups
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason
@@ -65,7 +65,7 @@ def chosen(model: Model, state: Assessment, now: float) -> Member | None:
         and member.id not in corrupt
         and not suspected(model, member)
         and not defragmenting(model, member)
-        and not loading(model, member)  # its executor has yet to see it serve
+        and not is_loading(model, member)  # its executor has yet to see it serve
         and revision_of(model, member) >= _floor(model, state)
     ]
 
@@ -453,7 +453,7 @@ def _is_fresh(model: Model, now: float) -> bool:
     begun = view.last_begun
     if view.last is not None and view.last.cluster_id == cluster_id and begun is not None:
         return now - begun <= FRESH
-    made = next(iter(present_backups(model)), None)
+    made = next(iter(current_backups(model)), None)
     # Its time is from another host's clock: one far in the future is not trusted.
     return made is not None and abs(model.unix_time(now) - made.taken_at) <= FRESH
 

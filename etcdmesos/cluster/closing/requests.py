@@ -68,7 +68,7 @@ def objection_to_closing(model: Model, now: float) -> str:
         return ""
     if not model.settings.change_log:
         return NO_LOG
-    objection = gate.objection(model, BeginClosing(), now)
+    objection = gate.blocker(model, BeginClosing(), now)
     problem = str(objection or "") or _of_the_data(model, now) or _of_the_target(model)
     return f"the cluster cannot be closed now: {problem}" if problem else ""
 

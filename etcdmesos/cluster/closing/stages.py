@@ -11,7 +11,7 @@ from etcdmesos.cluster.closing import decisions as d
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing
-from etcdmesos.cluster.queries.health import assess, undecided
+from etcdmesos.cluster.queries.health import assess, health_unknown
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.closure import Closure, ClosureStage
 from etcdmesos.cluster.state.commands import AllowWrites, Command, StopWrites
@@ -111,7 +111,7 @@ def checking_users(model: Model, now: float) -> bool:
         return False
     if follower.read_closed_at == closure.revision or follower.read_failure or follower.missed:
         return False
-    return follower.situation.member is not None or undecided(model, assess(model, now), now)
+    return follower.situation.member is not None or health_unknown(model, assess(model, now), now)
 
 
 def _own(model: Model) -> Alarm:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.corruption.comparing import comparable, mark_corrupt, request
-from etcdmesos.cluster.queries.agreement import majority_agrees, no_difference
+from etcdmesos.cluster.queries.agreement import all_voters_agree, majority_agrees
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import is_closing
 from etcdmesos.cluster.queries.health import assess
@@ -36,7 +36,7 @@ def plan_corrupt_alarm(context: Context) -> Context:
     context = _note_change(context, alarms)
     if not (alarms or removed) or any(member.corrupt for member in model.record.members):
         return context
-    if not no_difference(context.model):
+    if not all_voters_agree(context.model):
         return _compare(context)
     if not removed:
         return _mark_named(context, alarms)
@@ -86,6 +86,6 @@ def next_step(model: Model) -> Reason:
         return Reason(Code.ALARM_DISARMED_SOON)
     if model.comparison.split:
         return Reason(Code.ALARM_NEEDS_OPERATOR)
-    if no_difference(model):
+    if all_voters_agree(model):
         return Reason(Code.ALARM_UNCONFIRMED)
     return Reason(Code.COMPARING_MEMBERS, said=model.comparison.failure)

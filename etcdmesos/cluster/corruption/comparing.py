@@ -13,7 +13,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.corruption.suspect_log import suspect_log_from
 from etcdmesos.cluster.cutover import revision_of
-from etcdmesos.cluster.queries.busy_members import copying, defragmenting
+from etcdmesos.cluster.queries.busy_members import copy_seconds, defragmenting
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import quorum, voters
 from etcdmesos.cluster.state.commands import Command, HashData, HashMembers
@@ -55,8 +55,8 @@ def plan_comparison(context: Context) -> Context:
     command = HashMembers(
         cluster_id=model.record.cluster_id,
         members=tuple(HashData(member=member.name, **member.reached) for member in members),
-        seconds=HASH_WITHIN + copying(model),
-        stall=STALL + copying(model) * COPIED / HASHED,
+        seconds=HASH_WITHIN + copy_seconds(model),
+        stall=STALL + copy_seconds(model) * COPIED / HASHED,
     )
     begun = evolve(view, asked_at=context.now, due_at=context.now + model.settings.compare_interval)
     return context.update(comparison=begun).ask(command)
@@ -164,7 +164,7 @@ def wait_for_comparison(context: Context, since: float) -> tuple[Context, bool]:
     """Whether to wait for a comparison that begins at `since` or later; if so, one is requested.
     One that fails, takes too long or is impossible is not waited for."""
     model = context.model
-    until = since + 2 * (HASH_WITHIN + copying(model))
+    until = since + 2 * (HASH_WITHIN + copy_seconds(model))
     possible = model.settings.compare_interval and comparable(model, context.now)
     if not possible or model.comparison.tried_at >= since or context.now >= until:
         return context, False
@@ -183,7 +183,7 @@ def compare_before_adding(context: Context) -> tuple[Context, bool]:
     model, members = context.model, len(comparable(context.model, context.now))
     if not model.settings.compare_interval or members < 2:
         return context, False
-    longest = (members + 1) * (HASH_WITHIN + copying(model))
+    longest = (members + 1) * (HASH_WITHIN + copy_seconds(model))
     since = max(model.phase_since, context.now - longest)
     waits = model.comparison.tried_at < since
     return request(context, since) if waits else context, waits

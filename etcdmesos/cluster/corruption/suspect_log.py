@@ -12,7 +12,7 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.suspect import SuspectLog
-from etcdmesos.cluster.queries.copies import installation, present_backups
+from etcdmesos.cluster.queries.copies import current_backups, installation
 from etcdmesos.cluster.state.commands import Command, MarkSuspectLog
 from etcdmesos.cluster.state.events import CommandDone
 from etcdmesos.cluster.state.model import Context, Model
@@ -25,7 +25,7 @@ def suspect_log_from(context: Context, member: str) -> Context:
     if model.comparison.cluster_id == cluster_id and member in model.comparison.verified:
         revision, at = model.comparison.verified[member]
         suspect = evolve(suspect, after=revision, since=model.unix_time(at))
-    elif ours := present_backups(model):
+    elif ours := current_backups(model):
         suspect = _after(next((m for m in ours if m.data_hash), ours[-1]))
     watched = model.follower.may_have_read(member, suspect.after)
     return _save(context, evolve(suspect, member=member)) if watched else context

@@ -63,7 +63,7 @@ def plan_defrag(context: Context) -> Context:
     state = assess(model, context.now)
     if run.early and _refuses_writes(state):
         return _done(context, run)  # the alarm needs a full run
-    if (why_not := gate.objection(model, DefragmentMember(), context.now)) is not None:
+    if (why_not := gate.blocker(model, DefragmentMember(), context.now)) is not None:
         give_up = run.since + model.settings.defrag_patience
         if context.now >= give_up:
             given_up = Reason(Code.DEFRAG_GIVEN_UP, because=(why_not,))
@@ -185,7 +185,7 @@ def objection_to_defrag(model: Model, now: float) -> str:
         return str(under_way)
     if refused := refused_in(model.phase, DefragAsked):
         return refused
-    if (why_not := gate.objection(model, DefragmentMember(), now)) is not None:
+    if (why_not := gate.blocker(model, DefragmentMember(), now)) is not None:
         return f"not now: {why_not}; members do not answer during defragmentation"
     return ""
 

@@ -12,14 +12,14 @@ from etcdmesos.cluster.queries.busy_members import defragmenting
 from etcdmesos.cluster.queries.health import (
     FRESH_INTERVALS,
     assess,
+    detection_seconds,
     fresh_view,
-    noticed_within,
     progressing,
     writes_stopped_at,
 )
-from etcdmesos.cluster.queries.members import down, refuses, silent_for, statuses
+from etcdmesos.cluster.queries.members import down_reason, refuses_status, silent_for, statuses
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
-from etcdmesos.cluster.queries.readiness import missing_link, unaccounted
+from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.safety.operations import Operation, in_progress, restarting
@@ -106,7 +106,7 @@ def _state(model: Model, now: float, *, commits: bool) -> State:
 
 def _record_outdated(model: Model) -> bool:
     """Whether members that the record does not list may be serving."""
-    reason = missing_link(model) or unaccounted(model)
+    reason = readiness_blocker(model) or reconciliation_blocker(model)
     return reason is not None and reason.code is Code.RECORD_OUTDATED
 
 
@@ -129,7 +129,7 @@ def _with_writes(model: Model, now: float) -> State:
 
 def _without_writes(model: Model, now: float) -> State:
     config, progress = voters(model.record), model.progress
-    hidden = {*unseen(model, now), *(m.name for m in config if refuses(model, m))}
+    hidden = {*unseen(model, now), *(m.name for m in config if refuses_status(model, m))}
     if _replacing_cluster(model, now):
         return State.DOWN
     following = {m.name for m in config if _has_leader(model, m, now)}
@@ -152,7 +152,7 @@ def _began(model: Model, state: State, now: float) -> float:
     if state is State.AT_RISK and model.availability.state is State.HEALTHY:
         silent = (m for m in failed(model, now) if silent_for(model, m, now))
         answered = (model.view(member.name).latest_at for member in silent)
-        earliest = max(model.availability.since, now - noticed_within(model))
+        earliest = max(model.availability.since, now - detection_seconds(model))
         return min((at for at in answered if at >= earliest), default=now)
     return now
 
@@ -192,7 +192,7 @@ def planned_absence(model: Model, member: Member, now: float) -> bool:
 def returning(model: Model, member: Member, now: float) -> bool:
     """Whether the member's new task is starting after a planned restart, and is not late."""
     restart, view = model.restarts.get(member.name), model.view(member.name)
-    if restart is None or not restart.planned or model.ended(member) or down(model, member):
+    if restart is None or not restart.planned or model.ended(member) or down_reason(model, member):
         return False
     served = view.latest is not None and view.latest.serving_voter
     return not served and now - restart.at < model.settings.member_timeout
@@ -243,5 +243,5 @@ def _unprobed(model: Model, member: Member, now: float) -> bool:
         return False  # it was dead, and has not answered since
     if view.failing_since is None:
         return True
-    gap = view.latest is None or view.failing_since - view.latest_at > noticed_within(model)
+    gap = view.latest is None or view.failing_since - view.latest_at > detection_seconds(model)
     return gap and now - view.failing_since <= model.settings.probe_patience

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.queries.health import ELECTION_WITHIN, serves
+from etcdmesos.cluster.queries.health import ELECTION_SECONDS, serves
 from etcdmesos.cluster.queries.members import leader_ended, statuses
 from etcdmesos.cluster.queries.quorum import tolerated, voters
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
@@ -56,7 +56,7 @@ def _between_leaders(model: Model, view: MemberView, now: float) -> float | None
     if latest is None or view.failing_since is not None or view.refusal:
         return None  # it gives no newer answer, however often it is asked
     if view.leaderless_since is not None:
-        waits = now - view.leaderless_since < ELECTION_WITHIN
+        waits = now - view.leaderless_since < ELECTION_SECONDS
         return settings.probe_interval_joining if waits else None
     if leader_ended(model, latest.leader):
         return settings.probe_interval_joining
@@ -65,7 +65,7 @@ def _between_leaders(model: Model, view: MemberView, now: float) -> float | None
     # The leader steps down within two election time-outs (raft's CheckQuorum).  A reseed waits for
     # that.
     committed_at = model.progress.made_at
-    steps_down = committed_at is not None and now - committed_at < ELECTION_WITHIN
+    steps_down = committed_at is not None and now - committed_at < ELECTION_SECONDS
     return settings.probe_interval_settling if steps_down else settings.probe_interval_joining
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.backups.retention import GENERATIONS_KEPT
-from etcdmesos.cluster.queries.recovery_attempt import under_way
+from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.state.commands import DeleteBackup, Launch, SendMessage
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import ChangeKind, Member, Origin, Record, Role
@@ -64,7 +64,7 @@ def _check_deletion(model: Model, name: str) -> None:
         raise InvariantBroken("a backup would be deleted before a newer one was verified")
     if name == newest.name:
         raise InvariantBroken("the newest backup would be deleted")
-    if under_way(model) is not None or model.phase == "reseeding":
+    if active_restore(model) is not None or model.phase == "reseeding":
         raise InvariantBroken("a backup would be deleted during a reseed or restore")
     if any(name == restored.before for restored in record.restores):
         raise InvariantBroken("the backup that undoes a restore would be deleted")
@@ -188,7 +188,7 @@ def check_orders(before: Model, step: Step[Model, Record]) -> None:
     for command in step.commands:
         if isinstance(command, SendMessage):
             order = orders.decode(command.data)
-            restore = under_way(step.model)
+            restore = active_restore(step.model)
             if isinstance(order, ReseedOrder) and step.model.record.leftover_of(order.task_id):
                 if not isinstance(order, Hold | MeasureCopy):
                     raise InvariantBroken("a former member may only be stopped and measured")

@@ -6,8 +6,8 @@ from attrs import evolve
 
 from etcdmesos.cluster.leftovers import export
 from etcdmesos.cluster.leftovers.known import with_view
-from etcdmesos.cluster.queries.leftovers import held, ignores_hold, snapshot_of, view_of
-from etcdmesos.cluster.queries.recovery_attempt import failed
+from etcdmesos.cluster.queries.leftovers import hold_report, ignores_hold, snapshot_of, view_of
+from etcdmesos.cluster.queries.recovery_attempt import command_failure
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import HoldLeftover, StopTask
 from etcdmesos.cluster.state.events import ExecutorSaid
@@ -36,9 +36,9 @@ def take_leftover_report(context: Context) -> Context:
         return with_view(context, leftover, export=report.sending)
     if not isinstance(report, orders.Report) or report.task_id != leftover.task.id:
         return context
-    was_held = held(context.model, leftover) is not None
+    was_held = hold_report(context.model, leftover) is not None
     context = with_view(context, leftover, report=report)
-    if not was_held and held(context.model, leftover) is not None:
+    if not was_held and hold_report(context.model, leftover) is not None:
         return with_view(context, leftover, holds=0, sent_at=None)
     return context
 
@@ -46,7 +46,7 @@ def take_leftover_report(context: Context) -> Context:
 def hold_and_measure(context: Context, leftover: Leftover) -> Context:
     """Send the order that is due, and save the result of the measurement."""
     model, record = context.model, context.model.record
-    report, snapshot = held(model, leftover), snapshot_of(model, leftover)
+    report, snapshot = hold_report(model, leftover), snapshot_of(model, leftover)
     if report is None:
         return _hold(context, leftover)
     if snapshot is not None:
@@ -54,7 +54,7 @@ def hold_and_measure(context: Context, leftover: Leftover) -> Context:
         measured = evolve(leftover, base=base, revision=snapshot.revision, failure="", launches=0)
         return with_leftovers(context, measured)
     pause = model.settings.order_again
-    if failure := failed(report, orders.MeasureCopy):
+    if failure := command_failure(report, orders.MeasureCopy):
         context, pause = with_leftovers(context, evolve(leftover, failure=failure)), MEASURE_AGAIN
     measure = orders.MeasureCopy(
         task_id=leftover.task.id, epoch=record.epoch, generation=record.generation

@@ -9,7 +9,7 @@ from etcdmesos.cluster.leftovers.orders import hold_and_measure
 from etcdmesos.cluster.leftovers.release import release_if_due
 from etcdmesos.cluster.leftovers.tasks import launch_task
 from etcdmesos.cluster.leftovers.upload import ask_for_upload
-from etcdmesos.cluster.queries.leftovers import takes_orders
+from etcdmesos.cluster.queries.leftovers import accepts_commands
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Leftover
 
@@ -42,7 +42,7 @@ def _each(context: Context, step: Step) -> Context:
 
 def _if_reachable(step: Step) -> Step:
     def guarded(context: Context, leftover: Leftover) -> Context:
-        reachable = not leftover.released and takes_orders(context.model, leftover)
+        reachable = not leftover.released and accepts_commands(context.model, leftover)
         return step(context, leftover) if reachable and not leftover.removed_as_corrupt else context
 
     return guarded

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from attrs import evolve
 
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
-from etcdmesos.cluster.queries.kept_data import with_kept_data
+from etcdmesos.cluster.queries.kept_data import kept_data_hosts
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Wait
 from etcdmesos.cluster.state.events import ReleaseAsked
@@ -31,7 +31,7 @@ def release_if_due(context: Context, leftover: Leftover) -> Context:
 
 def objection_to_release(model: Model, names: Collection[str]) -> str:
     """Why the data of `names` can't be released; "" if it can."""
-    kept = with_kept_data(model)
+    kept = kept_data_hosts(model)
     known = f"data is kept for {', '.join(kept)}" if kept else "no data of former members is kept"
     if not names:
         return f"name the former members to release: {known}"

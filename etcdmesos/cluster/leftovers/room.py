@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from etcdmesos.cluster.placement.places import lacking
-from etcdmesos.cluster.queries.kept_data import running_leftovers, with_kept_data
+from etcdmesos.cluster.queries.kept_data import kept_data_hosts, running_leftovers
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Resource, claim_of, merged, released
@@ -15,7 +15,7 @@ from etcdmesos.mesos.resources import Resource, claim_of, merged, released
 
 def crowding(model: Model, offers: Sequence[Offer]) -> tuple[str, ...]:
     """The former members whose data is the reason why one agent's `offers` are too small."""
-    claims = {model.record.claim_of(name) for name in with_kept_data(model)}
+    claims = {model.record.claim_of(name) for name in kept_data_hosts(model)}
     theirs = {claim_of(one) for offer in offers for one in offer.resources} & claims
 
     def freed(resource: Resource) -> Resource:

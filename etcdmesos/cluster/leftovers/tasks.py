@@ -13,8 +13,8 @@ from etcdmesos.cluster.leftovers.known import returned, with_view
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
 from etcdmesos.cluster.queries.copies import backup_of
-from etcdmesos.cluster.queries.leftovers import runs, view_of
-from etcdmesos.cluster.queries.restart_config import image_for, to_go_on
+from etcdmesos.cluster.queries.leftovers import is_running, view_of
+from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, image_for
 from etcdmesos.cluster.state.commands import Launch, Reconcile
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.model import Context, Model, with_leftovers, without
@@ -47,7 +47,7 @@ def take_leftover_status(context: Context) -> Context:
         return context
     said, member = said_with(status.data), leftover.member
     if status.state in ALIVE:
-        if not runs(model, leftover):
+        if not is_running(model, leftover):
             return context  # a late update of a task that has ended
         task = evolve(leftover.task, ended="")
         member = evolve(member, tasks=(task,), sandbox=said.get("sandbox", member.sandbox))
@@ -72,7 +72,7 @@ def take_leftover_status(context: Context) -> Context:
 def needs_task(model: Model, leftover: Leftover) -> bool:
     """Whether no task keeps its data, and the backup target does not have it either."""
     over = backup_of(model, leftover) or leftover.member.data_gone or leftover.launches >= LAUNCHES
-    return not (over or leftover.released or runs(model, leftover))
+    return not (over or leftover.released or is_running(model, leftover))
 
 
 def offers_wanted(model: Model, now: float) -> bool:
@@ -155,7 +155,7 @@ def _settings(model: Model, leftover: Leftover) -> Settings:
         volumes=None,
         plain_metrics=False,
         constraints=(),
-        artifacts=to_go_on(model, member) or ours.artifacts,
+        artifacts=artifacts_without_quorum(model, member) or ours.artifacts,
         task_user=member.given.get("user", ours.task_user),
         container_image=image_for(model, member, leftover.launches),
     )

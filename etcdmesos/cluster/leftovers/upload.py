@@ -6,7 +6,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.leftovers.known import with_view
 from etcdmesos.cluster.queries.copies import backup_of
-from etcdmesos.cluster.queries.leftovers import held, snapshot_of, view_of
+from etcdmesos.cluster.queries.leftovers import hold_report, snapshot_of, view_of
 from etcdmesos.cluster.state.model import Context, with_leftovers
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.state.views import Survivor
@@ -19,7 +19,7 @@ RESEND_AFTER = 60.0
 def ask_for_upload(context: Context, leftover: Leftover) -> Context:
     """Queue its snapshot once no other backup is being taken."""
     model, backups = context.model, context.model.backups
-    snapshot, report = snapshot_of(model, leftover), held(model, leftover)
+    snapshot, report = snapshot_of(model, leftover), hold_report(model, leftover)
     if model.settings.backups is None or snapshot is None or report is None:
         return context
     if backup_of(model, leftover):

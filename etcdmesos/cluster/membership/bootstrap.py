@@ -18,8 +18,8 @@ from attrs import evolve
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.placement.offered import excluded, places_for, room, usable
 from etcdmesos.cluster.placement.selection import back_off_from
-from etcdmesos.cluster.queries.launch_blockers import unable
-from etcdmesos.cluster.queries.launch_config import given_now
+from etcdmesos.cluster.queries.launch_blockers import restore_blocker
+from etcdmesos.cluster.queries.launch_config import current_launch_config
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.new_cluster import awaits
 from etcdmesos.cluster.queries.quorum import quorum
@@ -76,7 +76,7 @@ def gathering(model: Model, now: float) -> bool:
         if record.restore.stage is RestoreStage.CHOOSING:
             # Members that were lost may be back with their data.
             return bool(record.lost_members) and not record.restore.by_operator
-        launching = record.restore.stage is RestoreStage.LAUNCHING and not unable(model)
+        launching = record.restore.stage is RestoreStage.LAUNCHING and not restore_blocker(model)
         return launching and now >= model.restoring.again_at
     if record.unended_backups or (model.backups.failures and wait_for_target(model, now)):
         return False
@@ -160,7 +160,7 @@ def launch_gang(
     """
     model = context.model
     record, settings = model.record, model.settings
-    unix, given = model.unix_time(context.now), given_now(record, settings)
+    unix, given = model.unix_time(context.now), current_launch_config(record, settings)
     members = tuple(
         new_member(place, number, of_generation, settings, unix, given)
         for number, place in enumerate(places, record.next_member)

@@ -19,8 +19,8 @@ from etcdmesos.cluster.migration.failures import count_failure, forget_failures
 from etcdmesos.cluster.placement.selection import back_off_from
 from etcdmesos.cluster.queries.failures import reason_to_replace
 from etcdmesos.cluster.queries.health import Assessment
-from etcdmesos.cluster.queries.launch_blockers import barred
-from etcdmesos.cluster.queries.launch_config import given_now
+from etcdmesos.cluster.queries.launch_blockers import launch_blocker
+from etcdmesos.cluster.queries.launch_config import current_launch_config
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.reason import Code, Reason, of_an_end
 from etcdmesos.cluster.safety import gate
@@ -182,7 +182,7 @@ def _finish_add(
     place = model.places.get(member.name)
     in_hand = place is not None and all(i in model.offers for i in place.offer_ids)
     # The cluster may have switched to a newer version, or grown, since the change was decided.
-    in_hand = in_hand and barred(model) is None
+    in_hand = in_hand and launch_blocker(model) is None
     if entry is not None and place is not None and in_hand:
         return _launch(context, evolve(member, id=entry.id), place, listing)
     if entry is not None:
@@ -211,7 +211,7 @@ def _finish_invitation(
 
 def _launch(context: Context, member: Member, place: Place, listing: MemberList) -> Context:
     model = context.model
-    given = given_now(model.record, model.settings)
+    given = current_launch_config(model.record, model.settings)
     member = with_task(member, place, model.unix_time(context.now), given)
     member = advance(member, "launched")
     record = evolve(model.record.with_member(member), change=None)

@@ -12,7 +12,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.alarms import corrupt
+from etcdmesos.cluster.queries.alarms import corrupt_ids
 from etcdmesos.cluster.queries.busy_members import defragmenting
 from etcdmesos.cluster.queries.health import Assessment, assess, serves_others
 from etcdmesos.cluster.queries.members import silent_for, statuses
@@ -233,12 +233,12 @@ def _outcome(model: Model, now: float, names: Sequence[str]) -> str:
     after = evolve(model, record=record, tasks={**model.tasks, **ends})
     if all(after.ended(member) for member in after.record.members):
         what = (
-            gate.objection(after, RestoreLost(), now)
+            gate.blocker(after, RestoreLost(), now)
             or "it would be restored from its newest backup at once"
         )
         return f"every member would be dead, and the cluster lost: {what}"
     if quorum_gone(after, now):
-        waits = gate.objection(after, BeginReseed(), now)
+        waits = gate.blocker(after, BeginReseed(), now)
         next_step = waits or "the cluster would be reseeded at once"
         return f"quorum would be lost: {next_step}"
     return f"{', '.join(names)} would be replaced one by one"
@@ -269,7 +269,7 @@ def successors(model: Model, state: Assessment, now: float) -> list[Member]:
         if member.name in state.agreeing
         and member.id != state.leader
         and member.step is not Step.REMOVING
-        and member.id not in corrupt(model, now)
+        and member.id not in corrupt_ids(model, now)
         and not defragmenting(model, member)
     ]
     return sorted(

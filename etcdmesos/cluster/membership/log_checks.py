@@ -6,8 +6,13 @@ etcd until every executor has confirmed.
 
 from __future__ import annotations
 
-from etcdmesos.cluster.queries.members import in_reach
-from etcdmesos.cluster.queries.versions import NO_V2_STORE, mismatch, running, unread_log
+from etcdmesos.cluster.queries.members import reachable_members
+from etcdmesos.cluster.queries.versions import (
+    NO_V2_STORE,
+    raft_log_blocker,
+    running_versions,
+    version_blocker,
+)
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.tasks.launch import message
@@ -24,12 +29,12 @@ def plan_log_checks(context: Context) -> Context:
     """
     model = context.model
     given = model if model.flags is None else changed(model, {"settings": model.flags})
-    objection = mismatch(given)
+    objection = version_blocker(given)
     if objection is None or objection.code not in _CHECKED_BY_EXECUTORS:
         return context
-    runs, asked = running(model), {}
-    for member in in_reach(model):
-        if unread_log(given, member, runs.get(member.name)) is None:
+    runs, asked = running_versions(model), {}
+    for member in reachable_members(model):
+        if raft_log_blocker(given, member, runs.get(member.name)) is None:
             continue
         task_id = member.tasks[-1].id
         asked[task_id] = model.check_log_at.get(task_id, 0.0)

@@ -32,9 +32,9 @@ from etcdmesos.cluster.queries.health import (
     progressing,
     serves_others,
 )
-from etcdmesos.cluster.queries.members import leader_ended, refuses, silent_for
+from etcdmesos.cluster.queries.members import leader_ended, refuses_status, silent_for
 from etcdmesos.cluster.queries.quorum import learner, voters
-from etcdmesos.cluster.queries.tls_mode import of_newcomer
+from etcdmesos.cluster.queries.tls_mode import with_launch_tls
 from etcdmesos.cluster.state.commands import OfMembership
 from etcdmesos.cluster.state.migration import Invitation
 from etcdmesos.cluster.state.model import Context, HandoverView, Model, without
@@ -83,7 +83,7 @@ def _watch_voters(context: Context, state: Assessment) -> Context:
     apart = {
         m.name: known.get(m.name, now - min(silent_for(model, m, now), noticed))
         for m in voters(model.record)
-        if state.serving and not serves_others(m, state) and not refuses(model, m)
+        if state.serving and not serves_others(m, state) and not refuses_status(model, m)
     }
     return context if apart == known else context.update(apart_since=apart)
 
@@ -221,7 +221,7 @@ def _add(context: Context, place: Place, state: Assessment) -> Context:
     """Add a learner at `place`."""
     model, record = context.model, context.model.record
     member = new_learner(place, record.next_member, record.generation, model.settings)
-    member = of_newcomer(member, record, model.settings)
+    member = with_launch_tls(member, record, model.settings)
     context = context.update_record(next_member=record.next_member + 1)
     return _begin_to_add(context.update(places={member.name: place}), member, state)
 

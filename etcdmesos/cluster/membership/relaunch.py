@@ -14,16 +14,16 @@ from etcdmesos.cluster.placement.places import own_shortage
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.launch_config import (
     RAISED_MEMORY,
-    given_now,
+    current_launch_config,
+    foreign_volume_role,
     launched_with,
-    options_had,
-    role_missed,
+    options_at_launch,
 )
 from etcdmesos.cluster.queries.own_data import start_blocked_until
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
-from etcdmesos.cluster.queries.recovery_attempt import seed_of, under_way
-from etcdmesos.cluster.queries.restart_config import amounts_for, image_for
-from etcdmesos.cluster.queries.tls_mode import of_restarted
+from etcdmesos.cluster.queries.recovery_attempt import active_restore, seed_of
+from etcdmesos.cluster.queries.restart_config import image_for, resource_choices
+from etcdmesos.cluster.queries.tls_mode import with_restart_tls
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.state.commands import Launch
@@ -116,10 +116,10 @@ def _note_shortages(context: Context) -> Context:
     offers = [held.offer for held in model.offers.values()]
     short_of = {}
     for member in to_restart(model, context.now):
-        if role_missed(member, model.settings):
+        if foreign_volume_role(member, model.settings):
             continue  # which says it all
         claim = model.record.claim_of(member.name)
-        *_, least = amounts_for(model, member)
+        *_, least = resource_choices(model, member)
         # Machines that were cloned may all have the same name.
         clones = {one.host for one in model.record.members if one.hostname == member.hostname}
         others = [offer for offer in offers if offer.address not in clones - {member.host}]
@@ -151,7 +151,7 @@ def _forget(context: Context) -> Context:
     state = assess(model, context.now)
     if not state.serving:
         return context
-    if record.restore is not None and under_way(model) is None:
+    if record.restore is not None and active_restore(model) is None:
         context = context.update_record(restore=None)
     lasting = context.now - model.settings.retry_most
     over = [
@@ -170,8 +170,8 @@ def _launch(context: Context, found: Restartable) -> Context:
     tries = model.restarts.get(found.member.name, RestartView()).tries + 1
     # The first failure says little; after that, the pauses grow.
     again_at = context.now + doubling(settings.retry_first, settings.retry_most, tries)
-    member = of_restarted(renewed(found.member), settings)
-    given = given_now(model.record, settings)
+    member = with_restart_tls(renewed(found.member), settings)
+    given = current_launch_config(model.record, settings)
     if settings.etcd_options and _options_unknown(model, found):
         del given["options"]  # they are a guess
     if found.amounts.memory > settings.memory:
@@ -226,7 +226,7 @@ def _settings_for(model: Model, found: Restartable) -> Settings:
     if _options_unknown(model, found):
         # They were probably those of the present flags; where etcd ended with these, it gets none.
         return evolve(settings, etcd_options=()) if tries % 2 else settings
-    return evolve(settings, etcd_options=options_had(model.record, had))
+    return evolve(settings, etcd_options=options_at_launch(model.record, had))
 
 
 def _options_unknown(model: Model, found: Restartable) -> bool:

@@ -31,10 +31,10 @@ from etcdmesos.cluster.membership.departure import why as why_it_leaves
 from etcdmesos.cluster.migration.failures import stopped
 from etcdmesos.cluster.placement.offered import excluded, places_for, usable
 from etcdmesos.cluster.placement.selection import avoided_at
-from etcdmesos.cluster.queries.busy_members import copying
+from etcdmesos.cluster.queries.busy_members import copy_seconds
 from etcdmesos.cluster.queries.failures import reason_to_replace, reasons_to_replace
 from etcdmesos.cluster.queries.health import Assessment, assess
-from etcdmesos.cluster.queries.launch_blockers import barred
+from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.members import leader_ended
 from etcdmesos.cluster.queries.own_data import members_awaited as awaited_members
 from etcdmesos.cluster.queries.own_data import wait_for
@@ -116,7 +116,7 @@ def learner_limit(model: Model) -> float:
     disks may allow no more.
     """
     too_slow = any(reason.code is Code.MEMBER_NEVER_SERVED for reason in model.setback)
-    return model.settings.learner_limit + copying(model) * (10 if too_slow else 1)
+    return model.settings.learner_limit + copy_seconds(model) * (10 if too_slow else 1)
 
 
 def _of_the_learner(model: Model, state: Assessment, now: float) -> Repair | None:
@@ -255,7 +255,7 @@ def next_change(model: Model, state: Assessment, now: float) -> Due:
         return None
     if (reason := stopped(model)) is not None:
         return Blocked(why=reason)
-    if (reason := barred(model)) is not None:  # which is a finding
+    if (reason := launch_blocker(model)) is not None:  # which is a finding
         larger = reason.code is Code.QUOTA_TOO_SMALL
         code = Code.WAITING_FOR_LARGER_QUOTA if larger else Code.WAITING_FOR_OTHER_ETCD
         return Blocked(why=Reason(code))
@@ -324,6 +324,6 @@ def lacks_member(model: Model, state: Assessment) -> bool:
         and len(record.members) < most_members(record)
         and learner(record) is None
         and len(state.agreeing) >= len(record.members)
-        and barred(model) is None
+        and launch_blocker(model) is None
         and stopped(model) is None
     )

@@ -7,13 +7,22 @@ from collections.abc import Iterable, Iterator
 from attrs import frozen
 
 from etcdmesos.cluster.placement.places import own_place
-from etcdmesos.cluster.queries.launch_config import launches_unread
-from etcdmesos.cluster.queries.members import nobody_left, silent_for
+from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
+from etcdmesos.cluster.queries.members import all_ended, silent_for
 from etcdmesos.cluster.queries.memo import memoised
-from etcdmesos.cluster.queries.own_data import has_data, left_data, quorum_missing, stays
-from etcdmesos.cluster.queries.readiness import missing_link
-from etcdmesos.cluster.queries.recovery_attempt import seed_of, under_way
-from etcdmesos.cluster.queries.restart_config import amounts_for, beside_others, to_go_on
+from etcdmesos.cluster.queries.own_data import (
+    has_data,
+    has_usable_data,
+    quorum_missing,
+    restarts_in_place,
+)
+from etcdmesos.cluster.queries.readiness import readiness_blocker
+from etcdmesos.cluster.queries.recovery_attempt import active_restore, seed_of
+from etcdmesos.cluster.queries.restart_config import (
+    artifacts_with_quorum,
+    artifacts_without_quorum,
+    resource_choices,
+)
 from etcdmesos.cluster.state.commands import ReadMasterState
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.placement import Place
@@ -32,7 +41,7 @@ def to_restart(model: Model, now: float) -> tuple[Member, ...]:
     if (seed := seed_of(model.record)) is not None:
         watched = model.phase in ("reseeding", "restoring")
         left = has_data(model, seed) or _replaced(model, seed, now)
-        return (seed,) if watched and left and to_go_on(model, seed) else ()
+        return (seed,) if watched and left and artifacts_without_quorum(model, seed) else ()
     if not _may_restart(model, now):
         return ()
     missing = quorum_missing(model, now)
@@ -42,7 +51,7 @@ def to_restart(model: Model, now: float) -> tuple[Member, ...]:
         if (
             has_data(model, member) or _replaced(model, member, now)
             if missing
-            else stays(model, member, now)
+            else restarts_in_place(model, member, now)
         )
         and _programs(model, member, now) is not None
     )
@@ -51,17 +60,19 @@ def to_restart(model: Model, now: float) -> tuple[Member, ...]:
 def _may_restart(model: Model, now: float) -> bool:
     """Whether members may be restarted in this phase.  That includes recovering: a new master says
     nothing for ten minutes about agents that have not registered again."""
-    if launches_unread(model) and model.under_way(ReadMasterState):
+    if awaiting_launch_config(model) and model.under_way(ReadMasterState):
         return False  # they go on with what they had, which is about to be known
     if model.phase == "reseeding":
-        return nobody_left(model)  # which also ends the attempt
+        return all_ended(model)  # which also ends the attempt
     if model.phase == "restoring":
-        return under_way(model) is None  # it has just been taken back
+        return active_restore(model) is None  # it has just been taken back
     if model.phase != "recovering":
         return model.phase in ("healthy", "degraded", "reconfiguring", "closed", "lost")
     record = model.record
-    other = record.uninstalling or record.reseed or under_way(model) or model.pause(now)
-    return missing_link(model) is None and model.mesos.subscribed and record.served and not other
+    other = record.uninstalling or record.reseed or active_restore(model) or model.pause(now)
+    return (
+        readiness_blocker(model) is None and model.mesos.subscribed and record.served and not other
+    )
 
 
 def _replaced(model: Model, member: Member, now: float) -> bool:
@@ -70,12 +81,16 @@ def _replaced(model: Model, member: Member, now: float) -> bool:
     unheard = model.mesos.unaccounted
     unseen = [t for t in member.tasks if t.id in model.out_of_reach or t.id in unheard]
     silent = silent_for(model, member, now) > model.settings.probe_patience
-    return bool(unseen) and silent and left_data(model, member)
+    return bool(unseen) and silent and has_usable_data(model, member)
 
 
 def _programs(model: Model, member: Member, now: float) -> Artifacts | None:
     """The programs to restart `member` with; None if this scheduler has none that fit its data."""
-    return to_go_on(model, member) if quorum_missing(model, now) else beside_others(model, member)
+    return (
+        artifacts_without_quorum(model, member)
+        if quorum_missing(model, now)
+        else artifacts_with_quorum(model, member)
+    )
 
 
 def due(model: Model, now: float) -> Iterator[Member]:
@@ -112,7 +127,7 @@ def next_restart(model: Model, now: float) -> Restartable | None:
         programs = _programs(model, member, now)
         if programs is None:
             continue
-        for amounts in amounts_for(model, member):
+        for amounts in resource_choices(model, member):
             if (place := own_place(fit, member, amounts, claim)) is not None:
                 return Restartable(member, place, programs, amounts)
     return None

@@ -14,11 +14,11 @@ from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.membership.departure import LARGEST
 from etcdmesos.cluster.migration.decisions import MOVE, Adopted, named, taken_in
 from etcdmesos.cluster.migration.losses import PEERS, losses, tolerated
-from etcdmesos.cluster.queries.launch_blockers import barred
+from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import etcd_options
-from etcdmesos.cluster.queries.mixed_versions import would_mix
-from etcdmesos.cluster.queries.new_cluster import awaits, obstacle
-from etcdmesos.cluster.queries.versions import running
+from etcdmesos.cluster.queries.mixed_versions import mixing_blocker
+from etcdmesos.cluster.queries.new_cluster import awaits, new_cluster_blocker
+from etcdmesos.cluster.queries.versions import running_versions
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.commands import Command, FindOutsiders
 from etcdmesos.cluster.state.events import OutsidersFound
@@ -57,7 +57,7 @@ def adopts(model: Model) -> bool:
 def adopt_if_new(context: Context) -> Context:
     """Look at the cluster that -adopt names, and take it in once nothing stands in the way."""
     model, view = context.model, context.model.adoption
-    if not adopts(model) or obstacle(model) is not None:
+    if not adopts(model) or new_cluster_blocker(model) is not None:
         return context
     fresh = view.found is not None and view.found_at == context.now
     if view.found is not None and fresh and not any(objections(model, view.found, context.now)):
@@ -100,7 +100,10 @@ def objections(model: Model, found: FoundCluster, now: float) -> Iterator[Reason
     if PEERS not in settings.adopt_accept:
         yield from refusals(found)
     after = taken_in(model, found, now)
-    if (reason := barred(after) or would_mix(after, running(after), auth=found.auth)) is not None:
+    if (
+        reason := launch_blocker(after)
+        or mixing_blocker(after, running_versions(after), auth=found.auth)
+    ) is not None:
         yield reason
 
 

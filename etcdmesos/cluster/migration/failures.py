@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_MOVE, Record
@@ -18,7 +18,7 @@ ATTEMPTS = 3
 
 def _exchanges(record: Record) -> bool:
     """Whether a new member would take the place of an external one."""
-    return any(member.leaving == BY_MOVE for member in outsiders(record))
+    return any(member.leaving == BY_MOVE for member in external_members(record))
 
 
 def count_failure(context: Context) -> Context:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.cluster.migration.decisions import named
-from etcdmesos.cluster.queries.quota import quota_limit
+from etcdmesos.cluster.queries.quota import quota_limit_flag
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.etcd.members import ETCD_DEFAULT_QUOTA, FoundCluster, V2Api
@@ -19,7 +19,9 @@ def losses(found: FoundCluster, settings: Settings) -> Iterator[Reason]:
     accepted, quota = set(settings.adopt_accept), mebibytes(settings.quota_bytes)
     theirs = _larger_quota(found, settings)
     if theirs and QUOTA not in accepted and not _default_with_room(found, settings):
-        yield Reason(Code.OUTSIDERS_QUOTA, theirs=theirs, quota=quota, limit=quota_limit(settings))
+        yield Reason(
+            Code.OUTSIDERS_QUOTA, theirs=theirs, quota=quota, limit=quota_limit_flag(settings)
+        )
     if V2 not in accepted and any(one.v2 is V2Api.IN_USE for one in found.members):
         yield Reason(Code.OUTSIDERS_V2_KEYS)
     for name, one in named(found.members).items():

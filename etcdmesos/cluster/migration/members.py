@@ -7,7 +7,7 @@ import re
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.migration import Outside
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
 from etcdmesos.etcd.members import ListedMember, addresses, from_elsewhere, is_local, place_of
@@ -19,9 +19,9 @@ OURS = re.compile(r"etcd-\d+")
 def halved(record: Record) -> str:
     """Why this cluster can't end here, as some of its members run outside; "" when it can."""
     # Those declared dead have a task that stands for their end, and who has not started no address.
-    living = [m.name for m in outsiders(record) if m.client_url and not m.tasks]
+    living = [m.name for m in external_members(record) if m.client_url and not m.tasks]
     outside = ", ".join(living)
-    if not outside or len(outsiders(record)) == len(record.members):
+    if not outside or len(external_members(record)) == len(record.members):
         return ""
     return (
         f"{outside} would be left without a quorum: first finish the migration with etcd-mesos-ctl "

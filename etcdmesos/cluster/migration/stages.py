@@ -25,7 +25,7 @@ from etcdmesos.cluster.migration.failures import forget_failures, stopped
 from etcdmesos.cluster.migration.members import OURS
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.state.commands import FindOutsiders
 from etcdmesos.cluster.state.events import MoveOutAsked
@@ -44,7 +44,7 @@ NOT_STARTED = (Step.ADDING, Step.LAUNCHING)
 
 def take_move_in(context: Context) -> Context:
     """Have all members run here, which also takes back the way out."""
-    outside = outsiders(context.model.record)
+    outside = external_members(context.model.record)
     if objection := not_now(context):
         return refused(context, objection)
     if not outside and context.model.record.move is None:
@@ -79,7 +79,7 @@ def dry_run_of_move_out(model: Model, text: str, now: float) -> dict[str, Any]:
     record = model.record
     order = in_leaving_order(record.members, assess(model, now))
     here = [member.name for member in order if member.outside is None]
-    lacking = record.target_size - len(outsiders(record))
+    lacking = record.target_size - len(external_members(record))
     add = (
         f"1. add external members one by one ({lacking} more): etcd-mesos-ctl move-out "
         "NAME=PEER_URL prints each start command"
@@ -139,7 +139,7 @@ def plan_move(context: Context) -> Context:
     """Mark those that are to leave, or end the move."""
     context = _forget_the_left(context)
     record = context.model.record
-    move, outside = record.move, outsiders(record)
+    move, outside = record.move, external_members(record)
     if move is None or record.uninstalling:
         return context
     here = len(record.members) - len(outside)

@@ -8,7 +8,7 @@ from typing import TypeVar
 from attrs import evolve
 
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.recovery_attempt import seed_of, stands
+from etcdmesos.cluster.queries.recovery_attempt import reports_state, seed_of
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, Questioned, without
 from etcdmesos.cluster.state.record import Member
@@ -69,7 +69,7 @@ def _to_ask(model: Model, now: float) -> Iterator[TaskStatus]:
 
 def _other_seed(model: Model, member: Member) -> bool:
     """Whether it answers the reseed in progress as a seed, which the record has not chosen."""
-    seeded = stands(model, member, ExecutorState.SEEDING, ExecutorState.SEEDED)
+    seeded = reports_state(model, member, ExecutorState.SEEDING, ExecutorState.SEEDED)
     return model.record.reseed is not None and seeded and member != seed_of(model.record)
 
 

@@ -9,7 +9,7 @@ from etcdmesos.cluster.health.probes import missed_anew, next_moment, next_probe
 from etcdmesos.cluster.membership.replacement import strangers
 from etcdmesos.cluster.migration.members import as_listed
 from etcdmesos.cluster.queries.health import assess, serves, serves_others
-from etcdmesos.cluster.queries.members import in_reach, outsiders
+from etcdmesos.cluster.queries.members import external_members, reachable_members
 from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.growth import Growth
@@ -37,7 +37,7 @@ def take_health(context: Context) -> Context:
         disk=view.disk.seeing(event.fsyncs, context.now) if event.fsyncs else view.disk,
     )
     context = context.update(views={**context.model.views, event.member: seen})
-    if event.member in context.model.lost_at and member in in_reach(context.model):
+    if event.member in context.model.lost_at and member in reachable_members(context.model):
         context = context.update(lost_at=without(context.model.lost_at, event.member))
     if event.member in context.model.apart_since:
         context = _note_return(context, member)
@@ -125,7 +125,7 @@ def _note_foreign_voters(context: Context, members: MemberList) -> Context:
 
 def _note_outsiders(context: Context, members: MemberList) -> Context:
     """Where members outside serve; of one that has just started, the time to catch up begins."""
-    for member in outsiders(context.model.record):
+    for member in external_members(context.model.record):
         entry = members.entry(member.id)
         if entry is None or members.cluster_id != context.model.record.cluster_id:
             continue

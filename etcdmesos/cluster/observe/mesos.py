@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.copies import is_newer
 from etcdmesos.cluster.queries.new_cluster import is_new
+from etcdmesos.cluster.queries.stale_record import is_newer
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, without

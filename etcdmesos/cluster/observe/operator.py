@@ -17,7 +17,7 @@ from etcdmesos.cluster.migration.failures import forget_failures, stopped
 from etcdmesos.cluster.migration.members import halved
 from etcdmesos.cluster.observe.tasks import take_end
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.readiness import missing_link
+from etcdmesos.cluster.queries.readiness import readiness_blocker
 from etcdmesos.cluster.reseed.decisions import RESEED, Ordered, SeedFailed
 from etcdmesos.cluster.reseed.stages import begin, objection_to_reseed
 from etcdmesos.cluster.rollout import running
@@ -241,7 +241,7 @@ def not_now(context: Context) -> str:
     model = context.model
     if model.in_charge:
         return ""
-    return f"not now: {missing_link(model)}"
+    return f"not now: {readiness_blocker(model)}"
 
 
 def accepted(context: Context, text: str) -> Context:

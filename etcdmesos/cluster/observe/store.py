@@ -7,7 +7,7 @@ from attrs import evolve
 from etcdmesos.cluster.membership.departure import with_size_given
 from etcdmesos.cluster.migration.members import halved
 from etcdmesos.cluster.queries.new_cluster import awaits
-from etcdmesos.cluster.queries.tls_mode import as_reached
+from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.safety.origin import with_origin
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -72,7 +72,7 @@ def take_record(context: Context) -> Context:
         record = with_origin(with_size_given(record, settings), settings)
     if settings.auto_compaction:
         record = evolve(record, auto_compaction=settings.auto_compaction)
-    record = as_reached(record, settings)
+    record = with_usable_tls(record, settings)
 
     # Of tasks that were never on record (their launch was not let out), nothing is remembered:
     # their names may be used now, for the first time.

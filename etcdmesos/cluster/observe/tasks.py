@@ -16,11 +16,11 @@ from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.health.probes import missed_anew
 from etcdmesos.cluster.observe.copies import take_description, with_down
 from etcdmesos.cluster.queries.busy_members import may_load_data
-from etcdmesos.cluster.queries.copies import is_newer, member_name
 from etcdmesos.cluster.queries.health import assess, serves_others
 from etcdmesos.cluster.queries.launch_config import MACHINE
-from etcdmesos.cluster.queries.members import dead, silent_for
-from etcdmesos.cluster.queries.quorum import configurations, proven
+from etcdmesos.cluster.queries.members import dead_names, silent_for
+from etcdmesos.cluster.queries.quorum import configurations, quorum_impossible
+from etcdmesos.cluster.queries.stale_record import is_newer, member_name
 from etcdmesos.cluster.reason import of_an_end
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -285,7 +285,7 @@ def take_end(context: Context, status: TaskStatus) -> Context:
         out_of_reach=without(model.out_of_reach, status.task_id),
     )
     after = ended.model
-    if not proven(configurations(after.record), dead(after), frozenset()):
+    if not quorum_impossible(configurations(after.record), dead_names(after), frozenset()):
         return ended
     # What was committed while there was a quorum says nothing of what may come together again.
     return ended.update(progress=evolve(after.progress, lost_at=context.now))

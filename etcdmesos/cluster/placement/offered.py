@@ -8,7 +8,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.placement import places as placement
 from etcdmesos.cluster.placement.selection import avoided_at, backed_off_at, ports_of_failures
-from etcdmesos.cluster.queries.busy_members import copying
+from etcdmesos.cluster.queries.busy_members import copy_seconds
 from etcdmesos.cluster.state.model import Model, without
 from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import Member
@@ -33,7 +33,7 @@ def goes_down(model: Model, window: Unavailability | None, unix: float) -> bool:
     """Whether a machine with that window is down for maintenance at the moment `unix`, or will be
     before new members could have joined: one after the other, each with a copy of the data, as the
     machines of all may go down at once."""
-    ahead = model.settings.learner_limit + copying(model) * len(model.record.members)
+    ahead = model.settings.learner_limit + copy_seconds(model) * len(model.record.members)
     return window is not None and window.start - ahead <= unix < window.end
 
 

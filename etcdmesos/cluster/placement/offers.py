@@ -15,9 +15,9 @@ from etcdmesos.cluster.membership.restartable import due
 from etcdmesos.cluster.placement import places as placement
 from etcdmesos.cluster.placement.offered import MAINTENANCE, goes_down
 from etcdmesos.cluster.queries.failures import reasons_to_replace
-from etcdmesos.cluster.queries.new_cluster import obstacle
+from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.state.commands import Decline, ReadMasterState, Revive, Suppress
-from etcdmesos.cluster.state.constraints import refusal
+from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.volumes import offers_wanted
@@ -71,7 +71,7 @@ def _wanted(model: Model, now: float) -> bool:
         return undecided and fresh and not model.mesos.suppressed
     if model.record.uninstalling:
         return False
-    return (gathering(model, now) and not obstacle(model)) or place_wanted(model, now)
+    return (gathering(model, now) and not new_cluster_blocker(model)) or place_wanted(model, now)
 
 
 def _held_until(model: Model, offer_id: str) -> float:
@@ -176,7 +176,7 @@ def _ruled_out(
     small = placement.lacking(offers, settings)
     ruled_out = dict(model.ruled_out)
     for offer in offers:
-        broken = refusal(settings.constraints, offer, staying, more_to_come=more)
+        broken = first_violated(settings.constraints, offer, staying, more_to_come=more)
         reason = small.get(offer.agent_id) or str(broken or "")
         if offer.agent_id in crowded:
             reason = "the data of former members"

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from attrs import define, evolve
 
 from etcdmesos.cluster.placement.selection import Candidate, Placed, select
-from etcdmesos.cluster.state.constraints import refusal
+from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.placement import NO_VOLUME, Place
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.settings import Settings, VolumeSettings, VolumeType
@@ -238,7 +238,7 @@ def excluded(
         for agent, pool in pools.items()
         if agent not in taken
         and _capacity(pool.resources, settings)
-        and (constraint := refusal(settings.constraints, pool.offers[0], beside)) is not None
+        and (constraint := first_violated(settings.constraints, pool.offers[0], beside)) is not None
     }
 
 

@@ -6,7 +6,7 @@ from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.state.model import Model
 
 
-def no_difference(model: Model) -> bool:
+def all_voters_agree(model: Model) -> bool:
     """Whether all voters have agreed since the alarm was raised.  One that gave no hash may be the
     corrupt one."""
     hashes = model.comparison.last.hashes

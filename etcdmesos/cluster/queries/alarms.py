@@ -16,12 +16,12 @@ NOSPACE = "NOSPACE"
 CORRUPT = "CORRUPT"
 
 
-def kinds_of(model: Model, member: Member, now: float) -> list[str]:
+def alarm_kinds(model: Model, member: Member, now: float) -> list[str]:
     """The kinds of alarms that `member` has raised, sorted."""
     return [alarm.kind for alarm in assess(model, now).alarms if alarm.member_id == member.id]
 
 
-def corrupt(model: Model, now: float) -> frozenset[str]:
+def corrupt_ids(model: Model, now: float) -> frozenset[str]:
     """The ids of members whose data differs from the others'.  Where the scheduler does not compare
     the members, etcd's alarm is believed."""
     alarms = () if model.settings.compare_interval else assess(model, now).alarms

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.queries.members import down, statuses
+from etcdmesos.cluster.queries.members import down_reason, statuses
 from etcdmesos.cluster.state.commands import Defragment
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
@@ -18,7 +18,7 @@ def busy_with_data(model: Model, member: Member) -> bool:
     """
     seen = not any(task.id in model.out_of_reach for task in member.tasks)
     rewrites = seen and _defragmented_by_us(model, member)
-    loads = any(map(may_load_data, statuses(model, member))) and down(model, member) is None
+    loads = any(map(may_load_data, statuses(model, member))) and down_reason(model, member) is None
     return rewrites or loads
 
 
@@ -33,9 +33,9 @@ def _defragmented_by_us(model: Model, member: Member) -> bool:
     return asked is not None and asked.member == member.name
 
 
-def loading(model: Model, member: Member) -> bool:
+def is_loading(model: Model, member: Member) -> bool:
     """Whether etcd of `member` may be reading its data, by its executor's word."""
-    return any(map(loads_data, statuses(model, member))) and down(model, member) is None
+    return any(map(loads_data, statuses(model, member))) and down_reason(model, member) is None
 
 
 def loads_data(status: TaskStatus) -> bool:
@@ -51,7 +51,7 @@ def may_load_data(status: TaskStatus) -> bool:
     return loads_data(status) or (unheard and status.healthy is False)
 
 
-def copying(model: Model) -> float:
+def copy_seconds(model: Model) -> float:
     """How much longer than a small one the largest database in sight may take to be copied."""
     seen = [latest.db_size for m in model.record.members if (latest := model.view(m.name).latest)]
     return float(max(seen, default=0) // COPIED)

@@ -6,7 +6,6 @@ finds out.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator, Mapping
 
 from attrs import frozen
@@ -18,10 +17,8 @@ from etcdmesos.backups.installation import Installation
 from etcdmesos.backups.manifest import Catalogue, Manifest, origin_of
 from etcdmesos.cluster.queries.members import last_report
 from etcdmesos.cluster.queries.memo import memoised
-from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import NOWHERE, Leftover, Member, Record, number_of
-from etcdmesos.cluster.state.restore import RestoreStage
+from etcdmesos.cluster.state.record import Leftover, Member
 from etcdmesos.protocol.orders import CopyReport
 
 
@@ -37,14 +34,14 @@ class Copy:
     """Its sandbox on the agent; "" if that is not known."""
 
 
-def described(model: Model, member: Member) -> CopyReport | None:
+def copy_report(model: Model, member: Member) -> CopyReport | None:
     """What the executor of `member` last said about its data."""
     return model.copies.get(member.tasks[-1].id) if member.tasks else None
 
 
 def revision_in(model: Model, member: Member, cluster_id: str) -> int:
     """The newest revision that `member` has shown of that cluster; 0 if none."""
-    shown = (model.view(member.name).latest, described(model, member))
+    shown = (model.view(member.name).latest, copy_report(model, member))
     return max((one.revision for one in shown if one and one.cluster_id == cluster_id), default=0)
 
 
@@ -88,14 +85,14 @@ def backups(model: Model) -> tuple[Manifest, ...]:
     return installation(model).backups
 
 
-def present_backups(model: Model) -> tuple[Manifest, ...]:
+def current_backups(model: Model) -> tuple[Manifest, ...]:
     """Those of the present cluster."""
     return installation(model).of_cluster(model.record.cluster_id)
 
 
-def bases(model: Model) -> Iterator[Manifest]:
+def base_backups(model: Model) -> Iterator[Manifest]:
     """Those of the present cluster that were taken with a quorum.  The change log follows them."""
-    return (backup for backup in present_backups(model) if not backup.survivor)
+    return (backup for backup in current_backups(model) if not backup.survivor)
 
 
 def backup_of(model: Model, leftover: Leftover) -> str:
@@ -113,7 +110,7 @@ def newest_backup(model: Model, damaged: Collection[str] = ()) -> Manifest | Non
     """The backup of the present cluster with the highest revision that is not known to be damaged;
     None if there is none."""
     failed = installation(model).failed
-    sound = (m for m in present_backups(model) if m.name not in failed and m.name not in damaged)
+    sound = (m for m in current_backups(model) if m.name not in failed and m.name not in damaged)
     return next(sound, None)
 
 
@@ -121,7 +118,7 @@ def log_holders(model: Model) -> set[str]:
     """The backups whose folders may have the newest segments of the change log.  That of the
     backup before the newest has them until the follower has copied them."""
     base = model.follower.base
-    return {backup.name for backup in present_backups(model)[:2]} if base is None else {base.name}
+    return {backup.name for backup in current_backups(model)[:2]} if base is None else {base.name}
 
 
 def older_logs(model: Model) -> Mapping[str, Coverage]:
@@ -156,73 +153,10 @@ def log_end(model: Model) -> int:
     return max([tail.last if tail else 0, *(run.last for run in stored_log(model))])
 
 
-def newest_kept(model: Model) -> int:
+def newest_kept_revision(model: Model) -> int:
     """The newest revision that is not known to be gone: in a member's data, or in a backup with its
     stored change log."""
     members = (*model.record.members, *model.record.lost_members)
     backup = newest_backup(model)
     kept = [of_member(model, member).revision for member in members if not member.data_gone]
     return max([*kept, reach(stored_log(model), backup.revision) if backup else 0])
-
-
-# Is the record the latest one?
-#
-# Nothing is launched or ordered before it is saved, and no number is used twice.  So a task, volume
-# or backup with a number that the record has not reached proves that the record was rolled back.
-
-_NAME = re.compile("(etcd-([0-9]{1,9}))(?:-([0-9]{1,9}))?")
-
-
-def newer_than_record(model: Model) -> tuple[str, ...]:
-    """The tasks, volumes and backups that were made after the record was saved."""
-    record = model.record
-    if record.uninstalling:
-        return ()
-    names = [name for name in model.unexpected if is_newer(record, name)]
-    newest = record.next_generation - 1
-    names += [name for name, generation in generations(model) if generation > newest]
-    return tuple(sorted({*names, *_unrecorded_seeds(model)}))
-
-
-def _unrecorded_seeds(model: Model) -> Iterator[str]:
-    """The tasks that are the seed of the attempt in progress, although the record has not chosen
-    them.  Each seed has a generation of its own."""
-    record = model.record
-    if record.reseed is not None:
-        # By member, as the record drops the seed's earlier tasks when it is restarted.
-        chosen = seed.name if (seed := seed_of(record)) else None
-        generation = record.reseed.generation
-    elif record.restore is not None and record.restore.stage is RestoreStage.FETCHING:
-        chosen, generation = None, record.restore.generation
-    else:
-        return
-    for task_id, report in model.copies.items():
-        if report.seeded == generation and member_name(task_id) != chosen:
-            yield task_id
-
-
-def is_newer(record: Record, name: str) -> bool:
-    """Whether the task or member of that name is one that the record has yet to launch."""
-    found = _NAME.fullmatch(name)
-    if found is None:
-        return False
-    member = record.member(found[1])
-    if member is None:
-        return int(found[2]) >= record.next_member
-    if member.outside is not None or member.agent_id.startswith(NOWHERE):
-        return False
-    return int(found[3] or 0) > (number_of(member.tasks[-1].id) if member.tasks else 0)
-
-
-def member_name(name: str) -> str:
-    """The member that a task of that ID runs; "" if it is none of ours."""
-    found = _NAME.fullmatch(name)
-    return found[1] if found is not None else ""
-
-
-def generations(model: Model) -> Iterator[tuple[str, int]]:
-    """The generations that executors and this framework's newest backup have shown, by name."""
-    for reports in (model.copies, model.reports):
-        yield from ((task_id, report.generation) for task_id, report in reports.items())
-    if (newest := installation(model).newest) is not None:
-        yield newest.name, newest.generation

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from etcdmesos.cluster.queries.alarms import corrupt
-from etcdmesos.cluster.queries.busy_members import busy_with_data, copying
+from etcdmesos.cluster.queries.alarms import corrupt_ids
+from etcdmesos.cluster.queries.busy_members import busy_with_data, copy_seconds
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS
-from etcdmesos.cluster.queries.launch_blockers import barred
+from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.members import silent_for, statuses
-from etcdmesos.cluster.queries.own_data import stays
+from etcdmesos.cluster.queries.own_data import restarts_in_place
 from etcdmesos.cluster.reason import Code, Reason, of_an_end
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Role, Step
@@ -20,16 +20,16 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
     """Why `member` has to be replaced; None when it does not."""
     name, settings = member.name, model.settings
     if model.ended(member):
-        if stays(model, member, now):
+        if restarts_in_place(model, member, now):
             return None
         return of_an_end(name, model.tasks[member.tasks[-1].id])
-    if member.id in corrupt(model, now):
+    if member.id in corrupt_ids(model, now):
         return Reason(Code.MEMBER_CORRUPT, member=name)
     if member.step in (Step.VOTER, Step.REMOVING):
-        patience = _patience_with(model, member)
+        patience = _absence_timeout(model, member)
         apart = now - model.apart_since.get(name, now)
         # It may come back, so it stays as long as no replacement could be launched.
-        if apart >= patience and barred(model) is None:
+        if apart >= patience and launch_blocker(model) is None:
             return Reason(Code.MEMBER_NOT_IN_QUORUM, member=name, seconds=patience)
         return None
     away = [now - at for t in member.tasks if (at := model.out_of_reach.get(t.id)) is not None]
@@ -47,7 +47,7 @@ def replaced_at(model: Model, member: Member, now: float) -> float | None:
     if since is None or member.step is Step.REMOVING or reason_to_replace(model, member, now):
         return None
     dead = model.ended(member)
-    at = since + (model.settings.member_timeout if dead else _patience_with(model, member))
+    at = since + (model.settings.member_timeout if dead else _absence_timeout(model, member))
     return at if reason_to_replace(model, member, at + 1) else None
 
 
@@ -63,7 +63,7 @@ def _late_to_start(model: Model, member: Member, now: float) -> bool:
     return together and now >= since + model.settings.bootstrap_limit
 
 
-def _patience_with(model: Model, member: Member) -> float:
+def _absence_timeout(model: Model, member: Member) -> float:
     """How long a voter may be cut off from those that serve.
 
     Not long once its agent has left for good: the agent kills its executors, but Mesos drops their
@@ -74,7 +74,7 @@ def _patience_with(model: Model, member: Member) -> float:
     if any(task.id in model.abandoned for task in member.tasks):
         patience = min(2 * settings.probe_patience, patience)
     elif busy_with_data(model, member):
-        patience = max(patience, settings.bootstrap_limit + copying(model))
+        patience = max(patience, settings.bootstrap_limit + copy_seconds(model))
     # Its last answer as one of those that serve is valid for this long.
     return max(patience, FRESH_INTERVALS * settings.probe_interval)
 

@@ -89,7 +89,7 @@ def _stopped(model: Model, member: Member) -> bool:
     return report.standing in STOPPED
 
 
-def undecided(model: Model, state: Assessment, now: float) -> bool:
+def health_unknown(model: Model, state: Assessment, now: float) -> bool:
     """Whether a quorum may well serve, as this scheduler has only begun to ask, stood still for a
     while, or has answers from before and after a change: that is no outage."""
     if state.serving or model.quorum_watch is not None:
@@ -97,7 +97,7 @@ def undecided(model: Model, state: Assessment, now: float) -> bool:
     if _answers_lag(model, now):
         return True
     living = [m for m in voters(model.record) if not model.ended(m)]
-    unasked = sum(not asked_lately(model, member, now) for member in living)
+    unasked = sum(not probed_recently(model, member, now) for member in living)
     if not has_quorum(len(state.agreeing) + unasked, state.voters):
         return False
     return unasked > 0 or (model.progress.failing_since is None and not progressing(model, now))
@@ -122,7 +122,7 @@ def electing(model: Model, now: float) -> bool:
     return model.quorum_watch is None and has_quorum(answering, len(config))
 
 
-def asked_lately(model: Model, member: Member, now: float) -> bool:
+def probed_recently(model: Model, member: Member, now: float) -> bool:
     """Whether what is known of `member` is its last answer, or that it gives none."""
     view = model.view(member.name)
     if view.failing_since is not None or view.refusal:
@@ -171,7 +171,7 @@ def progressing(model: Model, now: float) -> bool:
     return failing is None or now - failing <= settings.probe_patience
 
 
-def noticed_within(model: Model) -> float:
+def detection_seconds(model: Model) -> float:
     """Seconds from a failure until the probes of a scheduler that keeps running have shown it."""
     return FRESH_INTERVALS * model.settings.probe_interval + 2 * model.settings.probe_patience
 
@@ -184,13 +184,13 @@ def writes_stopped_at(model: Model, now: float) -> float:
         return min(now, model.record.quorum_lost_at - model.settings.wall_clock)
     if last.state is State.DOWN:
         return max(last.since, made_at or last.since)
-    return made_at if made_at is not None and now - made_at <= noticed_within(model) else now
+    return made_at if made_at is not None and now - made_at <= detection_seconds(model) else now
 
 
 # The plan for probes: when each member is asked for its status, and when it is tried whether etcd
 # still commits writes.
 
 
-ELECTION_WITHIN = 10.0
+ELECTION_SECONDS = 10.0
 """Seconds.  A member without a leader is probed more often, but only for this long (ten of etcd's
 election time-outs): after that, it is not an election that it waits for."""

@@ -8,23 +8,23 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 
-from etcdmesos.cluster.queries.tls_mode import ONLY, spoken
-from etcdmesos.cluster.state.constraints import refusal
+from etcdmesos.cluster.queries.tls_mode import ONLY, launch_tls_mode
+from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.mesos.resources import is_offered
 
 AMOUNTS = ("cpus", "mem", "disk")
-SHOWN = 8
+HASH_DIGITS = 8
 """How many digits of a hash are shown and compared."""
 
 
-def given(settings: Settings, options: Sequence[str], tls: str = "") -> dict[str, str]:
+def _launch_config(settings: Settings, options: Sequence[str], tls: str = "") -> dict[str, str]:
     """What a member launched now gets, as texts; `options` are etcd's, `tls` is what
     `spoken` says."""
     return {
-        **programs(settings.artifacts),
+        **program_versions(settings.artifacts),
         "cpus": f"{settings.cpus:g}",
         "mem": f"{settings.memory:g}",
         "disk": f"{settings.disk:g}",
@@ -62,7 +62,7 @@ def launched_with(model: Model, member: Member) -> Mapping[str, str]:
     return {}
 
 
-def launches_unread(model: Model) -> list[Member]:
+def awaiting_launch_config(model: Model) -> list[Member]:
     """The members for whose `launched_with` the master's state has yet to be read."""
     if model.mesos.state is not None:
         return []
@@ -70,10 +70,10 @@ def launches_unread(model: Model) -> list[Member]:
     return [m for m in members if not m.given]
 
 
-def programs(artifacts: Artifacts) -> dict[str, str]:
+def program_versions(artifacts: Artifacts) -> dict[str, str]:
     """The part of it that agents fetch: the programs."""
-    etcd = f"{artifacts.etcd_version} ({artifacts.etcd_sha256[:SHOWN]})".strip()
-    return {"etcd": etcd, "executor": _content(artifacts)}
+    etcd = f"{artifacts.etcd_version} ({artifacts.etcd_sha256[:HASH_DIGITS]})".strip()
+    return {"etcd": etcd, "executor": _executor_hash(artifacts)}
 
 
 def _volume(settings: Settings) -> str:
@@ -81,9 +81,9 @@ def _volume(settings: Settings) -> str:
     return f"{volumes.size:g} {volumes.type.value}" if volumes is not None else ""
 
 
-def _content(artifacts: Artifacts) -> str:
+def _executor_hash(artifacts: Artifacts) -> str:
     """The executor's hash, taken from its URL: the host in that may change."""
-    return artifacts.executor_uri.split("/")[-2][:SHOWN]
+    return artifacts.executor_uri.split("/")[-2][:HASH_DIGITS]
 
 
 ROLE = "role"
@@ -99,7 +99,7 @@ RAISED_MEMORY = "raised-mem"
 """Also stored for a member that was killed for its memory: the MiB that it has now."""
 
 
-def role_missed(member: Member, settings: Settings) -> str:
+def foreign_volume_role(member: Member, settings: Settings) -> str:
     """The role to which alone Mesos offers the volume of `member`, if this scheduler has another
     one; "" if it is offered here, or that is not known."""
     had = member.given.get(ROLE, "") if member.volume else ""
@@ -114,17 +114,17 @@ def differences(model: Model, member: Member, wanted: Mapping[str, str]) -> tupl
     if not had:
         return ("its launch settings are unknown",)
     changed = [
-        _change(name, had.get(name, ""), value)
+        _describe_change(name, had.get(name, ""), value)
         for name, value in wanted.items()
         if had.get(name, "") != value  # older versions did not record every name
     ]
-    if role := role_missed(member, model.settings):
+    if role := foreign_volume_role(member, model.settings):
         changed.append(f"{ROLE} {role} -> {model.settings.role}")
-    misplaced = _misplaced(model, member)
+    misplaced = _violated_constraint(model, member)
     return (*changed, *([f"violates {misplaced}"] if misplaced else []))
 
 
-def _change(name: str, old: str, new: str) -> str:
+def _describe_change(name: str, old: str, new: str) -> str:
     if name != "options":
         return f"{name} {old or 'none'} -> {new or 'none'}"
     before, after = set(old.split()), set(new.split())
@@ -132,13 +132,13 @@ def _change(name: str, old: str, new: str) -> str:
     return ", ".join([*(f"without {one}" for one in gone), *(f"with {one}" for one in come)])
 
 
-def _misplaced(model: Model, member: Member) -> str:
+def _violated_constraint(model: Model, member: Member) -> str:
     """The constraint that `member` breaks on its agent, whatever runs elsewhere; "" for none."""
-    broken = refusal(model.settings.constraints, member, (), more_to_come=True)
+    broken = first_violated(model.settings.constraints, member, (), more_to_come=True)
     return str(broken or "")
 
 
-def moves(model: Model, member: Member, wanted: Mapping[str, str]) -> bool:
+def needs_replacement(model: Model, member: Member, wanted: Mapping[str, str]) -> bool:
     """Whether `member` has to be replaced instead of restarted: it may not stay on its agent, may
     need more than the agent has, or its volume is not offered."""
     had = launched_with(model, member)
@@ -148,20 +148,22 @@ def moves(model: Model, member: Member, wanted: Mapping[str, str]) -> bool:
     other_user = had.get("user", wanted["user"]) != wanted["user"]
     # etcd keeps its URL for peers with the data.
     other_url = (member.scheme == "https") != (wanted["tls"] == ONLY)
-    unoffered = bool(role_missed(member, model.settings))
+    unoffered = bool(foreign_volume_role(member, model.settings))
     elsewhere = larger or other_disk or other_user or other_url or unoffered
-    return elsewhere or bool(_misplaced(model, member))
+    return elsewhere or bool(_violated_constraint(model, member))
 
 
-def given_now(record: Record, settings: Settings) -> dict[str, str]:
+def current_launch_config(record: Record, settings: Settings) -> dict[str, str]:
     """What a member launched now gets, as texts."""
-    told = given(settings, etcd_options(record, settings), spoken(record, settings))
-    if _any_peer(record):
+    told = _launch_config(
+        settings, etcd_options(record, settings), launch_tls_mode(record, settings)
+    )
+    if _has_external_tls_peer(record):
         told["authority"] += " for any peer"
     return told
 
 
-def _any_peer(record: Record) -> bool:
+def _has_external_tls_peer(record: Record) -> bool:
     """Whether some members outside use TLS: their certificates do not say that they are members."""
     return any(m.outside is not None and m.scheme == "https" for m in record.members)
 
@@ -171,7 +173,7 @@ def etcd_options(record: Record, settings: Settings) -> tuple[str, ...]:
     return (*compaction_options(record.auto_compaction), *settings.etcd_options)
 
 
-def options_had(record: Record, had: Mapping[str, str]) -> tuple[str, ...]:
+def options_at_launch(record: Record, had: Mapping[str, str]) -> tuple[str, ...]:
     """`Settings.etcd_options` of the time when a member was launched with what `had` says."""
     told = re.split(r" (?=--)", had.get("options", ""))
     derived = compaction_options(record.auto_compaction)

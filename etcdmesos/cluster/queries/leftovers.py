@@ -15,20 +15,20 @@ def view_of(model: Model, leftover: Leftover) -> LeftoverView:
     return model.leftover_views.get(leftover.task.id, LeftoverView())
 
 
-def runs(model: Model, leftover: Leftover) -> bool:
+def is_running(model: Model, leftover: Leftover) -> bool:
     """Whether Mesos reports its task as alive."""
     status = model.tasks.get(leftover.task.id)
     return status is not None and status.state in ALIVE
 
 
-def takes_orders(model: Model, leftover: Leftover) -> bool:
+def accepts_commands(model: Model, leftover: Leftover) -> bool:
     """Whether its executor is reachable, and is not being killed."""
     status = model.tasks.get(leftover.task.id)
     reachable = status is not None and status.state in TAKES_ORDERS
     return reachable and leftover.task.id not in model.kills
 
 
-def held(model: Model, leftover: Leftover) -> Report | None:
+def hold_report(model: Model, leftover: Leftover) -> Report | None:
     """The report in which its executor confirms that etcd is stopped; None if there is none."""
     report = view_of(model, leftover).report
     if report is None or report.standing not in STOPPED:
@@ -38,7 +38,7 @@ def held(model: Model, leftover: Leftover) -> Report | None:
 
 def snapshot_of(model: Model, leftover: Leftover) -> SavedSnapshot | None:
     """The snapshot in its sandbox that has all of its data; None if there is none yet."""
-    report = held(model, leftover)
+    report = hold_report(model, leftover)
     return None if report is None else report.complete_snapshot
 
 
@@ -47,4 +47,6 @@ def ignores_hold(model: Model, leftover: Leftover) -> bool:
     are counted instead of seconds, as a scheduler that was suspended has sent none."""
     settings = model.settings
     waited = (view_of(model, leftover).holds - 1) * settings.order_again
-    return held(model, leftover) is None and waited >= settings.grace + settings.hold_patience
+    return (
+        hold_report(model, leftover) is None and waited >= settings.grace + settings.hold_patience
+    )

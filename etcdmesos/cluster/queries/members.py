@@ -25,13 +25,13 @@ def last_report(model: Model, member: Member) -> Report | None:
     return model.reports.get(member.tasks[-1].id) if member.tasks else None
 
 
-def down(model: Model, member: Member) -> Down | None:
+def down_reason(model: Model, member: Member) -> Down | None:
     """Why the executor of `member` runs without its etcd; None if it has not said so."""
     said = model.down.get(member.tasks[-1].id) if model.down and member.tasks else None
     return None if said is None else said[0]
 
 
-def refuses(model: Model, member: Member) -> bool:
+def refuses_status(model: Model, member: Member) -> bool:
     """Whether `member` lives and refuses to report its status, so that it may well serve."""
     return bool(model.view(member.name).refusal) and not model.ended(member)
 
@@ -55,7 +55,7 @@ def leader_ended(model: Model, leader: str) -> bool:
     return False
 
 
-def silent(model: Model, member: Member) -> bool:
+def is_silent(model: Model, member: Member) -> bool:
     """Whether the member's etcd did not answer its last probe.
 
     A member that this scheduler has not probed yet, as it has just taken over, is not silent.
@@ -63,12 +63,12 @@ def silent(model: Model, member: Member) -> bool:
     return model.ended(member) or model.view(member.name).failing_since is not None
 
 
-def dead(model: Model) -> frozenset[str]:
+def dead_names(model: Model) -> frozenset[str]:
     """Members whose tasks are all proven to have ended."""
     return frozenset(m.name for m in model.record.members if model.ended(m))
 
 
-def nobody_left(model: Model) -> bool:
+def all_ended(model: Model) -> bool:
     """Whether every member has ended."""
     # A member that is being added has neither a task nor data yet, nor has one outside that has yet
     # to be started.
@@ -80,7 +80,7 @@ def nobody_left(model: Model) -> bool:
     return all(model.ended(member) for member in members)
 
 
-def in_reach(model: Model) -> tuple[Member, ...]:
+def reachable_members(model: Model) -> tuple[Member, ...]:
     """Members whose executors take orders, in the order of the record."""
     return tuple(
         member
@@ -89,7 +89,7 @@ def in_reach(model: Model) -> tuple[Member, ...]:
     )
 
 
-def out_of_reach(model: Model, member: Member) -> bool:
+def is_unreachable(model: Model, member: Member) -> bool:
     """Whether Mesos has given up all tasks of the member that are not known to be dead.
 
     UNKNOWN and LOST mean that only if the agent is not registered.
@@ -107,7 +107,7 @@ def out_of_reach(model: Model, member: Member) -> bool:
     )
 
 
-def learns(model: Model, member: Member) -> bool:
+def is_learner(model: Model, member: Member) -> bool:
     """Whether the member is a learner, both on record and by its own status.
 
     If it was just being promoted, only the member may know that it is a voter.
@@ -121,15 +121,15 @@ def learns(model: Model, member: Member) -> bool:
 def only_learners(model: Model) -> tuple[Member, ...]:
     """The members in reach, if all of them are learners, which may lack most of the data; else
     ()."""
-    reach = in_reach(model)
-    return reach if all(learns(model, member) for member in reach) else ()
+    reach = reachable_members(model)
+    return reach if all(is_learner(model, member) for member in reach) else ()
 
 
-def only_left(learners: Iterable[Member]) -> Reason:
+def only_learners_reason(learners: Iterable[Member]) -> Reason:
     """Why no new cluster is started from `learners` unless the operator asks for it."""
     return Reason(Code.ONLY_LEARNERS_LEFT, members=tuple(member.name for member in learners))
 
 
-def outsiders(record: Record) -> tuple[Member, ...]:
+def external_members(record: Record) -> tuple[Member, ...]:
     """The members that run outside."""
     return tuple([member for member in record.members if member.outside is not None])

@@ -24,7 +24,7 @@ def auth_enabled(model: Model) -> bool:
     return bool(model.progress.user_token or (listing is not None and listing.refusal))
 
 
-def would_mix(model: Model, runs: Versions, *, auth: bool) -> Reason | None:
+def mixing_blocker(model: Model, runs: Versions, *, auth: bool) -> Reason | None:
     """Why the etcd of -etcd-bin needs a confirmation to join; None if it needs none.
 
     A cluster that is mixed already needs none: a refusal would only keep it mixed for longer.
@@ -37,7 +37,7 @@ def would_mix(model: Model, runs: Versions, *, auth: bool) -> Reason | None:
     return None
 
 
-def mixed(model: Model, runs: Versions) -> Reason | None:
+def mixed_versions_warning(model: Model, runs: Versions) -> Reason | None:
     """The warning for a cluster that is mixed now; None if passwords can be set safely."""
     old, new = _members(runs, OLD), _members(runs, NEW)
     if old and new and auth_enabled(model):

@@ -17,7 +17,7 @@ def awaits(record: Record, origin: Origin) -> bool:
     return is_new(record) and record.origin is origin
 
 
-def obstacle(model: Model) -> Reason | None:
+def new_cluster_blocker(model: Model) -> Reason | None:
     """Why a new record must not get a cluster from any source now; None if it may, or has one."""
     state, record = model.mesos.state, model.record
     if not is_new(record):

@@ -37,25 +37,27 @@ def configurations(record: Record) -> tuple[Configuration, ...]:
     known.
     """
     recorded = frozenset(member.name for member in voters(record))
-    foreign = frozenset(_stranger(member_id) for member_id in record.foreign_voters)
-    return tuple(sorted(set(_around(recorded | foreign, record.change)), key=sorted))
+    foreign = frozenset(_foreign_name(member_id) for member_id in record.foreign_voters)
+    return tuple(sorted(set(_before_and_after(recorded | foreign, record.change)), key=sorted))
 
 
-def _stranger(member_id: str) -> str:
+def _foreign_name(member_id: str) -> str:
     return f"member {member_id}"
 
 
-def _around(voting: Configuration, change: Change | None) -> Iterable[Configuration]:
+def _before_and_after(voting: Configuration, change: Change | None) -> Iterable[Configuration]:
     """The voters before and after `change`; `voting` is one of the two."""
     if change is None or change.kind is ChangeKind.ADD:
         return (voting,)
-    subject = {change.member or _stranger(change.id)}
+    subject = {change.member or _foreign_name(change.id)}
     if change.kind is ChangeKind.PROMOTE:
         return (voting - subject, voting | subject)
     return (voting, voting - subject)
 
 
-def proven(possible: Iterable[Configuration], dead: frozenset[str], held: frozenset[str]) -> bool:
+def quorum_impossible(
+    possible: Iterable[Configuration], dead: frozenset[str], held: frozenset[str]
+) -> bool:
     """Whether no second cluster can serve: in every configuration, the voters that are neither dead
     nor held are fewer than a quorum."""
     return all(not has_quorum(len(one - dead - held), len(one)) for one in possible)

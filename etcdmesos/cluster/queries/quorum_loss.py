@@ -5,9 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.health import fresh_view, progressing
-from etcdmesos.cluster.queries.members import dead, in_reach, leader_ended, refuses, statuses
+from etcdmesos.cluster.queries.members import (
+    dead_names,
+    leader_ended,
+    reachable_members,
+    refuses_status,
+    statuses,
+)
 from etcdmesos.cluster.queries.memo import memoised
-from etcdmesos.cluster.queries.quorum import configurations, has_quorum, proven
+from etcdmesos.cluster.queries.quorum import configurations, has_quorum, quorum_impossible
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.etcd.members import MemberHealth
@@ -28,12 +34,12 @@ def quorum_gone(model: Model, now: float) -> bool:
     if not record.served or _leader_reported(model, now):
         return False
     # Too many are proven to have ended; writes committed before that mean nothing.
-    if proven(configurations(record), dead(model), frozenset()):
+    if quorum_impossible(configurations(record), dead_names(model), frozenset()):
         return True
     committed = progressing(model, now) or _learner_follows(model, now)
     # Whoever refuses to report its status may have a leader.
-    refused = any(refuses(model, member) for member in record.members)
-    return not committed and not _well_by_mesos(model) and not refused
+    refused = any(refuses_status(model, member) for member in record.members)
+    return not committed and not _mesos_reports_quorum(model) and not refused
 
 
 def _leader_reported(model: Model, now: float) -> bool:
@@ -67,25 +73,25 @@ def _reports(model: Model, now: float) -> Iterator[tuple[MemberView, MemberHealt
             yield view, view.latest
 
 
-def _well_by_mesos(model: Model) -> bool:
+def _mesos_reports_quorum(model: Model) -> bool:
     """Whether a quorum of some configuration is running and, as far as its executors know,
     healthy."""
     # While no member has ever answered a probe, silence says nothing.  One that is starting may
     # serve already, and its TASK_RUNNING be on the way.  After a loss, only that ends it.
     unseen = not (model.record.cluster_id or model.record.quorum_lost_at)
-    runs_well = _may_run_well if unseen else _runs_well
+    runs_well = _task_may_be_healthy if unseen else _task_healthy
     unwell = frozenset(m.name for m in model.record.members if not runs_well(model, m))
     return any(has_quorum(len(one - unwell), len(one)) for one in configurations(model.record))
 
 
-def _runs_well(model: Model, member: Member) -> bool:
+def _task_healthy(model: Model, member: Member) -> bool:
     return any(
         status.state is TaskState.RUNNING and status.healthy is not False
         for status in statuses(model, member)
     )
 
 
-def _may_run_well(model: Model, member: Member) -> bool:
+def _task_may_be_healthy(model: Model, member: Member) -> bool:
     heard = statuses(model, member)
     alive = (status for status in heard if status.state in ALIVE)
     return not heard or any(status.healthy is not False for status in alive)
@@ -93,5 +99,5 @@ def _may_run_well(model: Model, member: Member) -> bool:
 
 def majority_reachable(model: Model) -> bool:
     """Whether the executors of enough voters for a quorum take orders."""
-    reach = {member.name for member in in_reach(model)}
+    reach = {member.name for member in reachable_members(model)}
     return any(has_quorum(len(one & reach), len(one)) for one in configurations(model.record))

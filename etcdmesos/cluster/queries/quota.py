@@ -14,11 +14,11 @@ from etcdmesos.cluster.state.settings import Settings
 # and then etcd refuses all writes.
 
 
-FULL = 1.1
+QUOTA_OVERSHOOT = 1.1
 """A database can exceed its quota by this factor, as etcd checks its size only now and then."""
 
 
-def too_small(model: Model) -> Reason | None:
+def quota_blocker(model: Model) -> Reason | None:
     """Why no member can be launched with this quota, and what to do; None when one can be.
 
     Where the alarm is raised already, another member makes nothing worse.
@@ -30,21 +30,23 @@ def too_small(model: Model) -> Reason | None:
             continue
         if not any(alarm.kind == NOSPACE for alarm in latest.alarms):
             sizes = {"quota": mebibytes(quota), "size": mebibytes(latest.db_size)}
-            limit = quota_limit(model.settings)
+            limit = quota_limit_flag(model.settings)
             return Reason(Code.QUOTA_TOO_SMALL, member=member.name, limit=limit, **sizes)
     return None
 
 
-def too_small_for(model: Model, backup: str, octets: int) -> Reason | None:
+def backup_size_blocker(model: Model, backup: str, octets: int) -> Reason | None:
     """Why `backup`, a database of `octets` bytes, cannot be restored; None when it can be."""
     quota = model.settings.quota_bytes
-    if octets <= quota * FULL:
+    if octets <= quota * QUOTA_OVERSHOOT:
         return None
     sizes = {"quota": mebibytes(quota), "size": mebibytes(octets)}
-    return Reason(Code.BACKUP_TOO_LARGE, backup=backup, limit=quota_limit(model.settings), **sizes)
+    return Reason(
+        Code.BACKUP_TOO_LARGE, backup=backup, limit=quota_limit_flag(model.settings), **sizes
+    )
 
 
-def quota_limit(settings: Settings) -> str:
+def quota_limit_flag(settings: Settings) -> str:
     """The flag that bounds the quota: it is at most a quarter of the disk that the data is on."""
     return "-sandbox-disk-limit" if settings.volumes is None else "-volume-size"
 

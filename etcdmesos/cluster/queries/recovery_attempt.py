@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from etcdmesos.cluster.queries.members import STOPPED, in_reach, last_report, silent
+from etcdmesos.cluster.queries.members import STOPPED, is_silent, last_report, reachable_members
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record, number_of
 from etcdmesos.cluster.state.reseed import ReseedStage
@@ -16,7 +16,7 @@ from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import ExecutorState, Order, Report
 
-OUT_OF_THE_WAY = (*STOPPED, ExecutorState.SEEDING, ExecutorState.SEEDED)
+NOT_VOTING = (*STOPPED, ExecutorState.SEEDING, ExecutorState.SEEDED)
 """Executor states in which the member can't vote in the old cluster."""
 
 
@@ -31,20 +31,20 @@ def report_of(model: Model, member: Member) -> Report | None:
     return report if current else None
 
 
-def stands(model: Model, member: Member, *standings: ExecutorState) -> bool:
+def reports_state(model: Model, member: Member, *standings: ExecutorState) -> bool:
     """Whether the member's executor reported one of the states `standings`."""
     report = report_of(model, member)
     return report is not None and report.standing in standings
 
 
-def held(model: Model) -> frozenset[str]:
+def held_names(model: Model) -> frozenset[str]:
     """Members that have confirmed that they do not vote in the old cluster."""
-    return frozenset(m.name for m in model.record.members if stands(model, m, *OUT_OF_THE_WAY))
+    return frozenset(m.name for m in model.record.members if reports_state(model, m, *NOT_VOTING))
 
 
 def not_held(model: Model) -> tuple[Member, ...]:
     """Members in reach that have not confirmed that etcd is stopped."""
-    return tuple(m for m in in_reach(model) if not stands(model, m, *STOPPED))
+    return tuple(m for m in reachable_members(model) if not reports_state(model, m, *STOPPED))
 
 
 def not_released(model: Model) -> tuple[Member, ...]:
@@ -57,17 +57,17 @@ def not_released(model: Model) -> tuple[Member, ...]:
         if member.name not in left_alone
         and member.tasks
         and not model.ended(member)
-        and not stands(model, member, ExecutorState.UNHELD)
+        and not reports_state(model, member, ExecutorState.UNHELD)
     )
 
 
-def pending(model: Model) -> bool:
+def reseed_pending(model: Model) -> bool:
     """Whether there is anything left to do for the attempt on record; not if only members out of
     reach have yet to be released."""
     reseed = model.record.reseed
     if reseed is None or reseed.stage is not ReseedStage.RELEASING:
         return reseed is not None
-    reach = {member.name for member in in_reach(model)}
+    reach = {member.name for member in reachable_members(model)}
     return any(member.name in reach for member in not_released(model))
 
 
@@ -91,10 +91,10 @@ def seed_restarted(record: Record) -> bool:
 
 def seed_started(model: Model, seed: Member) -> bool:
     """Whether etcd was started on the restored data."""
-    return seed_restarted(model.record) or stands(model, seed, ExecutorState.SEEDED)
+    return seed_restarted(model.record) or reports_state(model, seed, ExecutorState.SEEDED)
 
 
-def addressed(model: Model, member: Member) -> dict[str, Any]:
+def command_fields(model: Model, member: Member) -> dict[str, Any]:
     """The fields that every order to `member` has in the present reseed or restore."""
     attempt = model.record.reseed or model.record.restore
     assert attempt is not None
@@ -102,27 +102,29 @@ def addressed(model: Model, member: Member) -> dict[str, Any]:
     return {"task_id": task_id, "epoch": epoch, "generation": attempt.generation}
 
 
-def to_measure(model: Model, member: Member) -> bool:
+def needs_snapshot(model: Model, member: Member) -> bool:
     """Whether the member's running etcd has yet to give a snapshot, and may do so."""
     report = report_of(model, member)
-    if report is not None and (report.snapshot is not None or failed(report, orders.TakeSnapshot)):
+    if report is not None and (
+        report.snapshot is not None or command_failure(report, orders.TakeSnapshot)
+    ):
         return False
-    return not silent(model, member)
+    return not is_silent(model, member)
 
 
-def unmeasured(model: Model) -> tuple[Member, ...]:
+def awaiting_snapshot(model: Model) -> tuple[Member, ...]:
     """Members in reach that have yet to give a snapshot."""
-    return tuple(member for member in in_reach(model) if to_measure(model, member))
+    return tuple(member for member in reachable_members(model) if needs_snapshot(model, member))
 
 
-def failed(report: Report | None, kind: type[Order]) -> str:
+def command_failure(report: Report | None, kind: type[Order]) -> str:
     """Why the executor could not carry out the last order of this kind; "" if it did not fail."""
     if report is None or report.failed != orders.name_of(kind):
         return ""
     return report.reason or "no reason given"
 
 
-def under_way(model: Model) -> Restore | None:
+def active_restore(model: Model) -> Restore | None:
     """The restore on record, if it was not given up."""
     restore = model.record.restore
     return None if restore is None or restore.stage is RestoreStage.FAILED else restore

@@ -11,9 +11,13 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.launch_config import launched_with, programs
-from etcdmesos.cluster.queries.quota import too_small
-from etcdmesos.cluster.queries.versions import mismatch, unfit_for_data, unread_log
+from etcdmesos.cluster.queries.launch_config import launched_with, program_versions
+from etcdmesos.cluster.queries.quota import quota_blocker
+from etcdmesos.cluster.queries.versions import (
+    data_version_blocker,
+    raft_log_blocker,
+    version_blocker,
+)
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_ROLLOUT, Member
 from etcdmesos.cluster.state.settings import Artifacts, Settings
@@ -23,29 +27,29 @@ OUT_OF_MEMORY = "REASON_CONTAINER_LIMITATION_MEMORY"
 """Mesos' reason for a task killed for its memory."""
 
 
-def beside_others(model: Model, member: Member) -> Artifacts | None:
+def artifacts_with_quorum(model: Model, member: Member) -> Artifacts | None:
     """The programs for `member` while the others serve; a newer etcd may join them, too.  None if
     this scheduler has none that fit."""
-    found = to_go_on(model, member) or model.settings.artifacts
-    given = evolve(model, settings=evolve(_with_room(model, member), artifacts=found))
-    if too_small(given) is not None:
+    found = artifacts_without_quorum(model, member) or model.settings.artifacts
+    given = evolve(model, settings=evolve(_keeping_capacity(model, member), artifacts=found))
+    if quota_blocker(given) is not None:
         return None
     had = numbers(version_of(member))
-    objection = mismatch(given) or unread_log(given, member, had)
+    objection = version_blocker(given) or raft_log_blocker(given, member, had)
     return found if objection is None else None
 
 
-def to_go_on(model: Model, member: Member) -> Artifacts | None:
+def artifacts_without_quorum(model: Model, member: Member) -> Artifacts | None:
     """The programs for `member` while there is no quorum without it; None if this scheduler has
     none that leave a way back."""
     ours, rollout = model.settings.artifacts, model.record.rollout
     offered = (model.flags or model.settings).artifacts
-    fits = unfit_for_data(model) is None
+    fits = data_version_blocker(model) is None
     # The operator wants this member updated; or changed back, when `settings` are the former ones.
     if fits and (member.renewal or model.flags is not None):
         return ours
     for artifacts in (ours, offered, *offered.kept):
-        if _had(member, artifacts):
+        if _ran_same_etcd(member, artifacts):
             return artifacts
     if fits and rollout is not None and not rollout.stopped:
         return ours  # the rollout brings it to all members
@@ -68,14 +72,14 @@ def version_of(member: Member) -> str:
     return given.partition(" ")[0] if known else member.etcd_version
 
 
-def _had(member: Member, artifacts: Artifacts) -> bool:
+def _ran_same_etcd(member: Member, artifacts: Artifacts) -> bool:
     """Whether `member` ran the etcd of `artifacts`."""
     if given := member.given.get("etcd"):
-        return given == programs(artifacts)["etcd"]
+        return given == program_versions(artifacts)["etcd"]
     return artifacts.etcd_sha256 == member.artifact
 
 
-def _with_room(model: Model, member: Member) -> Settings:
+def _keeping_capacity(model: Model, member: Member) -> Settings:
     """The present settings, but with no less room for the database than `member` had: one that does
     not fit stops all writes.  Only a rollout takes some away, as it looks at the size first."""
     settings, had = model.settings, launched_with(model, member)
@@ -93,11 +97,11 @@ def _with_room(model: Model, member: Member) -> Settings:
     )
 
 
-def amounts_for(model: Model, member: Member) -> Iterator[Settings]:
+def resource_choices(model: Model, member: Member) -> Iterator[Settings]:
     """The resources for `member`, best first: more memory if it was killed for lack of it; and
     what it had, as its agent may have no room for what the present flags give."""
     last, launched = model.tasks.get(member.tasks[-1].id), model.restarts.get(member.name)
-    settings, had = _with_room(model, member), launched_with(model, member)
+    settings, had = _keeping_capacity(model, member), launched_with(model, member)
     if last is not None and last.reason == OUT_OF_MEMORY:
         more = 2.0 ** (1 + (launched.tries if launched is not None else 0))
         yield evolve(settings, memory=settings.memory * more)

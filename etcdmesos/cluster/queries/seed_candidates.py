@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from attrs import frozen
 
-from etcdmesos.cluster.queries.members import STOPPED, learns
-from etcdmesos.cluster.queries.recovery_attempt import failed, report_of
+from etcdmesos.cluster.queries.members import STOPPED, is_learner
+from etcdmesos.cluster.queries.recovery_attempt import command_failure, report_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import Reseed
@@ -67,7 +67,7 @@ def candidate_of(model: Model, member: Member) -> Candidate | None:
         return None
     if report.cluster_id not in ("", model.record.cluster_id):
         return None
-    return _candidate(member, report, learns(model, member), reseed)
+    return _candidate(member, report, is_learner(model, member), reseed)
 
 
 def _candidate(member: Member, report: Report, learns: bool, reseed: Reseed) -> Candidate:
@@ -77,7 +77,7 @@ def _candidate(member: Member, report: Report, learns: bool, reseed: Reseed) -> 
         fetched = taken if taken is not None and taken.sha256 == point.sha256 else None
         return Candidate(member=member, position=LogPosition(), snapshot=fetched, learns=learns)
     position = report.position
-    if reseed.member and failed(report, orders.MeasureCopy):
+    if reseed.member and command_failure(report, orders.MeasureCopy):
         # Only a copy has the log's tail.  The operator has accepted this member without it.
         position = LogPosition(commit_index=position.commit_index, last_index=position.commit_index)
     whole = taken is not None and taken.reaches(position.last_index)

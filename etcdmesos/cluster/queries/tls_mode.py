@@ -17,38 +17,38 @@ from etcdmesos.cluster.state.settings import Settings
 OPTIONAL, ONLY = "optional", "only"
 
 
-def spoken(record: Record, settings: Settings) -> str:
+def launch_tls_mode(record: Record, settings: Settings) -> str:
     """Whether members launched now use TLS: OPTIONAL, ONLY, or "" for not at all."""
     plain = any(
         member.scheme == "http" and not member.certified
         for member in record.members
         if member.step is not Step.REMOVING
     )
-    asked = asked_for(settings)
+    asked = configured_tls_mode(settings)
     return OPTIONAL if plain and asked else asked
 
 
-def asked_for(settings: Settings) -> str:
+def configured_tls_mode(settings: Settings) -> str:
     """The same for the last pass: what the flags say."""
     if settings.tls is None:
         return ""
     return OPTIONAL if settings.tls.optional else ONLY
 
 
-def of_newcomer(member: Member, record: Record, settings: Settings) -> Member:
+def with_launch_tls(member: Member, record: Record, settings: Settings) -> Member:
     """`member`, a new one, with TLS or without, so that all others can reach it."""
-    tls = spoken(record, settings)
+    tls = launch_tls_mode(record, settings)
     return evolve(member, scheme="https" if tls == ONLY else "http", certified=tls == OPTIONAL)
 
 
-def of_restarted(member: Member, settings: Settings) -> Member:
+def with_restart_tls(member: Member, settings: Settings) -> Member:
     """`member` in its next task.  etcd keeps its URL for peers with the data."""
     if member.scheme == "https":
         return member
     return evolve(member, certified=settings.tls is not None)
 
 
-def as_reached(record: Record, settings: Settings) -> Record:
+def with_usable_tls(record: Record, settings: Settings) -> Record:
     """`record` as this scheduler reaches the members: those with optional TLS answer one without
     certificates, too, and have theirs still when one with certificates is back."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from etcdmesos.cluster.queries.mixed_versions import auth_enabled, would_mix
+from etcdmesos.cluster.queries.mixed_versions import auth_enabled, mixing_blocker
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
@@ -16,7 +16,7 @@ from etcdmesos.etcd.versions import Version, dotted, numbers
 # version, and upgrades must not skip a minor version (etcd.io: upgrade policy).
 
 
-FIRST: Mapping[tuple[int, int], Version] = {(3, 6): (3, 5, 32), (3, 7): (3, 6, 11)}
+MIN_UPGRADE_FROM: Mapping[tuple[int, int], Version] = {(3, 6): (3, 5, 32), (3, 7): (3, 6, 11)}
 """The version that all members need before one of that minor version joins (etcd.io: upgrade
 guides).  Before 3.5.20, etcd did not save the promotion of a learner, and 3.6 then finds too many
 learners."""
@@ -25,25 +25,25 @@ NO_V2_STORE = (3, 6)
 """From this version on, etcd does not start if the v2 store has keys.  An adopted cluster can have
 some: etcd copies them to every new member."""
 
-V3_ALONE = (3, 7)
+NO_V2_REQUESTS = (3, 7)
 """From this version on, etcd cannot read requests of the v2 API, which etcd wrote to its log up to
 3.5.  3.6 still reads them, and leaves them behind with its next snapshot on disk."""
 
 
-def mismatch(model: Model) -> Reason | None:
+def version_blocker(model: Model) -> Reason | None:
     """Why no member can be launched with this etcd, and what to do; None when one can be."""
-    runs = running(model)
-    return _objection(model, runs) or would_mix(model, runs, auth=auth_enabled(model))
+    runs = running_versions(model)
+    return _upgrade_blocker(model, runs) or mixing_blocker(model, runs, auth=auth_enabled(model))
 
 
-def unfit_for_data(model: Model) -> Reason | None:
+def data_version_blocker(model: Model) -> Reason | None:
     """Why this etcd can't be run on the members' data, even if none of them is alive; None when it
     can be."""
     known = {member.name: numbers(member.etcd_version) for member in model.record.members}
-    return _objection(model, {name: one for name, one in known.items() if one is not None})
+    return _upgrade_blocker(model, {name: one for name, one in known.items() if one is not None})
 
 
-def _objection(model: Model, runs: Mapping[str, Version]) -> Reason | None:
+def _upgrade_blocker(model: Model, runs: Mapping[str, Version]) -> Reason | None:
     text = model.settings.artifacts.etcd_version
     given = numbers(text)
     if given is None or not runs:
@@ -56,21 +56,23 @@ def _objection(model: Model, runs: Mapping[str, Version]) -> Reason | None:
     one = {"given": text, "member": name, "runs": dotted(oldest)}
     if given[:2] > following:
         return Reason(Code.ETCD_TOO_NEW, **one, version=dotted(following))
-    first = FIRST.get(given[:2], oldest)
+    first = MIN_UPGRADE_FROM.get(given[:2], oldest)
     if oldest < first:
         return Reason(Code.ETCD_UPGRADE_FIRST, **one, version=dotted(first))
-    logs = (unread_log(model, m, runs[m.name]) for m in model.record.members if m.name in runs)
+    logs = (
+        raft_log_blocker(model, m, runs[m.name]) for m in model.record.members if m.name in runs
+    )
     return next((reason for reason in logs if reason is not None), None)
 
 
-def unread_log(model: Model, member: Member, version: Version | None) -> Reason | None:
+def raft_log_blocker(model: Model, member: Member, version: Version | None) -> Reason | None:
     """Why it may be unable to go on from the log of `member`, whose etcd has that version; None
     when it is able."""
     text = model.settings.artifacts.etcd_version
     given = numbers(text)
     if given is None or version is None:
         return None
-    if not any(version[:2] < step <= given[:2] for step in (NO_V2_STORE, V3_ALONE)):
+    if not any(version[:2] < step <= given[:2] for step in (NO_V2_STORE, NO_V2_REQUESTS)):
         return None
     obstacle = model.logs.get(member.tasks[-1].id) if member.tasks else None
     if obstacle == "" or not model.in_charge:
@@ -80,7 +82,7 @@ def unread_log(model: Model, member: Member, version: Version | None) -> Reason 
     return Reason(refused if obstacle else Code.ETCD_LOG_UNKNOWN, **about)
 
 
-def too_old_for(model: Model, backup: str, etcd_version: str) -> Reason | None:
+def backup_version_blocker(model: Model, backup: str, etcd_version: str) -> Reason | None:
     """Why `backup`, taken from an etcd of that version, can't be restored with ours; None when it
     can be.
 
@@ -95,7 +97,7 @@ def too_old_for(model: Model, backup: str, etcd_version: str) -> Reason | None:
     return Reason(Code.BACKUP_TOO_NEW, backup=backup, **versions)
 
 
-def running(model: Model) -> dict[str, Version]:
+def running_versions(model: Model) -> dict[str, Version]:
     """By name, the versions of the members that are not known to be dead."""
     found = {}
     for member in model.record.members:

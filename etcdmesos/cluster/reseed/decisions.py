@@ -13,8 +13,8 @@ from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind
 from etcdmesos.cluster.decisions import Decision, Machine
 from etcdmesos.cluster.leftovers.choice import after_reseed
 from etcdmesos.cluster.membership.changes import dismiss
-from etcdmesos.cluster.queries.busy_members import copying, loading
-from etcdmesos.cluster.queries.recovery_attempt import held, report_of
+from etcdmesos.cluster.queries.busy_members import copy_seconds, is_loading
+from etcdmesos.cluster.queries.recovery_attempt import held_names, report_of
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidates
 from etcdmesos.cluster.reseed.quorum_watch import quorum_is_back, stop_watching
 from etcdmesos.cluster.safety import change_log
@@ -279,7 +279,7 @@ def record_attempt(context: Context) -> Context:
     )
     highest = highest_revision(model)
     # An etcd that has never answered since its start has had its restart.
-    context = _restarted(context, (m.name for m in model.record.members if loading(model, m)))
+    context = _restarted(context, (m.name for m in model.record.members if is_loading(model, m)))
     return context.update(unread_backup=None).update_record(
         reseed=reseed, attempted_generation=generation, highest_revision=highest
     )
@@ -376,7 +376,7 @@ def _note_the_log(context: Context, best: Candidate) -> Context:
         return context
     if reseed.point is None:
         context = context.update_reseed(survivor_revision=_before_extension(model, best))
-    highest = max(model.record.highest_revision, change_log.end(model))
+    highest = max(model.record.highest_revision, change_log.last_revision(model))
     fault = change_log.fault(model, best.member)
     return context.update_record(highest_revision=highest).update_reseed(log_fault=fault)
 
@@ -426,7 +426,7 @@ def release(context: Context) -> Context:
     if point is not None and _reseed(context).living:
         order = Rollback(source=Source(name=point.name), since=context.now, failure=why)
         context = context.update(rollback=order)
-    if stopped := held(context.model):
+    if stopped := held_names(context.model):
         # What they said before, and committed, is no sign that they serve again.
         context = _asking_for_progress_anew(context)
         context = context.update(views=without(context.model.views, *stopped))
@@ -436,11 +436,11 @@ def release(context: Context) -> Context:
 
 def note_restart(context: Context) -> Context:
     """Note which members are restarted, so that the next attempt does not repeat that."""
-    return _restarted(context, held(context.model))
+    return _restarted(context, held_names(context.model))
 
 
 def _restarted(context: Context, names: Iterable[str]) -> Context:
-    seconds = dict.fromkeys(names, copying(context.model))
+    seconds = dict.fromkeys(names, copy_seconds(context.model))
     return context.update(restarted_intact={**seconds, **context.model.restarted_intact})
 
 

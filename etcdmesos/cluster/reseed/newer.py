@@ -49,7 +49,7 @@ def is_reading(model: Model) -> bool:
     """Whether a copy that is known to be newer is being read, and that has not failed yet."""
     search = change_log.last_search(model)
     if model.under_way(c.FindStoredChanges) and search is not None and not search.failure:
-        return change_log.end(model) > search.found.last
+        return change_log.last_revision(model) > search.found.last
     return bool(model.under_way(c.CheckBackup)) and model.unread_backup is None
 
 
@@ -73,7 +73,7 @@ def search_log(context: Context) -> Context:
     search, cluster_id = change_log.search_for(model, best.member), model.record.cluster_id
     if search is None:
         return context.ask(c.FindChanges(cluster_id=cluster_id, after=best.own_revision))
-    if change_log.complete(model, search):
+    if change_log.is_complete(model, search):
         return context
     return _search_target(context, best.own_revision)
 

@@ -7,8 +7,13 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.members import STOPPED, in_reach
-from etcdmesos.cluster.queries.recovery_attempt import addressed, seed_started, stands, to_measure
+from etcdmesos.cluster.queries.members import STOPPED, reachable_members
+from etcdmesos.cluster.queries.recovery_attempt import (
+    command_fields,
+    needs_snapshot,
+    reports_state,
+    seed_started,
+)
 from etcdmesos.cluster.reseed.timeouts import copy_limit
 from etcdmesos.cluster.restore.permission import room
 from etcdmesos.cluster.safety import change_log, gate
@@ -23,11 +28,14 @@ from etcdmesos.protocol.orders import ExecutorState, Order
 
 def send_orders(context: Context) -> Context:
     """Send every reachable member its order, if that is due."""
-    view, reach = context.model.reseeding, {m.tasks[-1].id for m in in_reach(context.model)}
+    view, reach = (
+        context.model.reseeding,
+        {m.tasks[-1].id for m in reachable_members(context.model)},
+    )
     if not reach >= view.sent.keys():
         sent = {task_id: one for task_id, one in view.sent.items() if task_id in reach}
         context = context.update(reseeding=evolve(view, sent=sent))
-    for member in in_reach(context.model):
+    for member in reachable_members(context.model):
         order = order_for(context.model, member, context.now)
         if order is not None:
             context = _send(context, member, order)
@@ -51,13 +59,15 @@ def _send(context: Context, member: Member, order: Order) -> Context:
 
 def order_for(model: Model, member: Member, now: float) -> Order | None:
     """The present order for `member`'s executor; None if there is none, or it is carried out."""
-    reseed, to = model.record.reseed, addressed(model, member)
+    reseed, to = model.record.reseed, command_fields(model, member)
     assert reseed is not None
     if reseed.stage is ReseedStage.MEASURING:
         token = model.progress.user_token
-        return orders.TakeSnapshot(**to, user_token=token) if to_measure(model, member) else None
+        return (
+            orders.TakeSnapshot(**to, user_token=token) if needs_snapshot(model, member) else None
+        )
     if reseed.stage is ReseedStage.RELEASING:
-        released = stands(model, member, ExecutorState.UNHELD)
+        released = reports_state(model, member, ExecutorState.UNHELD)
         return None if released else orders.Release(**to, in_force=model.record.generation)
     if member.name == reseed.seed and reseed.stage is ReseedStage.COPYING:
         if reseed.point is None:
@@ -70,7 +80,7 @@ def order_for(model: Model, member: Member, now: float) -> Order | None:
         if reseed.chosen is None or seed_started(model, member):
             return None
         return gate.seed_order(model, member, reseed.chosen.sha256, reseed.chosen.bump, now)
-    return None if stands(model, member, *STOPPED) else gate.hold_order(model, member, now)
+    return None if reports_state(model, member, *STOPPED) else gate.hold_order(model, member, now)
 
 
 def fetching(
@@ -80,7 +90,7 @@ def fetching(
     if not model.restoring.url:
         return None
     return orders.FetchBackup(
-        **addressed(model, member),
+        **command_fields(model, member),
         url=model.restoring.url,
         size=point.size,
         sha256=point.sha256,
@@ -95,7 +105,7 @@ def _extending(model: Model, member: Member) -> orders.ExtendSnapshot | None:
     if search is None or not model.restoring.url:
         return None
     return orders.ExtendSnapshot(
-        **addressed(model, member),
+        **command_fields(model, member),
         url=model.restoring.url,
         cluster_id=model.record.cluster_id,
         revision=search.found.last,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.queries.health import writes_stopped_at
-from etcdmesos.cluster.queries.members import in_reach
+from etcdmesos.cluster.queries.members import reachable_members
 from etcdmesos.cluster.queries.quorum_loss import majority_reachable, quorum_gone
 from etcdmesos.cluster.state.model import Context, QuorumWatch
 
@@ -28,7 +28,7 @@ def watch(context: Context) -> Context:
             quorum_lost_at=lost_at, quorum_losses=record.quorum_losses + 1
         )
     since = now if known.reached_since is None else known.reached_since
-    reached_since = since if in_reach(model) else None
+    reached_since = since if reachable_members(model) else None
     since = now if known.majority_since is None else known.majority_since
     majority_since = since if majority_reachable(model) else None
     known = evolve(known, seen_at=now, reached_since=reached_since, majority_since=majority_since)

@@ -5,7 +5,7 @@ The remains of the two newest attempts always stay.
 
 from __future__ import annotations
 
-from etcdmesos.cluster.queries.members import in_reach, last_report
+from etcdmesos.cluster.queries.members import last_report, reachable_members
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DeleteSetAside
 from etcdmesos.cluster.state.commands import SendMessage
@@ -24,7 +24,7 @@ def plan_retention(context: Context) -> Context:
     if context.now < model.ask_kept_at:
         return context.wake_by(model.ask_kept_at)
     again = context.now + model.settings.ask_kept_again
-    asked = [_asked(model, member, context.now) for member in in_reach(model)]
+    asked = [_asked(model, member, context.now) for member in reachable_members(model)]
     return (
         context.update(ask_kept_at=again)
         .wake_by(again)

@@ -9,9 +9,9 @@ from __future__ import annotations
 from attrs import frozen
 
 from etcdmesos.cluster.decisions import NotYet
-from etcdmesos.cluster.queries.members import down
+from etcdmesos.cluster.queries.members import down_reason
 from etcdmesos.cluster.queries.recovery_attempt import (
-    failed,
+    command_failure,
     report_of,
     seed_restarted,
     seed_started,
@@ -52,9 +52,9 @@ def failure(model: Model, seed: Member, exceeded: float | None) -> str:
     limit, if that is over."""
     if model.ended(seed):
         return f"exited while it was the seed member: {model.tasks[seed.tasks[-1].id].explanation}"
-    if why := failed(report_of(model, seed), orders.Seed):
+    if why := command_failure(report_of(model, seed), orders.Seed):
         return f"could not be restored: {why}"
-    if seed_started(model, seed) and down(model, seed) in (Down.CRASHING, Down.DATA_GONE):
+    if seed_started(model, seed) and down_reason(model, seed) in (Down.CRASHING, Down.DATA_GONE):
         return f"could not run as the seed member: {model.tasks[seed.tasks[-1].id].cause}"
     health = model.view(seed.name).latest
     if seed_restarted(model.record) and health and health.cluster_id == model.record.cluster_id:

@@ -14,18 +14,23 @@ from attrs import evolve
 
 from etcdmesos.cluster.cutover import raises_revisions
 from etcdmesos.cluster.decisions import Decision, NotYet, decide, refused_in
-from etcdmesos.cluster.queries.members import STOPPED, in_reach, nobody_left, only_left
+from etcdmesos.cluster.queries.members import (
+    STOPPED,
+    all_ended,
+    only_learners_reason,
+    reachable_members,
+)
 from etcdmesos.cluster.queries.quorum_loss import majority_reachable, quorum_gone
 from etcdmesos.cluster.queries.recovery_attempt import (
-    failed,
+    awaiting_snapshot,
+    command_failure,
     not_held,
     not_released,
-    pending,
     report_of,
+    reports_state,
+    reseed_pending,
     seed_of,
     seed_started,
-    stands,
-    unmeasured,
 )
 from etcdmesos.cluster.queries.seed_candidates import candidates
 from etcdmesos.cluster.reason import Code, Reason
@@ -106,7 +111,7 @@ def stop_timers(context: Context) -> Context:
 
 def _end_the_disobedient(context: Context, reseed: Reseed) -> Context:
     """Shut down at once the executors that did not confirm that etcd is stopped."""
-    unconfirmed = (m for m in in_reach(context.model) if m.name in reseed.disobedient)
+    unconfirmed = (m for m in reachable_members(context.model) if m.name in reseed.disobedient)
     return stop_tasks(context, unconfirmed, force=True)
 
 
@@ -130,7 +135,7 @@ def forget_the_released(context: Context) -> Context:
 
 def _due(context: Context, reseed: Reseed) -> Decision | NotYet:
     model = context.model
-    if nobody_left(model) and reseed.stage is not ReseedStage.SEEDING:
+    if all_ended(model) and reseed.stage is not ReseedStage.SEEDING:
         return d.NobodyLeft()
     if reseed.stage not in (ReseedStage.SEEDING, ReseedStage.RELEASING):
         if not reseed.living and not quorum_gone(model, context.now):
@@ -162,13 +167,17 @@ def _hold_limit(model: Model) -> float:
 def _measuring(context: Context, _: Reseed) -> Decision | NotYet:
     """Go on to the hold once every member that answers has given a snapshot or failed to."""
     ends_at = _ends_at(context.model, measure_limit(context.model))
-    return NotYet(ends_at) if unmeasured(context.model) and context.now < ends_at else d.Measured()
+    return (
+        NotYet(ends_at)
+        if awaiting_snapshot(context.model) and context.now < ends_at
+        else d.Measured()
+    )
 
 
 def _holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     """Go on to the best candidate once all members in reach are held and a seed may start."""
     model, limit = context.model, _hold_limit(context.model)
-    reach = in_reach(model)
+    reach = reachable_members(model)
     running = not_held(model)
     asked = [m for m in running if m.name not in reseed.disobedient]
     if not all(unanswered(context, member, limit) for member in asked):
@@ -199,18 +208,18 @@ def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
     if isinstance(stopped, Wait):
         intact = stopped.reason.code is Code.MAJORITY_INTACT
         return d.MajorityIntact(why=str(stopped.reason)) if intact else stopped
-    if not in_reach(model):
+    if not reachable_members(model):
         return Wait(stopped.reason or Reason(Code.NO_SECOND_CLUSTER))
     proven = not stopped.unproven
     best = next(iter(candidates(model)), None)
     if best is None:
-        corrupt = tuple(member.name for member in in_reach(model) if member.corrupt)
+        corrupt = tuple(member.name for member in reachable_members(model) if member.corrupt)
         only_corrupt = Reason(Code.ONLY_CORRUPT_LEFT, members=corrupt)
         return d.GivenUp(
             why=str(only_corrupt) if corrupt and not reseed.failures else _nobody(reseed)
         )
     if all(candidate.learns for candidate in candidates(model)) and not reseed.by_operator:
-        return d.GivenUp(why=str(only_left([best.member])))
+        return d.GivenUp(why=str(only_learners_reason([best.member])))
     if best.snapshot is not None:
         verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.position), now)
         if isinstance(verdict, Wait) and verdict.reason.code is Code.LOG_NEWER:
@@ -232,11 +241,11 @@ def _copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     ends_at, why = _ends_at(model, limit), ""
     if member is None or model.ended(member):
         why = "exited while its data was being copied"
-    elif not stands(model, member, *STOPPED) and member not in in_reach(model):
+    elif not reports_state(model, member, *STOPPED) and member not in reachable_members(model):
         why = "became unreachable while its data was being copied"
-    elif stands(model, member, ExecutorState.HELD) and _has_snapshot(model, member):
+    elif reports_state(model, member, ExecutorState.HELD) and _has_snapshot(model, member):
         return d.Copied()
-    elif said := failed(report_of(model, member), order):
+    elif said := command_failure(report_of(model, member), order):
         why = f"{'could not be copied' if reseed.point is None else 'has no backup'}: {said}"
     elif context.now < ends_at:
         return NotYet(ends_at)
@@ -250,7 +259,9 @@ def _last_way_to_the_log(model: Model, reseed: Reseed, member: Member) -> bool:
     """Whether the backup was to replace a failed extension, and no other member can fetch it.  The
     operator can then still accept the member's own snapshot."""
     instead = change_log.NOT_EXTENDED in reseed.failures and bool(reseed.survivor_revision)
-    alone = [one.member for one in candidates(model)] == [member] and member in in_reach(model)
+    alone = [one.member for one in candidates(model)] == [member] and member in reachable_members(
+        model
+    )
     return instead and alone and was_sent(model, member, orders.FetchBackup)
 
 
@@ -262,15 +273,18 @@ def _extending(context: Context, reseed: Reseed) -> Decision | NotYet:
         return d.CandidateFailed(
             member=reseed.seed, why="exited while its snapshot was being extended"
         )
-    if member not in in_reach(model):
+    if member not in reachable_members(model):
         return d.Extended()
     search, report = change_log.search_for(model, member), report_of(model, member)
-    idle, ends_at = stands(model, member, ExecutorState.HELD), _ends_at(model, copy_limit(model))
+    idle, ends_at = (
+        reports_state(model, member, ExecutorState.HELD),
+        _ends_at(model, copy_limit(model)),
+    )
     if search is None:
         return d.Extended() if idle or context.now >= ends_at else NotYet(ends_at)
     if report is not None and report.extended and report.extended.committed >= search.found.last:
         return d.Extended()
-    why = failed(report, orders.ExtendSnapshot)
+    why = command_failure(report, orders.ExtendSnapshot)
     if not why and idle and unanswered(context, member, _hold_limit(model)):
         why = "its executor does not answer, and may be an older version"
     if not why and context.now < ends_at:
@@ -297,7 +311,7 @@ def _seeding(context: Context, _: Reseed) -> Decision | NotYet:
 def _releasing(context: Context, _: Reseed) -> Decision | NotYet:
     """Finish once no member is held any more; one that never confirms it is replaced as usual."""
     model, limit = context.model, _hold_limit(context.model)
-    left, reach = not_released(model), in_reach(model)
+    left, reach = not_released(model), reachable_members(model)
     deaf = [m.name for m in left if m in reach and unanswered(context, m, limit)]
     if len(deaf) == len(left):
         return d.Released()
@@ -325,7 +339,7 @@ def watch_quorum(context: Context) -> Context:
     if context.model.reseeding.stage is not None:
         context = context.update(reseeding=ReseedView())
     model = context.model
-    if model.quorum_watch is None or pending(model):
+    if model.quorum_watch is None or reseed_pending(model):
         return context
     verdict = gate.permit(model, BeginReseed(), context.now)
     if isinstance(verdict, Wait):
@@ -348,7 +362,7 @@ def objection_to_reseed(model: Model, now: float, member: str) -> str:
         return refused
     if member and (objection := _no_seed(model, member)):
         return objection
-    if (blocked := gate.objection(model, BeginReseed(by_operator=True), now)) is not None:
+    if (blocked := gate.blocker(model, BeginReseed(by_operator=True), now)) is not None:
         return str(blocked)
     seed = seed_of(model.record)
     if seed is not None and not overdue(model, seed, now):
@@ -368,4 +382,4 @@ def _no_seed(model: Model, name: str) -> str:
         return f"there is no member {name}"
     if model.ended(member):
         return f"{name} is known to be dead"
-    return "" if member in in_reach(model) else f"{name} is unreachable"
+    return "" if member in reachable_members(model) else f"{name} is unreachable"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.cluster.queries.busy_members import copying
+from etcdmesos.cluster.queries.busy_members import copy_seconds
 from etcdmesos.cluster.queries.recovery_attempt import report_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.protocol.orders import COPIED
@@ -32,4 +32,4 @@ def _longer(model: Model) -> float:
         return reseed.point.size / model.settings.restore.slowest
     reports = [report_of(model, member) for member in model.record.members]
     saved = [report.snapshot.size for report in reports if report and report.snapshot]
-    return max(copying(model), max(saved, default=0) // COPIED)
+    return max(copy_seconds(model), max(saved, default=0) // COPIED)

@@ -20,7 +20,7 @@ from etcdmesos.cluster.backups.survey import unlisted_logs
 from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.decisions import refused_in
 from etcdmesos.cluster.queries.copies import backups
-from etcdmesos.cluster.queries.launch_blockers import backup_unfit, unable
+from etcdmesos.cluster.queries.launch_blockers import backup_blocker, restore_blocker
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.state.commands import CheckBackup, PublishSnapshot, UnpublishSnapshot
 from etcdmesos.cluster.state.events import BackupDamaged, RestoreAsked
@@ -53,7 +53,7 @@ def objection_to_restore(model: Model) -> str:
         return (
             "not now: a new cluster is being started; to start it from a backup, use -restore-from"
         )
-    return str(unable(model) or "")
+    return str(restore_blocker(model) or "")
 
 
 def source_of(model: Model, text: str) -> Source:
@@ -114,7 +114,7 @@ def unfit(model: Model, source: Source) -> str:
         return ""
     if backup is None or source.at is not None:
         return ""
-    return str(backup_unfit(model, backup.name, backup.size, backup.etcd_version) or "")
+    return str(backup_blocker(model, backup.name, backup.size, backup.etcd_version) or "")
 
 
 def outside_the_log(model: Model, source: Source, now: float) -> str:

@@ -17,9 +17,9 @@ from etcdmesos.cluster.backups.schedule import chosen
 from etcdmesos.cluster.cutover import raises_revisions
 from etcdmesos.cluster.decisions import decide, refused_in
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.launch_blockers import backup_unfit, unable
-from etcdmesos.cluster.queries.launch_config import programs
-from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.launch_blockers import backup_blocker, restore_blocker
+from etcdmesos.cluster.queries.launch_config import program_versions
+from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
@@ -39,7 +39,7 @@ def rollback_blocker(model: Model, now: float) -> str:
     """Why the operator can't have this living cluster set back now; "" when he can."""
     if refusal := refused_in(model.phase, RestoreAsked, "over_living"):
         return refusal
-    if (reason := unable(model)) is not None:
+    if (reason := restore_blocker(model)) is not None:
         return str(reason)
     if unstoppable := _unstoppable(model):
         return unstoppable
@@ -62,7 +62,7 @@ def rollback_blocker(model: Model, now: float) -> str:
 
 def _unstoppable(model: Model) -> str:
     """Why not all members can be stopped; "" when they can be."""
-    outside = ", ".join(member.name for member in outsiders(model.record))
+    outside = ", ".join(member.name for member in external_members(model.record))
     return (
         f"the scheduler cannot stop external members ({outside}): first run etcd-mesos-ctl move-in"
         if outside
@@ -71,7 +71,7 @@ def _unstoppable(model: Model) -> str:
 
 
 def _runs_our_executor(model: Model, member: Member) -> bool:
-    ours = programs(model.settings.artifacts)["executor"]
+    ours = program_versions(model.settings.artifacts)["executor"]
     return member.given.get("executor") == ours
 
 
@@ -102,7 +102,7 @@ def plan_rollback(context: Context) -> Context:
     context = context.update(rollback=order).wake_by(now + model.settings.watch_gap / 2)
     if order.point is None:
         return _check(context, order)
-    waits = gate.objection(context.model, RestoreOverLiving(), now)
+    waits = gate.blocker(context.model, RestoreOverLiving(), now)
     if waits is None:
         assert model.backups.last is not None
         return stop_members(context, order.point, model.backups.last.name)
@@ -165,7 +165,7 @@ def take_point(context: Context, point: RestorePoint) -> Context:
     order = context.model.restore_prepared()
     assert order is not None
     model = context.model
-    unfit = backup_unfit(model, point.name, point.size, point.etcd_version)
+    unfit = backup_blocker(model, point.name, point.size, point.etcd_version)
     if why := str(unfit or _outgrown(model, point)):
         return give_up(context, why)
     return context.update(rollback=evolve(order, point=point))
@@ -181,7 +181,7 @@ def _outgrown(model: Model, point: RestorePoint) -> str:
             quota_bytes=quota_of(member, model.settings),
         )
         as_it_is = evolve(model, settings=settings)
-        if backup_unfit(as_it_is, point.name, point.size, point.etcd_version) is not None:
+        if backup_blocker(as_it_is, point.name, point.size, point.etcd_version) is not None:
             return (
                 f"{member.name} has a smaller quota or an older etcd than {point.name} needs: run "
                 "etcd-mesos-ctl rollout start first"

@@ -17,10 +17,10 @@ from etcdmesos.cluster.membership.bootstrap import nobody_vouched_for
 from etcdmesos.cluster.membership.restartable import next_restart
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.placement.offered import places_for, usable
-from etcdmesos.cluster.queries.launch_blockers import unable
-from etcdmesos.cluster.queries.members import in_reach
-from etcdmesos.cluster.queries.new_cluster import awaits, obstacle
-from etcdmesos.cluster.queries.recovery_attempt import failed, report_of, seed_started
+from etcdmesos.cluster.queries.launch_blockers import restore_blocker
+from etcdmesos.cluster.queries.members import reachable_members
+from etcdmesos.cluster.queries.new_cluster import awaits, new_cluster_blocker
+from etcdmesos.cluster.queries.recovery_attempt import command_failure, report_of, seed_started
 from etcdmesos.cluster.reseed import newer
 from etcdmesos.cluster.reseed.orders import fetching
 from etcdmesos.cluster.reseed.seed import Failed, judge, plan_verification
@@ -104,7 +104,7 @@ def plan_restore(context: Context) -> Context:
     restore = context.model.record.restore
     if restore is None or restore.stage is RestoreStage.FAILED:
         return context
-    if restore.stage in _BEFORE_THE_MEMBER and unable(context.model):
+    if restore.stage in _BEFORE_THE_MEMBER and restore_blocker(context.model):
         return context  # another scheduler may be able to
     due = d.DataReturned() if _data_returned(context) else _DUE[restore.stage](context, restore)
     if isinstance(due, NotYet):
@@ -160,7 +160,7 @@ def _launching(context: Context, _: Restore) -> Decision | NotYet:
     reported = model.mesos.since + model.settings.reconcile_first if model.record.served else 0.0
     if now < (at := max(model.restoring.again_at, reported)):
         return NotYet(at)
-    places = () if obstacle(model) else places_for(model, usable(model, now), 1, now)
+    places = () if new_cluster_blocker(model) else places_for(model, usable(model, now), 1, now)
     return d.PlaceFound(places=places) if places else NotYet()
 
 
@@ -169,11 +169,11 @@ def _fetching(context: Context, restore: Restore) -> Decision | NotYet:
     model, member = context.model, context.model.record.members[0]
     if model.ended(member):
         return d.MemberFailed(why=_end_of(model, member))
-    if why := failed(report_of(model, member), orders.FetchBackup):
+    if why := command_failure(report_of(model, member), orders.FetchBackup):
         return d.MemberFailed(why=f"{member.name} on {member.hostname}: {why}")
     if fetched(model, member, restore):
         return d.Fetched()
-    if member not in in_reach(model):
+    if member not in reachable_members(model):
         limit = model.settings.bootstrap_limit
         starts_by = model.restoring.since + limit
         if context.now < starts_by:
@@ -240,7 +240,7 @@ def _carry_out(context: Context, restore: Restore) -> Context:
     if restore.stage is RestoreStage.SEEDING and seed_started(context.model, member):
         return plan_verification(context, member)
     if restore.stage is RestoreStage.FETCHING:
-        if member not in in_reach(context.model):
+        if member not in reachable_members(context.model):
             return context
         assert restore.point is not None
         context = lend(context, restore.point, ends_at)

@@ -6,7 +6,7 @@ from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.restored import access_warning
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.queries.copies import backups, present_backups
+from etcdmesos.cluster.queries.copies import backups, current_backups
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.etcd.users import Users
 
@@ -16,7 +16,7 @@ _UNKNOWN = Users(0, None)
 def present_users(model: Model) -> Users:
     """As they were last seen."""
     tail = model.follower.tail
-    saved = (backup.users for backup in present_backups(model))
+    saved = (backup.users for backup in current_backups(model))
     return (tail.users if tail else None) or next(saved, None) or _UNKNOWN
 
 

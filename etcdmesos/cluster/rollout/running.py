@@ -20,19 +20,19 @@ from etcdmesos.cluster.backups.schedule import ask_for_backup, backed_up, wait_f
 from etcdmesos.cluster.membership import relaunch
 from etcdmesos.cluster.membership.departure import departing
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.launch_blockers import barred
+from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import (
     MACHINE,
+    _launch_config,
+    current_launch_config,
     differences,
     etcd_options,
-    given,
-    given_now,
-    moves,
-    options_had,
-    programs,
+    needs_replacement,
+    options_at_launch,
+    program_versions,
 )
 from etcdmesos.cluster.queries.quorum import voters
-from etcdmesos.cluster.queries.tls_mode import asked_for
+from etcdmesos.cluster.queries.tls_mode import configured_tls_mode
 from etcdmesos.cluster.reason import Code, Reason, of_an_end, sentence
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.placement import Attempts
@@ -74,7 +74,7 @@ def objection_to_undo(model: Model) -> str:
     flags, had = model.flags or model.settings, rollout.former
     if not had:
         return "the members' settings before this rollout are unknown"
-    now = given_now(model.record, flags)
+    now = current_launch_config(model.record, flags)
     if changed := [name for name in BY_FLAGS if had.get(name, "") != now[name]]:
         return f"{' and '.join(changed)} can only be rolled back with the schedulers' flags"
     if (artifacts := _former_programs(flags, had)) is None:
@@ -83,7 +83,7 @@ def objection_to_undo(model: Model) -> str:
             "(-artifact-dir): start the schedulers with the previous flags, then start a rollout"
         )
     former = _former_settings(model.record, flags, had, artifacts)
-    reason = barred(evolve(model, settings=former))
+    reason = launch_blocker(evolve(model, settings=former))
     if reason is not None and reason.code is Code.ETCD_TOO_OLD:
         return (
             "all members have the new etcd, so the cluster has switched to version "
@@ -121,7 +121,7 @@ def _leads_back(model: Model) -> bool:
 def goal_of(record: Record, settings: Settings) -> str:
     """What members get by these settings in the end, in one line: a rollout to a goal that failed
     is not begun again by itself."""
-    told = given(settings, etcd_options(record, settings), asked_for(settings))
+    told = _launch_config(settings, etcd_options(record, settings), configured_tls_mode(settings))
     return " ".join(f"{name}={value}" for name, value in told.items())
 
 
@@ -136,7 +136,7 @@ def by_flags(model: Model) -> Model:
 def _former_programs(flags: Settings, had: Mapping[str, str]) -> Artifacts | None:
     """The programs that `had` names, if this scheduler still offers them."""
     for artifacts in (flags.artifacts, *flags.artifacts.kept):
-        if programs(artifacts).items() <= had.items():
+        if program_versions(artifacts).items() <= had.items():
             return artifacts
     return None
 
@@ -152,7 +152,7 @@ def _former_settings(
         memory=float(had["mem"]),
         disk=float(had["disk"]),
         quota_bytes=int(had["quota-backend-bytes"]),
-        etcd_options=options_had(record, had),
+        etcd_options=options_at_launch(record, had),
         task_user=had["user"],
         container_image=had.get("image", ""),
         plain_metrics=had.get("metrics", "") != "",
@@ -167,7 +167,7 @@ scheduler was restarted while agents fetched programs from it."""
 def outdated(model: Model) -> dict[str, tuple[str, ...]]:
     """By name, the voters that a rollout would change, each with its differences."""
     model = by_flags(model)
-    wanted = given_now(model.record, model.settings)
+    wanted = current_launch_config(model.record, model.settings)
     found = {m.name: differences(model, m, wanted) for m in voters(model.record)}
     return {name: changes for name, changes in found.items() if changes}
 
@@ -179,7 +179,7 @@ def objection_to_rollout(model: Model) -> str:
     """Why no rollout begins; "" when one can."""
     if model.settings.rolling_update is RollingUpdate.OFF:
         return "this scheduler was started with -rolling-update=off"
-    if (reason := barred(by_flags(model))) is not None:
+    if (reason := launch_blocker(by_flags(model))) is not None:
         return str(reason)
     return "" if outdated(model) else UP_TO_DATE
 
@@ -234,7 +234,7 @@ def plan_rollout(context: Context) -> Context:
         return _without_marks(context).update_record(rollout=stopped)
     if _changing(model):
         return context if _still_differs(model) else _without_marks(context)
-    if model.phase != "healthy" or barred(model) is not None:
+    if model.phase != "healthy" or launch_blocker(model) is not None:
         return context
     member = _next(model, context.now)
     if member is None:
@@ -304,8 +304,10 @@ def _mark(context: Context, member: Member) -> Context:
     If it is for another reason already, that stays on record: it outlives a rollout that stops.
     """
     model = context.model
-    wanted = given_now(model.record, model.settings)
-    elsewhere = moves(model, member, wanted) or relaunch.objection_to_restart(model.record, member)
+    wanted = current_launch_config(model.record, model.settings)
+    elsewhere = needs_replacement(model, member, wanted) or relaunch.objection_to_restart(
+        model.record, member
+    )
     if elsewhere:
         why = member.leaving if member.leaves_alone else BY_ROLLOUT
         return context.update_member(evolve(member, leaving=why))

@@ -60,18 +60,18 @@ def search_for(model: Model, member: Member) -> LogSearch | None:
     return search if search and held and search.found.after == held.own_revision else None
 
 
-def end(model: Model) -> int:
+def last_revision(model: Model) -> int:
     """The newest revision that the log is known to have; 0 without a log."""
     search = last_search(model)
     return max(copies.log_end(model), search.found.end if search is not None else 0)
 
 
-def complete(model: Model, search: LogSearch) -> bool:
+def is_complete(model: Model, search: LogSearch) -> bool:
     """Whether the backup target cannot add anything to what was found."""
-    return search.found.stored or (followed(model) and search.found.last >= end(model))
+    return search.found.stored or (followed(model) and search.found.last >= last_revision(model))
 
 
-def prefers(model: Model, backup: Manifest, member: Member, revision: int) -> bool:
+def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int) -> bool:
     """Whether `backup` with the log is better than the member's snapshot of `revision`, although
     the backup alone is not newer."""
     reseed, search = model.record.reseed, search_for(model, member)
@@ -79,10 +79,12 @@ def prefers(model: Model, backup: Manifest, member: Member, revision: int) -> bo
         return False
     if search.found.last > revision:
         return NOT_EXTENDED in reseed.failures
-    return backup.revision > search.found.after and _other_users(model, backup, search.found.after)
+    return backup.revision > search.found.after and _users_may_differ(
+        model, backup, search.found.after
+    )
 
 
-def _other_users(model: Model, backup: Manifest, revision: int) -> bool:
+def _users_may_differ(model: Model, backup: Manifest, revision: int) -> bool:
     """Whether users may have changed between `revision` and `backup`.  The log has no such changes,
     but each one leads to a backup."""
     ours = copies.installation(model).of_cluster(backup.cluster_id)
@@ -106,7 +108,7 @@ def fault(model: Model, seed: Member) -> str:
         return "; ".join(filter(None, [*said, reseed.point.caveat]))
     failed = (name for name in (NOT_EXTENDED, NOT_RESTORED) if name in reseed.failures)
     said += (f"{name} {reseed.failures[name]}" for name in failed)
-    if search is not None and not complete(model, search):
+    if search is not None and not is_complete(model, search):
         why = search.failure or "it did not answer in time"
         said.append(f"the change log at the backup target could not be read: {why}")
     elif search is not None and search.found.damage:

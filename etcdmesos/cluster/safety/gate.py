@@ -68,23 +68,23 @@ from attrs import evolve
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
 from etcdmesos.backups.retention import expired
 from etcdmesos.cluster.queries import copies
-from etcdmesos.cluster.queries.agreement import no_difference
+from etcdmesos.cluster.queries.agreement import all_voters_agree
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.launch_config import differences, given_now
+from etcdmesos.cluster.queries.launch_config import current_launch_config, differences
 from etcdmesos.cluster.queries.leftovers import ignores_hold
-from etcdmesos.cluster.queries.members import down, statuses
+from etcdmesos.cluster.queries.members import down_reason, statuses
 from etcdmesos.cluster.queries.memo import memoised
-from etcdmesos.cluster.queries.own_data import TRIES
+from etcdmesos.cluster.queries.own_data import MAX_RESTARTS
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
-from etcdmesos.cluster.queries.readiness import missing_link
-from etcdmesos.cluster.queries.recovery_attempt import addressed, seed_of, under_way
+from etcdmesos.cluster.queries.readiness import readiness_blocker
+from etcdmesos.cluster.queries.recovery_attempt import active_restore, command_fields, seed_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import acts, leftovers, origin, recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Act, Granted, Verdict, Wait
-from etcdmesos.cluster.safety.budget import exhausted, serves_without, serving_ids
-from etcdmesos.cluster.safety.operations import Operation, blocker, closed, in_progress
+from etcdmesos.cluster.safety.budget import disruption_blocker, serves_without, serving_ids
+from etcdmesos.cluster.safety.operations import Operation, closed, in_progress, operation_blocker
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.model import Context, KillAsked, Model, with_leftovers
 from etcdmesos.cluster.state.record import LeftVolume, Member, Step
@@ -101,7 +101,7 @@ from etcdmesos.protocol.member_spec import Down
 
 def permit(model: Model, act: Act, now: float) -> Verdict:
     """Whether `act` may be carried out at `now`."""
-    if (missing := missing_link(model)) is not None:
+    if (missing := readiness_blocker(model)) is not None:
         return Wait(missing)
     if closed(model) and isinstance(act, _NOT_WHILE_CLOSED):
         return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=Operation.CLOSURE.value))
@@ -113,7 +113,7 @@ def allows(model: Model, act: Act, now: float) -> bool:
     return isinstance(permit(model, act, now), Granted)
 
 
-def objection(model: Model, act: Act, now: float) -> Reason | None:
+def blocker(model: Model, act: Act, now: float) -> Reason | None:
     """Why `act` has to wait; None if it does not."""
     verdict = permit(model, act, now)
     return verdict.reason if isinstance(verdict, Wait) else None
@@ -130,23 +130,23 @@ _NOT_WHILE_CLOSED = (
 )
 
 
-def _unless(reason: Reason | None) -> Verdict:
+def _grant_unless(reason: Reason | None) -> Verdict:
     return Granted() if reason is None else Wait(reason)
 
 
-def _if_saved(saved: bool) -> Verdict:
+def _grant_if(saved: bool) -> Verdict:
     """For an act that only carries out a decision which the gate has granted before."""
     return Granted() if saved else Wait(Reason(Code.NOT_DECIDED))
 
 
-def _stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
+def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
     record, member = model.record, model.record.owner(act.task_id)
     if record.uninstalling:
         return Granted()
     if (leftover := record.leftover_of(act.task_id)) is not None:
-        return _if_saved(ignores_hold(model, leftover) or act.task_id in model.kills)
+        return _grant_if(ignores_hold(model, leftover) or act.task_id in model.kills)
     if member is None:
-        return _release_sandbox(model, act.task_id, now)
+        return _may_stop_stray(model, act.task_id, now)
     reseed, restore = record.reseed, record.restore
     unconfirmed = (
         reseed is not None
@@ -158,54 +158,59 @@ def _stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
     )
     if unconfirmed or abandoned or act.task_id in model.kills:
         return Granted()
-    if (failure := down(model, member)) is not None:
-        return _stop_failed(model, member, failure, now)
+    if (failure := down_reason(model, member)) is not None:
+        return _may_stop_failing(model, member, failure, now)
     size = len(voters(record))
     if not member.renewal or not has_quorum(size - 1, size):
-        return _if_saved(False)
-    return _unless(blocker(model, Operation.RESTART, now) or exhausted(model, now))
+        return _grant_if(False)
+    return _grant_unless(
+        operation_blocker(model, Operation.RESTART, now) or disruption_blocker(model, now)
+    )
 
 
-def _stop_failed(model: Model, member: Member, failure: Down, now: float) -> Verdict:
+def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -> Verdict:
     """A new task may cure an etcd that keeps failing; a full disk is only cured by room."""
-    attempt = model.record.reseed or under_way(model)
+    attempt = model.record.reseed or active_restore(model)
     if failure is Down.DISK_FULL or attempt or model.pause(now) is not None or closed(model):
-        return _if_saved(False)
+        return _grant_if(False)
     if member.corrupt and failure is not Down.DATA_GONE:
-        return _if_saved(False)  # its executor keeps the data
+        return _grant_if(False)  # its executor keeps the data
     if failure is Down.DATA_GONE or serves_without(model, member, now):
         return Granted()
     if failure is Down.CRASHING and model.record.reseed_failures:
         return Granted()  # etcd could not run on a copy of the data either
-    return _if_saved(failure is Down.CRASHING and _other_flags_may_help(model, member))
+    return _grant_if(failure is Down.CRASHING and _other_flags_may_help(model, member))
 
 
 def _other_flags_may_help(model: Model, member: Member) -> bool:
     """Whether a new task is known to get other flags.  Without a quorum every sandbox is needed, so
     only one at a time is left without a task."""
-    restarts, wanted = model.restarts.get(member.name), given_now(model.record, model.settings)
-    if not member.given or (restarts is not None and restarts.tries >= TRIES):
+    restarts, wanted = (
+        model.restarts.get(member.name),
+        current_launch_config(model.record, model.settings),
+    )
+    if not member.given or (restarts is not None and restarts.tries >= MAX_RESTARTS):
         return False
     killed = (s.state is TaskState.KILLED for m in model.record.members for s in statuses(model, m))
     between_tasks = any(killed) or any(map(model.ending, model.record.members))
     return not between_tasks and bool(differences(model, member, wanted))
 
 
-def _release_sandbox(model: Model, task_id: str, now: float) -> Verdict:
-    restore = under_way(model)
+def _may_stop_stray(model: Model, task_id: str, now: float) -> Verdict:
+    restore = active_restore(model)
     replaced = restore is not None and (restore.by_operator or bool(model.record.members))
     if replaced or not model.record.served or assess(model, now).serving:
         return Granted()
     if model.awaits_description(task_id, now):
         return Wait(Reason(Code.ASKING_FOR_COPY, task=task_id))
     for copy in copies.of_strays(model):
-        if copy.holder == task_id and copy.revision > copies.newest_kept(model):
+        if copy.holder == task_id and copy.revision > copies.newest_kept_revision(model):
             code = Code.STRAY_HAS_NEWEST_COPY
             return Wait(Reason(code, task=task_id, revision=copy.revision, path=copy.path))
     return Granted()
 
 
-def _remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdict:
+def _may_remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdict:
     entry, listing = act.entry, model.membership.listing
     if entry.learner or not entry.name:
         return Granted()  # it never voted
@@ -221,66 +226,66 @@ def _remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdict:
         return Granted()
     if len(voters(model.record)) <= model.record.target_size:
         return Wait(Reason(Code.WAITING_FOR_OTHERS, members=(entry.name,)))
-    return _unless(exhausted(model, now))
+    return _grant_unless(disruption_blocker(model, now))
 
 
-def _defragment(model: Model, _act: acts.DefragmentMember, now: float) -> Verdict:
+def _may_defragment(model: Model, _act: acts.DefragmentMember, now: float) -> Verdict:
     listing = model.membership.listing
-    if (other := blocker(model, Operation.DEFRAGMENT, now)) is not None:
+    if (other := operation_blocker(model, Operation.DEFRAGMENT, now)) is not None:
         return Wait(other)
     if not assess(model, now).healthy:
         return Wait(Reason(Code.NOT_ALL_HEALTHY, size=model.record.target_size))
     if listing is not None and listing.refusal:
         return Wait(Reason(Code.ETCD_ACCESS_DENIED, said=listing.refusal))
-    return _unless(exhausted(model, now))
+    return _grant_unless(disruption_blocker(model, now))
 
 
-def _begin_closing(model: Model, _act: acts.BeginClosing, now: float) -> Verdict:
+def _may_begin_closing(model: Model, _act: acts.BeginClosing, now: float) -> Verdict:
     for operation in Operation:
         if in_progress(model, operation, now):
             return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=operation.value))
-    return _unless(None if assess(model, now).serving else Reason(Code.CLOSING_NEEDS_QUORUM))
+    return _grant_unless(None if assess(model, now).serving else Reason(Code.CLOSING_NEEDS_QUORUM))
 
 
-def _raise_closing_alarm(model: Model, _act: acts.RaiseClosingAlarm, _now: float) -> Verdict:
-    return _if_saved(model.record.closure is not None and not model.record.closure.reopening)
+def _may_raise_closing_alarm(model: Model, _act: acts.RaiseClosingAlarm, _now: float) -> Verdict:
+    return _grant_if(model.record.closure is not None and not model.record.closure.reopening)
 
 
-def _disarm_closing_alarm(model: Model, act: acts.DisarmClosingAlarm, _now: float) -> Verdict:
+def _may_disarm_closing_alarm(model: Model, act: acts.DisarmClosingAlarm, _now: float) -> Verdict:
     inherited = act.alarm != closing_alarm(model.record.cluster_id)
-    return _if_saved(is_closing(act.alarm) and (inherited or model.record.closure is not None))
+    return _grant_if(is_closing(act.alarm) and (inherited or model.record.closure is not None))
 
 
-def _disarm_etcd_alarm(model: Model, act: acts.DisarmEtcdAlarm, _now: float) -> Verdict:
+def _may_disarm_etcd_alarm(model: Model, act: acts.DisarmEtcdAlarm, _now: float) -> Verdict:
     if act.alarm.kind != CORRUPT:
         return Granted()  # etcd raises NOSPACE again if it has to
     record = model.record
     removed = bool(record.corrupt_removed) and not any(m.corrupt for m in record.members)
-    return _if_saved(removed and no_difference(model) and not is_closing(act.alarm))
+    return _grant_if(removed and all_voters_agree(model) and not is_closing(act.alarm))
 
 
-def _begin_reseed(model: Model, act: acts.BeginReseed, now: float) -> Verdict:
+def _may_begin_reseed(model: Model, act: acts.BeginReseed, now: float) -> Verdict:
     rule = recovery.may_reseed_for_operator if act.by_operator else recovery.may_reseed
     return rule(model, now)
 
 
-def _hold(model: Model, act: acts.HoldMember, _now: float) -> Verdict:
+def _may_hold(model: Model, act: acts.HoldMember, _now: float) -> Verdict:
     reseed = model.record.reseed
     idle = reseed is None or reseed.stage in (ReseedStage.MEASURING, ReseedStage.RELEASING)
-    return _if_saved(not idle and act.member != seed_of(model.record))
+    return _grant_if(not idle and act.member != seed_of(model.record))
 
 
-def _delete_set_aside(model: Model, act: acts.DeleteSetAside, now: float) -> Verdict:
+def _may_delete_set_aside(model: Model, act: acts.DeleteSetAside, now: float) -> Verdict:
     rested = model.phase == "healthy" and now - model.phase_since >= model.settings.keep_for
-    return _if_saved(model.record.reseed is None and (rested or not act.before))
+    return _grant_if(model.record.reseed is None and (rested or not act.before))
 
 
-def _destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Verdict:
+def _may_destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Verdict:
     volume, record, unix = act.volume, model.record, model.unix_time(now)
     if record.uninstalling:
         return Granted()
     if any(m.name == volume.member and m.volume for m in (*record.members, *record.lost_members)):
-        return _if_saved(False)
+        return _grant_if(False)
     if (leftover := record.leftover(volume.member)) is not None and not leftover.released:
         return Wait(Reason(Code.VOLUME_KEPT, member=volume.member))
     if unix < volume.until:
@@ -290,12 +295,12 @@ def _destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Verdic
     return Wait(Reason(Code.VOLUME_MAY_BE_NEEDED, member=volume.member))
 
 
-def _delete_backup(model: Model, act: acts.DeleteOldBackup, now: float) -> Verdict:
+def _may_delete_backup(model: Model, act: acts.DeleteOldBackup, now: float) -> Verdict:
     recovering = (Operation.RESTORE, Operation.RESEED, Operation.PREPARE_RESTORE)
     for operation in recovering:
         if in_progress(model, operation, now):
             return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=operation.value))
-    return _if_saved(act.name in expired_backups(model))
+    return _grant_if(act.name in expired_backups(model))
 
 
 def expired_backups(model: Model) -> tuple[str, ...]:
@@ -325,28 +330,28 @@ def _expired(
 
 _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
     acts.BootstrapEmpty: lambda model, _, now: origin.may_bootstrap_empty(model, now),
-    acts.StopTask: _stop_task,
-    acts.RemoveFromCluster: _remove,
-    acts.DefragmentMember: _defragment,
-    acts.BeginClosing: _begin_closing,
-    acts.RaiseClosingAlarm: _raise_closing_alarm,
-    acts.DisarmClosingAlarm: _disarm_closing_alarm,
-    acts.DisarmEtcdAlarm: _disarm_etcd_alarm,
-    acts.BeginReseed: _begin_reseed,
-    acts.HoldMember: _hold,
+    acts.StopTask: _may_stop_task,
+    acts.RemoveFromCluster: _may_remove,
+    acts.DefragmentMember: _may_defragment,
+    acts.BeginClosing: _may_begin_closing,
+    acts.RaiseClosingAlarm: _may_raise_closing_alarm,
+    acts.DisarmClosingAlarm: _may_disarm_closing_alarm,
+    acts.DisarmEtcdAlarm: _may_disarm_etcd_alarm,
+    acts.BeginReseed: _may_begin_reseed,
+    acts.HoldMember: _may_hold,
     acts.StopOldCluster: lambda model, *_: recovery.may_stop_old_cluster(model),
     acts.ChooseSeed: seed_choice.may_choose_seed,
-    acts.StartSeed: lambda model, act, _: _if_saved(act.member == seed_of(model.record)),
+    acts.StartSeed: lambda model, act, _: _grant_if(act.member == seed_of(model.record)),
     acts.DiscardSeed: recovery.may_discard_seed,
     acts.RestoreLost: lambda model, _, now: recovery.may_restore_lost(model, now),
     acts.RestoreOverLiving: lambda model, _, now: recovery.may_restore_over_living(model, now),
-    acts.DeleteSetAside: _delete_set_aside,
-    acts.DestroyVolume: _destroy_volume,
-    acts.HoldLeftover: lambda model, act, _: _if_saved(act.leftover in model.record.leftovers),
+    acts.DeleteSetAside: _may_delete_set_aside,
+    acts.DestroyVolume: _may_destroy_volume,
+    acts.HoldLeftover: lambda model, act, _: _grant_if(act.leftover in model.record.leftovers),
     acts.EvictLeftover: leftovers.may_evict,
     acts.DropLeftover: leftovers.may_drop,
-    acts.DeleteOldBackup: _delete_backup,
-    acts.TearDown: lambda model, *_: _if_saved(model.record.uninstalling),
+    acts.DeleteOldBackup: _may_delete_backup,
+    acts.TearDown: lambda model, *_: _grant_if(model.record.uninstalling),
 }
 
 
@@ -385,7 +390,7 @@ def defragment(context: Context, member: Member, revision: int) -> Context:
     return context.ask(c.Defragment(member=member.name, revision=revision, **member.reached))
 
 
-ALARM_AGAIN = 5.0
+ALARM_RETRY_SECONDS = 5.0
 """Seconds until a request about the closing alarm is repeated; the members' next answers show
 whether it still holds."""
 
@@ -396,7 +401,7 @@ def stop_writes(context: Context, through: Member) -> Context:
         return context
     alarm = closing_alarm(context.model.record.cluster_id)
     command = c.StopWrites(member=through.name, alarm=alarm, **through.reached)
-    return context.ask(command, every=ALARM_AGAIN)
+    return context.ask(command, every=ALARM_RETRY_SECONDS)
 
 
 def allow_writes(context: Context, alarm: Alarm, through: Member) -> Context:
@@ -404,7 +409,7 @@ def allow_writes(context: Context, alarm: Alarm, through: Member) -> Context:
     if not allows(context.model, acts.DisarmClosingAlarm(alarm), context.now):
         return context
     command = c.AllowWrites(member=through.name, alarm=alarm, **through.reached)
-    return context.ask(command, every=ALARM_AGAIN)
+    return context.ask(command, every=ALARM_RETRY_SECONDS)
 
 
 def disarm(context: Context, alarm: Alarm, through: Member, every: float | None = None) -> Context:
@@ -436,7 +441,7 @@ def hold_order(model: Model, member: Member, now: float) -> orders.Order | None:
     if reseed is None or not allows(model, acts.HoldMember(member), now):
         return None
     in_force = model.record.generation
-    return orders.Hold(**addressed(model, member), in_force=in_force, at_once=reseed.living)
+    return orders.Hold(**command_fields(model, member), in_force=in_force, at_once=reseed.living)
 
 
 def leftover_hold_order(model: Model, act: acts.HoldLeftover, now: float) -> orders.Order | None:
@@ -455,7 +460,7 @@ def seed_order(
     # If a scheduler without the tool took over, the stage ends by its time limit.
     if restorer is None or not allows(model, acts.StartSeed(member), now):
         return None
-    to = addressed(model, member)
+    to = command_fields(model, member)
     token = model.record.token_of(to["generation"])
     return orders.Seed(
         **to, token=token, tool=restorer.tool, snapshot_sha256=sha256, bump_revision=bump
@@ -477,14 +482,14 @@ def release_resources(context: Context, offer: Offer) -> Context | None:
     None if there is nothing to release.  While a volume is kept, the rest is released all the same,
     as another member may need it."""
     model, unix = context.model, context.model.unix_time(context.now)
-    if missing_link(model) is not None:
+    if readiness_blocker(model) is not None:
         return None
     record, released = model.record, []
     left: list[LeftVolume] = []
     for volume in record.volumes_left:
         claim = evolve(record.claim_of(volume.member), framework_id=volume.framework_id)
         granted = allows(model, acts.DestroyVolume(volume), context.now)
-        found = [r for r in offer.resources if _of_claim(r, claim, with_data=granted)]
+        found = [r for r in offer.resources if _belongs_to(r, claim, with_data=granted)]
         left.append(evolve(volume, asked=unix) if found and granted else volume)
         released += found
     if not released:
@@ -499,7 +504,7 @@ def release_resources(context: Context, offer: Offer) -> Context | None:
     )
 
 
-def _of_claim(resource: Resource, claim: Claim, *, with_data: bool) -> bool:
+def _belongs_to(resource: Resource, claim: Claim, *, with_data: bool) -> bool:
     if volume_id(resource):
         return with_data and volume_id(resource) == claim.volume_id
     return claim_of(resource) == claim

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.kept_data import no_room, taking_room
+from etcdmesos.cluster.queries.kept_data import blocking_placement, out_of_capacity
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Model
@@ -20,7 +20,7 @@ def may_evict(model: Model, act: EvictLeftover, now: float) -> Verdict:
     """A new member needs the room, and the backup target has the snapshot."""
     leftover = act.leftover
     listed = leftover.backup in copies.installation(model).by_name
-    if listed and no_room(model, now) and leftover.name in taking_room(model, now):
+    if listed and out_of_capacity(model, now) and leftover.name in blocking_placement(model, now):
         return Granted()
     return Wait(Reason(Code.LEFTOVER_KEPT, member=leftover.name))
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 
 from etcdmesos.cluster.queries.failures import reason_to_replace
 from etcdmesos.cluster.queries.quorum import learner
-from etcdmesos.cluster.queries.recovery_attempt import pending, under_way
+from etcdmesos.cluster.queries.recovery_attempt import active_restore, reseed_pending
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.closure import ClosureStage
 from etcdmesos.cluster.state.model import Model
@@ -38,7 +38,7 @@ def in_progress(model: Model, operation: Operation, now: float) -> bool:
     return _IN_PROGRESS[operation](model, now)
 
 
-def blocker(model: Model, operation: Operation, now: float) -> Reason | None:
+def operation_blocker(model: Model, operation: Operation, now: float) -> Reason | None:
     """The more urgent operation that `operation` has to wait for; None if there is none."""
     for other, running in _IN_PROGRESS.items():
         if other is operation:
@@ -58,10 +58,10 @@ def closed(model: Model) -> bool:
 
 def _restoring(model: Model, _now: float) -> bool:
     reseed = model.record.reseed
-    return under_way(model) is not None or (reseed is not None and reseed.is_rollback)
+    return active_restore(model) is not None or (reseed is not None and reseed.is_rollback)
 
 
-def changing(model: Model) -> bool:
+def membership_changing(model: Model) -> bool:
     """Whether etcd's member list is being changed, or a learner has yet to be promoted."""
     return model.record.change is not None or learner(model.record) is not None
 
@@ -80,8 +80,8 @@ _IN_PROGRESS: Mapping[Operation, Callable[[Model, float], bool]] = {
     Operation.UNINSTALL: lambda model, _: model.record.uninstalling,
     Operation.CLOSURE: lambda model, _: closed(model),
     Operation.RESTORE: _restoring,
-    Operation.RESEED: lambda model, _: pending(model),
-    Operation.MEMBERSHIP: lambda model, _: changing(model),
+    Operation.RESEED: lambda model, _: reseed_pending(model),
+    Operation.MEMBERSHIP: lambda model, _: membership_changing(model),
     Operation.RESTART: _restarting,
     Operation.PAUSE: lambda model, now: model.pause(now) is not None,
     Operation.PREPARE_RESTORE: lambda model, _: model.restore_prepared() is not None,

@@ -24,7 +24,7 @@ from etcdmesos.cluster.queries.new_cluster import (
     empty_bootstrap_blocker,
     is_new,
     namesake_blocker,
-    obstacle,
+    new_cluster_blocker,
 )
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
@@ -40,7 +40,7 @@ first reading is still in progress."""
 def may_bootstrap_empty(model: Model, now: float) -> Verdict:
     """The gate's rule for `BootstrapEmpty`."""
     record = model.record
-    if (reason := obstacle(model)) is not None:
+    if (reason := new_cluster_blocker(model)) is not None:
         return Wait(reason)
     if not awaits(record, Origin.EMPTY):
         return Wait(empty_bootstrap_blocker(record))
@@ -66,10 +66,10 @@ def unended_backups(model: Model) -> tuple[str, ...]:
     listed = {origin_in(backup.name) for backup in catalogue.backups} if catalogue else set()
     names = {name for name in model.record.unended_backups if origin_in(name) not in listed}
     names.update(backup.name for backup in model.endings.unended)
-    return tuple(sorted(name for name in names if not given_up(model, name)))
+    return tuple(sorted(name for name in names if not is_abandoned(model, name)))
 
 
-def given_up(model: Model, backup: str) -> bool:
+def is_abandoned(model: Model, backup: str) -> bool:
     """Whether an operator has ended the timeline whose newest backup this is."""
     return backup in model.settings.start_empty or origin_in(backup) in model.endings.noted
 

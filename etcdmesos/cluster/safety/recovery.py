@@ -5,26 +5,26 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from etcdmesos.cluster.queries import copies
-from etcdmesos.cluster.queries.busy_members import loading
-from etcdmesos.cluster.queries.health import ELECTION_WITHIN, assess, writes_stopped_at
-from etcdmesos.cluster.queries.launch_blockers import unable
+from etcdmesos.cluster.queries.busy_members import is_loading
+from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, writes_stopped_at
+from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import (
     STOPPED,
-    dead,
-    down,
-    in_reach,
+    dead_names,
+    down_reason,
+    external_members,
+    is_silent,
+    is_unreachable,
     only_learners,
-    out_of_reach,
-    outsiders,
-    silent,
+    reachable_members,
     statuses,
 )
 from etcdmesos.cluster.queries.own_data import (
-    TRIES,
+    MAX_RESTARTS,
     has_data,
-    lacks_room,
+    lacks_capacity,
     members_awaited,
-    out_of_use,
+    restart_blocker,
     start_blocked_until,
     wait_for,
 )
@@ -33,20 +33,25 @@ from etcdmesos.cluster.queries.quorum import (
     configurations,
     has_quorum,
     may_still_serve,
-    proven,
+    quorum_impossible,
     voters,
 )
 from etcdmesos.cluster.queries.quorum_loss import quorum_gone
-from etcdmesos.cluster.queries.recovery_attempt import failed, held, report_of, stands
+from etcdmesos.cluster.queries.recovery_attempt import (
+    command_failure,
+    held_names,
+    report_of,
+    reports_state,
+)
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.acts import DiscardSeed, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.budget import budget
-from etcdmesos.cluster.safety.operations import Operation, blocker
+from etcdmesos.cluster.safety.operations import Operation, operation_blocker
 from etcdmesos.cluster.safety.seed_choice import (
     backups_unreadable,
     by_policy,
-    just_lost,
+    recently_lost,
     unreadable_copy,
 )
 from etcdmesos.cluster.state.model import Model
@@ -66,10 +71,10 @@ def may_reseed_for_operator(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.QUORUM_NOT_LOST if serving else Code.QUORUM_NOT_KNOWN_LOST))
     if model.settings.artifacts.restorer is None:
         return Wait(Reason(Code.NO_RESTORE_TOOL))
-    voting = (m for m in outsiders(model.record) if m in voters(model.record))
+    voting = (m for m in external_members(model.record) if m in voters(model.record))
     if outside := tuple(m.name for m in voting if not model.ended(m)):
         return Wait(Reason(Code.OUTSIDERS_VOTE, members=outside, arguments=" ".join(outside)))
-    if not in_reach(model):
+    if not reachable_members(model):
         names = " ".join(m.name for m in model.record.members if m.tasks and not model.ended(m))
         return Wait(Reason(Code.NO_SURVIVOR, arguments=names))
     return Granted(unproven=True)
@@ -87,12 +92,12 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.QUORUM_NOT_LOST))
     if not settings.auto_reseed:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
-    if (intact := _stranded(model, now, "reseed") or _down_with_data(model)) is not None:
+    if (intact := _intact_data_blocker(model, now, "reseed") or _down_with_data(model)) is not None:
         return Wait(intact)
     search = change_log.failed_search(model)
     newer = unreadable_copy(model, search)
     # A member with newer data may have returned since the last attempt.
-    shown = max(copies.of_member(model, member).revision for member in in_reach(model))
+    shown = max(copies.of_member(model, member).revision for member in reachable_members(model))
     if newer is not None and newer.about["has"] > shown:
         return Wait(newer)
     may_be_newer = search or (backups_unreadable(model) and not change_log.followed(model))
@@ -102,8 +107,10 @@ def may_reseed(model: Model, now: float) -> Verdict:
     if learners := only_learners(model):
         names = tuple(m.name for m in learners)
         return Wait(Reason(Code.LEARNERS_NEED_CONSENT, members=names, said=setback))
-    if all(member.corrupt for member in in_reach(model)):
-        return Wait(Reason(Code.ONLY_CORRUPT_LEFT, members=tuple(m.name for m in in_reach(model))))
+    if all(member.corrupt for member in reachable_members(model)):
+        return Wait(
+            Reason(Code.ONLY_CORRUPT_LEFT, members=tuple(m.name for m in reachable_members(model)))
+        )
     failures = model.record.reseed_failures
     again = watch.since + doubling(settings.reseed_again, settings.reseed_again_most, failures)
     if now < again:
@@ -112,9 +119,9 @@ def may_reseed(model: Model, now: float) -> Verdict:
     if isinstance(verdict, Wait):
         return verdict
     # Each copy is waited for, and members that have just returned get time to elect a leader.
-    ends = [model.lost_at[m.name] + settings.reseed_timeout for m in just_lost(model, now)]
+    ends = [model.lost_at[m.name] + settings.reseed_timeout for m in recently_lost(model, now)]
     if watch.majority_since is not None:
-        ends.append(watch.majority_since + min(ELECTION_WITHIN, settings.reseed_timeout))
+        ends.append(watch.majority_since + min(ELECTION_SECONDS, settings.reseed_timeout))
     until = max(ends, default=now)
     return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until) if now < until else verdict
 
@@ -123,17 +130,19 @@ def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
     """-reseed-policy and -reseed-timeout, for voters that are neither dead nor reachable."""
     settings = model.settings
     unproven = settings.reseed_policy is ReseedPolicy.TIMEOUT
-    possible, ended = configurations(model.record), dead(model)
-    if proven(possible, ended, frozenset()):
+    possible, ended = configurations(model.record), dead_names(model)
+    if quorum_impossible(possible, ended, frozenset()):
         return Granted(Reason(Code.TOO_MANY_DEAD), unproven)
-    reach = frozenset(member.name for member in in_reach(model))
-    others = () if proven(possible, ended, reach) else may_still_serve(possible, ended, reach)
+    reach = frozenset(member.name for member in reachable_members(model))
+    others = (
+        () if quorum_impossible(possible, ended, reach) else may_still_serve(possible, ended, reach)
+    )
     if others and not unproven:
         return Wait(Reason(Code.SECOND_CLUSTER_POSSIBLE, members=others))
-    if vouched := _not_given_up(model, others):
+    if vouched := _not_declared_unreachable(model, others):
         return Wait(Reason(Code.MESOS_STILL_VOUCHES, members=vouched))
     # A reseed would stop members that are reading their data, and read the same data again.
-    loaders = [member for member in model.record.members if loading(model, member)]
+    loaders = [member for member in model.record.members if is_loading(model, member)]
     patience = settings.reseed_timeout
     if _complete_a_quorum(model, loaders, possible):
         patience += max(model.restarted_intact.get(m.name, settings.load_limit) for m in loaders)
@@ -147,18 +156,18 @@ def _complete_a_quorum(
     model: Model, members: Iterable[Member], possible: Iterable[Configuration]
 ) -> bool:
     """Whether some of `members` are silent, and there is a quorum as soon as they answer."""
-    silence = frozenset(m.name for m in model.record.members if silent(model, m))
+    silence = frozenset(m.name for m in model.record.members if is_silent(model, m))
     back = frozenset(member.name for member in members) & silence
     return bool(back) and any(
         has_quorum(len((one - silence) | (one & back)), len(one)) for one in possible
     )
 
 
-def _stranded(model: Model, now: float, command: str) -> Reason | None:
+def _intact_data_blocker(model: Model, now: float, command: str) -> Reason | None:
     """That voters have their data on reachable agents, and only lack what is needed to start."""
-    if (lacking := out_of_use(model, now)) is not None:
+    if (lacking := restart_blocker(model, now)) is not None:
         return lacking
-    if names := tuple(m.name for m in voters(model.record) if lacks_room(model, m)):
+    if names := tuple(m.name for m in voters(model.record) if lacks_capacity(model, m)):
         return Reason(Code.DATA_NEEDS_ROOM, members=names, command=command)
     if blocked := [m for m in voters(model.record) if now < start_blocked_until(model, m)]:
         names, cause = tuple(m.name for m in blocked), model.tasks[blocked[0].tasks[-1].id].cause
@@ -168,12 +177,12 @@ def _stranded(model: Model, now: float, command: str) -> Reason | None:
 
 def _down_with_data(model: Model) -> Reason | None:
     """That the quorum returns as soon as etcd can run again where executors keep its data."""
-    possible, reach = configurations(model.record), in_reach(model)
-    full = [member for member in reach if down(model, member) is Down.DISK_FULL]
+    possible, reach = configurations(model.record), reachable_members(model)
+    full = [member for member in reach if down_reason(model, member) is Down.DISK_FULL]
     if _complete_a_quorum(model, full, possible):
         hosts = tuple(dict.fromkeys(member.hostname for member in full))
         return Reason(Code.DISKS_FULL, members=tuple(m.name for m in full), hosts=hosts)
-    crashing = [m for m in reach if down(model, m) is Down.CRASHING and _readable(model, m)]
+    crashing = [m for m in reach if down_reason(model, m) is Down.CRASHING and _readable(model, m)]
     if _complete_a_quorum(model, (*full, *crashing), possible):
         return Reason(Code.ETCD_CRASHES, members=tuple(member.name for member in crashing))
     return None
@@ -181,14 +190,14 @@ def _down_with_data(model: Model) -> Reason | None:
 
 def _readable(model: Model, member: Member) -> bool:
     """Unless its executor cannot read the cluster ID or the revision from the data."""
-    report = copies.described(model, member)
+    report = copies.copy_report(model, member)
     return report is None or bool(report.cluster_id and report.revision)
 
 
-def _not_given_up(model: Model, names: Iterable[str]) -> tuple[str, ...]:
+def _not_declared_unreachable(model: Model, names: Iterable[str]) -> tuple[str, ...]:
     """Those of `names` that Mesos has not given up.  It never knew members added by others."""
     members = ((name, model.record.member(name)) for name in names)
-    return tuple(name for name, one in members if one is None or not out_of_reach(model, one))
+    return tuple(name for name, one in members if one is None or not is_unreachable(model, one))
 
 
 # The seed
@@ -201,14 +210,14 @@ def may_stop_old_cluster(model: Model) -> Verdict:
     assert reseed is not None
     if not (reseed.by_operator or reseed.living) and (intact := _majority_to_restart(model)):
         return Wait(Reason(Code.MAJORITY_INTACT, members=intact))
-    possible, ended, stopped = configurations(model.record), dead(model), held(model)
+    possible, ended, stopped = configurations(model.record), dead_names(model), held_names(model)
     running = tuple(name for name in reseed.failed_seeds if not _stopped(model, name))
     others = tuple(dict.fromkeys([*may_still_serve(possible, ended, stopped), *running]))
-    if proven(possible, ended, stopped) and not running:
+    if quorum_impossible(possible, ended, stopped) and not running:
         return Granted(Reason(Code.NO_SECOND_CLUSTER))
     if not reseed.unproven:
         return Wait(Reason(Code.MEMBERS_MAY_SERVE, members=others))
-    if vouched := _not_given_up(model, others):
+    if vouched := _not_declared_unreachable(model, others):
         return Wait(Reason(Code.WAITING_FOR_END, members=vouched))
     return Granted(Reason(Code.MEMBERS_MAY_SERVE, members=others), unproven=True)
 
@@ -219,7 +228,9 @@ def _majority_to_restart(model: Model) -> tuple[str, ...]:
     intact = frozenset(
         member.name
         for member in voters(model.record)
-        if (report := report_of(model, member)) and report.commit_index and not down(model, member)
+        if (report := report_of(model, member))
+        and report.commit_index
+        and not down_reason(model, member)
     )
     quorum = any(has_quorum(len(one & intact), len(one)) for one in configurations(model.record))
     return tuple(sorted(intact)) if quorum and intact.difference(model.restarted_intact) else ()
@@ -227,23 +238,25 @@ def _majority_to_restart(model: Model) -> tuple[str, ...]:
 
 def _stopped(model: Model, name: str) -> bool:
     member = model.record.member(name)
-    return member is None or model.ended(member) or stands(model, member, *STOPPED)
+    return member is None or model.ended(member) or reports_state(model, member, *STOPPED)
 
 
 def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
     """A seed serves clients as soon as it has started, before this scheduler has verified it."""
     seed, record = act.seed, model.record
-    if failed(report_of(model, seed), Seed) or (model.ended(seed) and not has_data(model, seed)):
+    if command_failure(report_of(model, seed), Seed) or (
+        model.ended(seed) and not has_data(model, seed)
+    ):
         return Granted()
     restarts = model.restarts.get(seed.name)
-    if seed not in in_reach(model):
+    if seed not in reachable_members(model):
         doubt = Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name)
-        if model.ended(seed) and restarts is not None and restarts.tries >= TRIES:
+        if model.ended(seed) and restarts is not None and restarts.tries >= MAX_RESTARTS:
             return Granted(doubt)
-        if lacks_room(model, seed):
+        if lacks_capacity(model, seed):
             return Wait(doubt)
         return by_policy(model, doubt, act.since, now)
-    view, report = model.view(seed.name), copies.described(model, seed)
+    view, report = model.view(seed.name), copies.copy_report(model, seed)
     shown = [one for one in (view.latest, report) if one and one.cluster_id != record.cluster_id]
     if any(one.revision > _first_revision(model) for one in shown):
         return Wait(Reason(Code.SEED_HAS_WRITES, member=seed.name))
@@ -279,11 +292,11 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
         restored_at = min(record.restores[-1].at - settings.wall_clock, model.phase_since)
         if now < (again := restored_at + settings.restore.not_again):
             return Wait(Reason(Code.LOST_AGAIN), again)
-    reason = unable(model) or _stranded(model, now, "restore")
+    reason = restore_blocker(model) or _intact_data_blocker(model, now, "restore")
     if reason is None and (strays := model.strays()):
         # Each is stopped, unless it has the newest copy.
         reason = Reason(Code.WAITING_FOR_END, members=tuple(sorted(strays)))
-    if reason is None and (lost := just_lost(model, now)):
+    if reason is None and (lost := recently_lost(model, now)):
         until = max(model.lost_at[member.name] for member in lost) + settings.reseed_timeout
         return Wait(Reason(Code.COPY_JUST_LOST, members=tuple(m.name for m in lost)), until)
     return Granted() if reason is None else Wait(reason)
@@ -291,7 +304,7 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
 
 def may_restore_over_living(model: Model, now: float) -> Verdict:
     """No other operation uses a member, and a backup that was begun since then undoes it."""
-    if (other := blocker(model, Operation.PREPARE_RESTORE, now)) is not None:
+    if (other := operation_blocker(model, Operation.PREPARE_RESTORE, now)) is not None:
         return Wait(other)
     if busy := budget(model, now).busy:
         return Wait(Reason(Code.DEFRAGMENTING, member=busy[0]))

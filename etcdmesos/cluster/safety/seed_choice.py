@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.queries import copies
-from etcdmesos.cluster.queries.members import STOPPED, in_reach, last_report
+from etcdmesos.cluster.queries.members import STOPPED, last_report, reachable_members
 from etcdmesos.cluster.queries.own_data import has_data
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of
@@ -41,13 +41,13 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     beyond = 0 if backup is None else revision_beyond(model, backup, act.snapshot)
     if isinstance(verdict := _none_newer(model, act, beyond), Wait):
         return verdict
-    lost = tuple(m.name for m in just_lost(model, now) if not _measured_below(model, m, act))
+    lost = tuple(m.name for m in recently_lost(model, now) if not _measured_below(model, m, act))
     if lost and not reseed.by_operator:
         return Wait(Reason(Code.COPY_JUST_LOST, members=lost))
     if backup is None:
-        doubt = _doubt(model, act)
+        doubt = _possibly_newer_copy(model, act)
     else:
-        promised = max(backup.revision, change_log.end(model))
+        promised = max(backup.revision, change_log.last_revision(model))
         code = Code.BACKUP_NEWER if promised == backup.revision else Code.BACKUP_WITH_LOG
         doubt = Reason(code, backup=backup.name, revision=promised)
         if beyond:
@@ -55,12 +55,14 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     return Granted() if doubt is None else by_policy(model, doubt, model.reseeding.since, now)
 
 
-def _doubt(model: Model, act: ChooseSeed) -> Reason | None:
+def _possibly_newer_copy(model: Model, act: ChooseSeed) -> Reason | None:
     """That a copy may be newer, unless the operator has asked to go on without it."""
     asked = _reseed(model).by_operator
     if _backups_unknown(model, act.snapshot.committed):
         return None if asked and backups_unreadable(model) else Reason(Code.BACKUPS_NOT_READ)
-    ahead = tuple(other.member.name for other in _ahead(model, act) if other.snapshot is None)
+    ahead = tuple(
+        other.member.name for other in _candidates_ahead(model, act) if other.snapshot is None
+    )
     if asked or not ahead:
         return None
     return Reason(Code.COPY_MAY_BE_NEWER, members=ahead, seed=act.member.name)
@@ -76,10 +78,10 @@ def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
         return Wait(Reason(Code.LOG_NOT_READ, member=name))
     if search.found.last > revision and change_log.NOT_EXTENDED not in reseed.failures:
         return Wait(Reason(Code.LOG_NEWER, member=name, has=revision, revision=search.found.last))
-    if change_log.complete(model, search):
+    if change_log.is_complete(model, search):
         return Granted()
     doubt = Reason(Code.LOG_NOT_READ, member=name, said=search.failure)
-    if change_log.end(model) > search.found.last and not reseed.member:
+    if change_log.last_revision(model) > search.found.last and not reseed.member:
         return Wait(unreadable_copy(model, search) or doubt)
     if search.failure and reseed.by_operator:
         return Granted()
@@ -97,12 +99,12 @@ def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
             kept=unread.survivor_revision,
             said=unread.failure,
         )
-    if search is None or not search.failure or change_log.end(model) <= search.found.last:
+    if search is None or not search.failure or change_log.last_revision(model) <= search.found.last:
         return None
     return Reason(
         Code.NEWER_COPY_UNREADABLE,
         holder=_THE_LOG,
-        has=change_log.end(model),
+        has=change_log.last_revision(model),
         member=search.member,
         kept=search.found.last,
         said=search.failure,
@@ -112,7 +114,9 @@ def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
 def _backups_unknown(model: Model, revision: int) -> bool:
     """Whether the backup target may have a backup above `revision` that was never listed."""
     unlisted = model.settings.backups is not None and model.backups.catalogue is None
-    return unlisted and not (change_log.followed(model) and revision >= change_log.end(model))
+    return unlisted and not (
+        change_log.followed(model) and revision >= change_log.last_revision(model)
+    )
 
 
 def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manifest | None:
@@ -122,19 +126,21 @@ def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manif
     backup = copies.newest_backup(model, damaged=reseed.failures)
     if backup is None or reseed.point is not None or reseed.member:
         return None
-    newer = backup.revision > _shared(snapshot, backup.term)
+    newer = backup.revision > _shared_revision(snapshot, backup.term)
     return (
-        backup if newer or change_log.prefers(model, backup, member, snapshot.committed) else None
+        backup
+        if newer or change_log.prefers_backup(model, backup, member, snapshot.committed)
+        else None
     )
 
 
 def revision_beyond(model: Model, backup: Manifest, snapshot: SavedSnapshot) -> int:
     """The revision of `backup` with the change log; 0 unless that is newer than `snapshot`."""
-    revision = max(backup.revision, change_log.end(model))
+    revision = max(backup.revision, change_log.last_revision(model))
     return revision if revision > snapshot.committed else 0
 
 
-def _shared(snapshot: SavedSnapshot, term: int) -> int:
+def _shared_revision(snapshot: SavedSnapshot, term: int) -> int:
     return shared_revision(snapshot.revision, snapshot.tail, term)
 
 
@@ -150,14 +156,14 @@ def _none_newer(model: Model, act: ChooseSeed, of_backup: int) -> Verdict:
 
 def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
     """The revision and the holder of each reachable copy with writes that the snapshot lacks."""
-    members = (copies.of_member(model, m) for m in in_reach(model) if m != act.member)
+    members = (copies.of_member(model, m) for m in reachable_members(model) if m != act.member)
     for copy in (*members, *copies.of_strays(model)):
         if copy.revision > act.snapshot.revision:
             yield copy.revision, copy.holder
-    for other in _ahead(model, act):
+    for other in _candidates_ahead(model, act):
         revision = other.snapshot.revision if other.snapshot else other.own_revision
         term = other.position.last_term
-        if term and revision > _shared(act.snapshot, term):
+        if term and revision > _shared_revision(act.snapshot, term):
             yield revision, other.member.name
     search = change_log.search_for(model, act.member)
     if search is not None and search.found.last > act.snapshot.committed:
@@ -168,9 +174,9 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
             yield origin.revision, "the snapshot that this cluster started from"
 
 
-def _ahead(model: Model, act: ChooseSeed) -> Iterator[Candidate]:
+def _candidates_ahead(model: Model, act: ChooseSeed) -> Iterator[Candidate]:
     """The reachable members whose logs are more up to date than the seed's."""
-    others = filter(None, (candidate_of(model, member) for member in in_reach(model)))
+    others = filter(None, (candidate_of(model, member) for member in reachable_members(model)))
     return (other for other in others if other.position.ahead_of(act.position))
 
 
@@ -182,7 +188,9 @@ def _measured_below(model: Model, member: Member, act: ChooseSeed) -> bool:
     if copies.of_member(model, member).revision > act.snapshot.revision:
         return False
     taken = report.complete_snapshot
-    included = taken is not None and taken.revision <= _shared(act.snapshot, report.last_term)
+    included = taken is not None and taken.revision <= _shared_revision(
+        act.snapshot, report.last_term
+    )
     return included or not report.position.ahead_of(act.position)
 
 
@@ -200,10 +208,10 @@ def backups_unreadable(model: Model) -> bool:
     return model.settings.backups is not None and view.catalogue is None and view.failures > 0
 
 
-def just_lost(model: Model, now: float) -> list[Member]:
+def recently_lost(model: Model, now: float) -> list[Member]:
     """The voters whose data may still exist, and has been unreachable for less than
     -reseed-timeout."""
-    reach, since = in_reach(model), now - model.settings.reseed_timeout
+    reach, since = reachable_members(model), now - model.settings.reseed_timeout
     return [
         member
         for member in voters(model.record)

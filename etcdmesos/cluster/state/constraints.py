@@ -167,7 +167,7 @@ _ADMITS: Mapping[Operator, Callable[[Constraint, str, Sequence[str | None]], boo
 }
 
 
-def refusal(
+def first_violated(
     constraints: Iterable[Constraint],
     agent: Agent,
     placed: Sequence[Agent],

@@ -9,7 +9,7 @@ from etcdmesos.change_log.controller import why_backup
 from etcdmesos.cluster.closing.requests import NO_LOG, TWO_CLUSTERS
 from etcdmesos.cluster.closing.stages import checking_users, in_doubt
 from etcdmesos.cluster.queries.closing_alarm import is_closing
-from etcdmesos.cluster.queries.health import assess, undecided
+from etcdmesos.cluster.queries.health import assess, health_unknown
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.closure import ClosureStage
 from etcdmesos.cluster.state.model import Model
@@ -44,7 +44,7 @@ def _failure(model: Model, now: float) -> str:
     closure, follower, state = model.record.closure, model.follower, assess(model, now)
     assert closure is not None
     if closure.stage in (ClosureStage.STOPPING, ClosureStage.RESUMING):
-        lost = not state.serving and not undecided(model, state, now)
+        lost = not state.serving and not health_unknown(model, state, now)
         return "the cluster has no quorum" if lost else model.closing.failure
     if closure.closed_at and in_doubt(model, now) and model.closing.failure:
         return f"the alarm cannot be raised again: {model.closing.failure}"

@@ -21,17 +21,17 @@ from etcdmesos.cluster.health.availability import unreported
 from etcdmesos.cluster.queries.copies import log_end, newest_backup, of_member
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import (
-    dead,
-    in_reach,
-    learns,
+    dead_names,
+    is_learner,
+    is_unreachable,
     only_learners,
-    only_left,
-    out_of_reach,
+    only_learners_reason,
+    reachable_members,
     silent_for,
 )
-from etcdmesos.cluster.queries.quorum import configurations, may_still_serve, proven
+from etcdmesos.cluster.queries.quorum import configurations, may_still_serve, quorum_impossible
 from etcdmesos.cluster.queries.quorum_loss import quorum_gone
-from etcdmesos.cluster.queries.recovery_attempt import held
+from etcdmesos.cluster.queries.recovery_attempt import held_names
 from etcdmesos.cluster.reseed.stages import objection_to_reseed
 from etcdmesos.cluster.restore.permission import (
     known_backup,
@@ -56,9 +56,9 @@ def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, A
     `lines` is for people; nothing is changed by asking.
     """
     record = model.record
-    possible, ended, stopped = configurations(record), dead(model), held(model)
+    possible, ended, stopped = configurations(record), dead_names(model), held_names(model)
     reach = frozenset(m.name for m in _reachable(model, now))
-    safe = proven(possible, ended, stopped | reach)
+    safe = quorum_impossible(possible, ended, stopped | reach)
     others = [] if safe else list(may_still_serve(possible, ended, stopped | reach))
     refused = objection_to_reseed(model, now, member)
     calculation = {
@@ -82,7 +82,7 @@ def dry_run_of_reseed(model: Model, now: float, member: str = "") -> dict[str, A
 def _reachable(model: Model, now: float) -> list[Member]:
     """The members whose executors would answer.  Mesos reports a lost machine only after a
     while."""
-    return [member for member in in_reach(model) if not unreported(model, member, now)]
+    return [member for member in reachable_members(model) if not unreported(model, member, now)]
 
 
 def _calculated(model: Model, now: float, others: list[str]) -> list[str]:
@@ -114,10 +114,10 @@ def _condition(model: Model, member: Member, now: float) -> str:
         return "is dead"
     if unreported(model, member, now):
         return f"{silence}, but Mesos still reports it as running"
-    if member not in in_reach(model):
-        lost = out_of_reach(model, member)
+    if member not in reachable_members(model):
+        lost = is_unreachable(model, member)
         return "is unreachable, and may still serve" if lost else "has not been reported by Mesos"
-    last = "; it is a learner, so it may lack most of the data" if learns(model, member) else ""
+    last = "; it is a learner, so it may lack most of the data" if is_learner(model, member) else ""
     if silent_for(model, member, now):
         return f"{silence}, but its executor is reachable{last}"
     return f"is reachable, and its etcd would be stopped{last}"
@@ -128,7 +128,7 @@ def _steps_of_a_reseed(model: Model, now: float, member: str, refused: str) -> l
         return [f"nothing would be done: {refused}"]
     seed = member or "the member with the highest commit index"
     backup = None if member else newest_backup(model)
-    shown = max((of_member(model, one).revision for one in in_reach(model)), default=0)
+    shown = max((of_member(model, one).revision for one in reachable_members(model)), default=0)
     source = f"backup {backup.name}" if backup and backup.revision > shown else "its snapshot"
     warned = [f"warning: {_warning(model, learners)}"] if (learners := only_learners(model)) else []
     as_they_are = "with the snapshot's revisions, so clients may see them go back"
@@ -150,7 +150,9 @@ def _of_the_change_log(model: Model, name: str) -> list[str]:
     """What the change log would add, as far as that is known without reading it."""
     if not model.settings.change_log:
         return []
-    seeds = [one for one in in_reach(model) if one.name == name or not (name or one.corrupt)]
+    seeds = [
+        one for one in reachable_members(model) if one.name == name or not (name or one.corrupt)
+    ]
     if name and any(one.corrupt for one in seeds):
         return [f"the change log is not used, because {name} is corrupt"]
     has, end = max((of_member(model, one).revision for one in seeds), default=0), log_end(model)
@@ -166,8 +168,8 @@ def _warning(model: Model, learners: tuple[Member, ...]) -> str:
     shown = [latest.revision for m in learners if (latest := model.view(m.name).latest)]
     has = f" (it is at revision {max(shown)})" if shown else ""
     return (
-        f"{only_left(learners)}{has}; the voters' data is still in their sandboxes, and can be "
-        "restored, like a backup, once this member has stopped"
+        f"{only_learners_reason(learners)}{has}; the voters' data is still in their "
+        "sandboxes, and can be restored, like a backup, once this member has stopped"
     )
 
 

@@ -22,16 +22,16 @@ from etcdmesos.cluster.queries.closing_alarm import is_closing
 from etcdmesos.cluster.queries.health import (
     FRESH_INTERVALS,
     Assessment,
-    asked_lately,
+    health_unknown,
+    probed_recently,
     progressing,
-    undecided,
 )
 from etcdmesos.cluster.queries.members import statuses
-from etcdmesos.cluster.queries.mixed_versions import mixed
-from etcdmesos.cluster.queries.own_data import without_etcd, without_role
+from etcdmesos.cluster.queries.mixed_versions import mixed_versions_warning
+from etcdmesos.cluster.queries.own_data import missing_etcd_blocker, volume_role_blocker
 from etcdmesos.cluster.queries.quorum import voters
-from etcdmesos.cluster.queries.quota import too_small
-from etcdmesos.cluster.queries.versions import mismatch, running
+from etcdmesos.cluster.queries.quota import quota_blocker
+from etcdmesos.cluster.queries.versions import running_versions, version_blocker
 from etcdmesos.cluster.reason import Code, Reason, of_a_task, of_an_end
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
@@ -220,7 +220,7 @@ def _trouble_of_one_that_answers(
         return _finding(FindingKind.NO_ACCESS, refuses, name)
     if latest is None:
         return _finding(FindingKind.STARTING, Reason(Code.MEMBER_NOT_PROBED, member=name), name)
-    if not asked_lately(model, member, now):
+    if not probed_recently(model, member, now):
         return _finding(FindingKind.SILENT, Reason(Code.MEMBER_NOT_PROBED, member=name), name)
     if ours and latest.cluster_id != ours:
         reseed = model.record.reseed
@@ -273,7 +273,7 @@ def _of_corruption(model: Model) -> Iterator[Finding]:
 
 def _of_progress(model: Model, state: Assessment, now: float) -> Iterator[Finding]:
     if state.agreeing and not progressing(model, now):
-        if not undecided(model, state, now):
+        if not health_unknown(model, state, now):
             said = model.progress.failure or "not tried yet"
             yield _finding(FindingKind.STUCK_COMMIT_INDEX, Reason(Code.NO_PROGRESS, said=said))
         return
@@ -330,19 +330,19 @@ def _of_the_principal(model: Model) -> Iterator[Finding]:
 
 
 def _of_the_role(model: Model) -> Iterator[Finding]:
-    if (reason := without_role(model, model.record.members)) is not None:
+    if (reason := volume_role_blocker(model, model.record.members)) is not None:
         yield _finding(FindingKind.ROLE, reason)
 
 
 def _of_newcomers(model: Model, now: float) -> Iterator[Finding]:
-    if (reason := without_etcd(model, now) or mismatch(model)) is not None:
+    if (reason := missing_etcd_blocker(model, now) or version_blocker(model)) is not None:
         yield _finding(FindingKind.ETCD_VERSION, reason)
-    if (reason := too_small(model)) is not None:
+    if (reason := quota_blocker(model)) is not None:
         yield _finding(FindingKind.QUOTA, reason)
 
 
 def _of_mixed_versions(model: Model) -> Iterator[Finding]:
-    if (reason := mixed(model, running(model))) is not None:
+    if (reason := mixed_versions_warning(model, running_versions(model))) is not None:
         yield _finding(FindingKind.MIXED_VERSIONS, reason)
 
 

@@ -19,7 +19,7 @@ from etcdmesos.cluster.health.availability import (
 from etcdmesos.cluster.membership.replacement import blocked
 from etcdmesos.cluster.queries.failures import replaced_at
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.members import nobody_left, silent_for, statuses
+from etcdmesos.cluster.queries.members import all_ended, silent_for, statuses
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason, sentence
 from etcdmesos.cluster.reseed.quorum_watch import watch
@@ -153,7 +153,7 @@ def _restarts(model: Model, now: float) -> bool:
 def _of_the_reseed(model: Model, now: float) -> Forecast:
     """Ask the gate again at the end of each wait, until it permits the reseed or needs more than
     time."""
-    if nobody_left(model) and (wait := gate.objection(model, BeginReseed(), now)):
+    if all_ended(model) and (wait := gate.blocker(model, BeginReseed(), now)):
         return Forecast(sentence([wait]))  # for members to restart with their data
     model, at = _once_mesos_reports(model, now)
     for _ in range(_MOST_WAITS):

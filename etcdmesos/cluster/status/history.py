@@ -14,7 +14,7 @@ from attrs import evolve
 from etcdmesos.cluster.certificates import objection_to_certificate
 from etcdmesos.cluster.health.availability import returning
 from etcdmesos.cluster.membership.departure import departing
-from etcdmesos.cluster.queries.launch_blockers import barred
+from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reason import Code, sentence
 from etcdmesos.cluster.state.availability import State
@@ -126,10 +126,10 @@ def _defragmented(before: Model, after: Model) -> Iterator[HistoryEntry]:
 
 def _of_newcomers(before: Model, after: Model) -> Iterator[HistoryEntry]:
     """That no member can be launched: said once, and by standbys, too."""
-    reason = barred(after)
+    reason = launch_blocker(after)
     if reason is None or reason.code is Code.ETCD_LOG_UNKNOWN:
         return  # executors have just been asked
-    if reason != barred(before):
+    if reason != launch_blocker(before):
         code = str(reason.code)
         yield HistoryEntry(kind=HistoryKind.LAUNCH, text=str(reason), warning=True, reason=code)
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from etcdmesos.cluster.migration.decisions import taken_in
 from etcdmesos.cluster.queries.new_cluster import is_new
-from etcdmesos.cluster.queries.tls_mode import asked_for, spoken
+from etcdmesos.cluster.queries.tls_mode import configured_tls_mode, launch_tls_mode
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.events import RecordLoaded
 from etcdmesos.cluster.state.model import Model
@@ -54,7 +54,7 @@ def _why_not_new(model: Model) -> str:
 def deferred_tls(model: Model) -> Iterator[Reason]:
     """That new members cannot insist on TLS, as the members of an adopted cluster have none."""
     record, settings = model.record, model.settings
-    if not record.moves_out and spoken(record, settings) != asked_for(settings):
+    if not record.moves_out and launch_tls_mode(record, settings) != configured_tls_mode(settings):
         yield Reason(Code.TLS_NOT_ENFORCED)
 
 

@@ -8,8 +8,8 @@ from typing import Any
 from etcdmesos.cluster.cutover import BUMP
 from etcdmesos.cluster.leftovers.release import objection_to_release
 from etcdmesos.cluster.queries.copies import backup_of
-from etcdmesos.cluster.queries.kept_data import taking_room, with_kept_data
-from etcdmesos.cluster.queries.leftovers import runs, snapshot_of, view_of
+from etcdmesos.cluster.queries.kept_data import blocking_placement, kept_data_hosts
+from etcdmesos.cluster.queries.leftovers import is_running, snapshot_of, view_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.leftovers import expires
 from etcdmesos.cluster.state.model import Model
@@ -48,7 +48,7 @@ def _state(model: Model, leftover: Leftover) -> str:
         return "measured"
     if leftover.failure:
         return "unreadable"
-    return "measuring" if runs(model, leftover) else "awaited"
+    return "measuring" if is_running(model, leftover) else "awaited"
 
 
 def _writes(leftover: Leftover) -> int | None:
@@ -73,7 +73,7 @@ def _reason(model: Model, leftover: Leftover) -> Reason:
         return Reason(Code.WRITES_LOST, count=writes, **about)
     if leftover.failure:
         return Reason(Code.LEFTOVER_UNREADABLE, said=leftover.failure, path=member.sandbox, **about)
-    if runs(model, leftover):
+    if is_running(model, leftover):
         return Reason(Code.LEFTOVER_RETURNED, **about)
     return Reason(Code.LEFTOVER_NEEDS_ROOM if leftover.returned else Code.LEFTOVER_AWAITED, **about)
 
@@ -96,7 +96,7 @@ def leftover_news(before: Record, after: Model) -> Iterator[HistoryEntry]:
             yield _entry(f"{name} is no longer kept{_why_dropped(after, was)}")
             continue
         changed = (one.revision, one.failure) != (was.revision, was.failure)
-        if changed or (runs(after, one) and not was.returned):
+        if changed or (is_running(after, one) and not was.returned):
             reason = _reason(after, one)
             yield _entry(str(reason), str(reason.code), warning=one.revision > one.base)
         if one.backup != was.backup:
@@ -121,7 +121,7 @@ def _entry(text: str, reason: str = "", *, warning: bool = False) -> HistoryEntr
 
 def of_the_room(model: Model, now: float) -> Iterator[Reason]:
     """That kept data leaves no room for a new member."""
-    names = tuple(name for name in taking_room(model, now) if not _leaves_soon(model, name))
+    names = tuple(name for name in blocking_placement(model, now) if not _leaves_soon(model, name))
     if names:
         kept = tuple(_kept(model, name, now) for name in names)
         yield Reason(Code.DATA_TAKES_ROOM, members=names, kept=kept, arguments=" ".join(names))
@@ -132,14 +132,14 @@ def _leaves_soon(model: Model, name: str) -> bool:
     one = model.record.leftover(name)
     if one is None or one.removed_as_corrupt or model.backups.catalogue is None:
         return False
-    has_task = runs(model, one) or (one.launches > 0 and not one.task.ended)
+    has_task = is_running(model, one) or (one.launches > 0 and not one.task.ended)
     uploads = bool(backup_of(model, one)) or (has_task and model.phase != "restoring")
     return uploads and not (one.failure or _upload_failure(model, one))
 
 
 def _kept(model: Model, name: str, now: float) -> str:
     """What is kept of that member, where, and until when."""
-    host, leftover = with_kept_data(model)[name], model.record.leftover(name)
+    host, leftover = kept_data_hosts(model)[name], model.record.leftover(name)
     what = "sandbox" if leftover is not None and not leftover.member.volume else "volume"
     return f"the {what} of {name} on {host} is kept until {kept_until(model, name, now)}"
 

@@ -12,7 +12,7 @@ from etcdmesos.certificates.contents import members_name
 from etcdmesos.cluster.migration.adoption import objections, refusals
 from etcdmesos.cluster.migration.failures import stopped
 from etcdmesos.cluster.queries.launch_config import etcd_options
-from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.migration import MoveStage
@@ -36,7 +36,7 @@ def of_the_adoption(model: Model) -> Iterator[Reason]:
 def of_the_move(model: Model) -> Iterator[Reason]:
     """What the move waits for."""
     record = model.record
-    move, outside = record.move, outsiders(record)
+    move, outside = record.move, external_members(record)
     if move is None:
         return
     if move.stage is MoveStage.OUT:
@@ -61,7 +61,7 @@ def outside(model: Model) -> dict[str, Any] | None:
         return None
     return {
         "stage": record.move.stage.value if record.move is not None else "",
-        "members": [member.name for member in outsiders(record)],
+        "members": [member.name for member in external_members(record)],
         "may_be_stopped": [
             {"name": one.name, "client_url": one.client_url} for one in record.left_outside
         ],

@@ -23,9 +23,9 @@ from etcdmesos.cluster.membership.relaunch import in_turn
 from etcdmesos.cluster.operator_tasks import tasks_left
 from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quorum import learner, voters
-from etcdmesos.cluster.queries.recovery_attempt import under_way as restore_under_way
+from etcdmesos.cluster.queries.recovery_attempt import active_restore as restore_under_way
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.rollout.running import (
     UNDONE,
@@ -141,7 +141,7 @@ def _planned(model: Model, now: float) -> Progress | None:
     if (record.change is not None and record.change.planned) or (spare and joining is None):
         if not away:
             return Progress("shrinking the cluster", (f"remove {going or 'a member'}",), 0)
-        external = outsiders(record) if record.moves_out else ()
+        external = external_members(record) if record.moves_out else ()
         came = external[-1] if external else max(record.members, key=lambda member: member.number)
         adding = _adding(came.name)
         return Progress(f"replacing {away}", (*adding, f"remove {away}"), len(adding))

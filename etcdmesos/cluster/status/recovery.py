@@ -13,11 +13,11 @@ from etcdmesos.cluster.cutover import left_behind
 from etcdmesos.cluster.health.availability import unseen
 from etcdmesos.cluster.placement.offered import excluded
 from etcdmesos.cluster.queries.health import writes_stopped_at
-from etcdmesos.cluster.queries.launch_blockers import unable
+from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import last_report, silent_for, statuses
-from etcdmesos.cluster.queries.new_cluster import obstacle
+from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
-from etcdmesos.cluster.queries.recovery_attempt import not_held, not_released, unmeasured
+from etcdmesos.cluster.queries.recovery_attempt import awaiting_snapshot, not_held, not_released
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.seed import unverified
 from etcdmesos.cluster.reseed.stages import next_in_hold, overdue
@@ -105,7 +105,7 @@ def _names(members: Iterable[Member]) -> tuple[str, ...]:
 
 
 def _measuring(model: Model, _reseed: Reseed, _now: float) -> Iterator[Reason]:
-    left = _names(unmeasured(model))
+    left = _names(awaiting_snapshot(model))
     yield Reason(Code.WAITING_FOR_SNAPSHOTS, members=left) if left else Reason(Code.HOLDING_SOON)
 
 
@@ -145,7 +145,7 @@ def _seeding(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
 
 
 def _kept(model: Model, act: DiscardSeed, now: float) -> Iterator[Reason]:
-    if (reason := gate.objection(model, act, now)) is not None:
+    if (reason := gate.blocker(model, act, now)) is not None:
         yield reason
 
 
@@ -291,7 +291,7 @@ def of_the_failure(model: Model) -> Reason | None:
 
 def _choosing(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
     left = model.restoring.again_at - now
-    if (reason := unable(model)) is not None:
+    if (reason := restore_blocker(model)) is not None:
         yield reason
     elif left > 0 and not awaits_answer(model):
         yield Reason(Code.RESTORE_BACKOFF, left=left, attempt=restore.attempts + 1)
@@ -317,13 +317,17 @@ def before_rollback(model: Model, now: float) -> Iterator[Reason]:
     if order.point is None:
         yield Reason(Code.CHECKING_BACKUP)
     else:
-        yield from filter(None, [gate.objection(model, RestoreOverLiving(), now)])
+        yield from filter(None, [gate.blocker(model, RestoreOverLiving(), now)])
 
 
 def _launching(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
     yield Reason(Code.BACKUP_SOUND, **_point(restore))
     agents = tally(excluded(model, 1, now))
-    yield unable(model) or obstacle(model) or Reason(Code.WAITING_FOR_ROOM, excluded=agents)
+    yield (
+        restore_blocker(model)
+        or new_cluster_blocker(model)
+        or Reason(Code.WAITING_FOR_ROOM, excluded=agents)
+    )
 
 
 def _fetching(model: Model, restore: Restore, _now: float) -> Iterator[Reason]:

@@ -9,12 +9,12 @@ from __future__ import annotations
 from typing import Any
 
 from etcdmesos.cluster.cutover import highest_revision
-from etcdmesos.cluster.queries.alarms import kinds_of
+from etcdmesos.cluster.queries.alarms import alarm_kinds
 from etcdmesos.cluster.queries.health import Assessment, assess, fresh_view
-from etcdmesos.cluster.queries.kept_data import with_kept_data
+from etcdmesos.cluster.queries.kept_data import kept_data_hosts
 from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.queries.quota import quota_of
-from etcdmesos.cluster.queries.recovery_attempt import under_way
+from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.reason import sentence
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DestroyVolume
@@ -98,13 +98,13 @@ def members(model: Model, now: float) -> list[dict[str, Any]]:
     state, record = assess(model, now), model.record
     return [
         _member(model, member, state, now)
-        for member in (record.members if under_way(model) is None else record.lost_members)
+        for member in (record.members if active_restore(model) is None else record.lost_members)
     ]
 
 
 def volumes(model: Model, now: float) -> list[dict[str, Any]]:
     """The persistent volumes of members and of former members."""
-    record, kept = model.record, with_kept_data(model)
+    record, kept = model.record, kept_data_hosts(model)
     found = [
         (one.name, one.hostname, one.volume, "member is dead" if model.ended(one) else "in use")
         for one in record.members
@@ -187,7 +187,7 @@ def _member(model: Model, member: Member, state: Assessment, now: float) -> dict
         "dbQuota": quota_of(member, model.settings),
         "applyLag": _lag(latest) if latest and fresh_view(model, member, now) else None,
         "launchedAt": iso(launched) if launched else "",
-        "alarms": kinds_of(model, member, now),
+        "alarms": alarm_kinds(model, member, now),
     }
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdmesos.cluster.queries.copies import member_name
 from etcdmesos.cluster.queries.launch_config import RAISED_MEMORY
+from etcdmesos.cluster.queries.stale_record import member_name
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Role

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.cluster.backups.manifest import ancestor
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.origin import blocking_timelines, given_up
+from etcdmesos.cluster.safety.origin import blocking_timelines, is_abandoned
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 
@@ -24,7 +24,7 @@ def earlier_clusters(model: Model) -> Iterator[Reason]:
         related = own in origins or origins[0] == origin_in(ancestor(record))
         # Earlier versions wrote neither owners nor endings, so an upgrade would raise false alarms.
         relevant = backup.framework or model.endings.looking_since is not None
-        if relevant and not related and not given_up(model, backup.name):
+        if relevant and not related and not is_abandoned(model, backup.name):
             yield Reason(Code.BESIDE_EARLIER_CLUSTER, backup=backup.name)
 
 

@@ -8,7 +8,7 @@ from typing import Any
 from etcdmesos.cluster.corruption.comparing import disagree
 from etcdmesos.cluster.health.availability import availability, failed, is_up, seed_serves, unseen
 from etcdmesos.cluster.queries.health import assess, fresh_view
-from etcdmesos.cluster.queries.members import refuses, silent_for
+from etcdmesos.cluster.queries.members import refuses_status, silent_for
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
@@ -82,7 +82,7 @@ def _why_unknown(model: Model, now: float) -> str:
         return "this scheduler is not the active one"
     if not (model.store.loaded and model.record.served):
         return "the scheduler has not found the cluster yet"
-    if any(refuses(model, member) for member in voters(model.record)):
+    if any(refuses_status(model, member) for member in voters(model.record)):
         return "etcd rejects this scheduler"
     if unseen(model, now):
         return "the scheduler cannot connect to the members"

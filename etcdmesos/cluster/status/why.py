@@ -17,12 +17,12 @@ from etcdmesos.cluster.membership.replacement import blocked
 from etcdmesos.cluster.migration.adoption import adopts
 from etcdmesos.cluster.operator_tasks import obstacle_to_rebuild, tasks_left
 from etcdmesos.cluster.placement import offered
-from etcdmesos.cluster.queries.health import Assessment, assess, undecided
-from etcdmesos.cluster.queries.members import outsiders, refuses, silent_for, statuses
-from etcdmesos.cluster.queries.new_cluster import obstacle
-from etcdmesos.cluster.queries.own_data import out_of_use
+from etcdmesos.cluster.queries.health import Assessment, assess, health_unknown
+from etcdmesos.cluster.queries.members import external_members, refuses_status, silent_for, statuses
+from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
+from etcdmesos.cluster.queries.own_data import restart_blocker
 from etcdmesos.cluster.queries.quorum import has_quorum, learner, voters
-from etcdmesos.cluster.queries.readiness import missing_link, unaccounted
+from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.reason import Code, Reason, sentence
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BootstrapEmpty, RestoreLost
@@ -74,7 +74,7 @@ def _recovering(model: Model, _now: float) -> Iterator[Reason]:
         yield Reason(Code.REBUILDING_RECORD)
         yield obstacle_to_rebuild(model)
         return
-    reason = missing_link(model) or unaccounted(model)
+    reason = readiness_blocker(model) or reconciliation_blocker(model)
     if reason is not None:
         yield reason
     yield from _of_rooms(model)
@@ -86,7 +86,7 @@ def _recovering(model: Model, _now: float) -> Iterator[Reason]:
 
 def _bootstrapping(model: Model, now: float) -> Iterator[Reason]:
     members = model.record.members
-    if adopts(model) and obstacle(model) is None:
+    if adopts(model) and new_cluster_blocker(model) is None:
         yield from of_the_adoption(model)
     elif (failed := of_the_failure(model)) is not None:
         yield failed
@@ -128,7 +128,7 @@ def _apart(model: Model, now: float) -> Iterator[Reason]:
 
 
 def _gathering(model: Model, now: float) -> Iterator[Reason]:
-    if (reason := gate.objection(model, BootstrapEmpty(), now)) is not None:
+    if (reason := gate.blocker(model, BootstrapEmpty(), now)) is not None:
         yield reason
         return
     if model.gangs_in_vain and not model.offers:
@@ -213,7 +213,7 @@ def _wanted(model: Model, now: float) -> Iterator[Reason]:
 
 
 def _counted(model: Model, state: Assessment, now: float) -> Reason:
-    if undecided(model, state, now):
+    if health_unknown(model, state, now):
         return Reason(Code.CHECKING_MEMBERS)
     wanted = model.record.target_size
     about = {
@@ -222,7 +222,7 @@ def _counted(model: Model, state: Assessment, now: float) -> Reason:
         "voters": state.voters,
     }
     if not state.serving:
-        refusing = sum(refuses(model, member) for member in voters(model.record))
+        refusing = sum(refuses_status(model, member) for member in voters(model.record))
         if refusing and has_quorum(len(state.agreeing) + refusing, state.voters):
             return Reason(Code.SERVING_UNKNOWN, refusing=refusing, voters=state.voters)
         hidden = unseen(model, now)
@@ -264,7 +264,7 @@ def _uninstalling(model: Model, _now: float) -> Iterator[Reason]:
         yield Reason(Code.DELETING_RECORD)
     elif model.framework_is_over:
         record = model.record
-        moved = record.moves_out and outsiders(record) == record.members
+        moved = record.moves_out and external_members(record) == record.members
         code = Code.MOVED_OUT if moved else Code.UNINSTALLED
         yield Reason(code, cluster=model.settings.cluster_name)
         yield from abandoned(record)
@@ -303,11 +303,11 @@ def _closed(model: Model, now: float) -> Iterator[Reason]:
 
 
 def _lost(model: Model, now: float) -> Iterator[Reason]:
-    if (lacking := out_of_use(model, now)) is not None:
+    if (lacking := restart_blocker(model, now)) is not None:
         yield lacking
     else:
         yield Reason(Code.ALL_MEMBERS_GONE)
-        yield gate.objection(model, RestoreLost(), now) or Reason(Code.RESTORING_SOON)
+        yield gate.blocker(model, RestoreLost(), now) or Reason(Code.RESTORING_SOON)
         yield from _of_rooms(model)
     yield from strays_kept(model, now)
     yield from to_copy(model.record.members)

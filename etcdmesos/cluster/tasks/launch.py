@@ -10,7 +10,12 @@ from attrs import evolve, frozen
 
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.cluster.decisions import advance
-from etcdmesos.cluster.queries.launch_config import MACHINE, ROLE, _any_peer, etcd_options
+from etcdmesos.cluster.queries.launch_config import (
+    MACHINE,
+    ROLE,
+    _has_external_tls_peer,
+    etcd_options,
+)
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import (
@@ -296,7 +301,7 @@ def server_task(
         member_id=member.id if own_data else "",
         members_name=members_name(record.framework_name) if secure or member.certified else "",
         certified=member.certified,
-        any_peer=_any_peer(record),
+        any_peer=_has_external_tls_peer(record),
     )
     room = _room(member, place, record, settings)
     volume = f" -volume={CONTAINER_PATH}" if member.volume else ""

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.state.commands import Acknowledge, DestroyVolumes, Kill, Launch, Shutdown
-from etcdmesos.cluster.state.constraints import Agent, refusal
+from etcdmesos.cluster.state.constraints import Agent, first_violated
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.cluster.status import report
@@ -194,7 +194,7 @@ def members_are_where_they_may_be(books: Books, fact: Stored) -> Iterator[str]:
             continue
         agent = books.agents[member.agent_id]
         beside = [_truth(books, other) for other in members[:number] if not other.leaving]
-        broken = refusal(books.settings.constraints, agent, beside)
+        broken = first_violated(books.settings.constraints, agent, beside)
         if broken is not None:
             yield f"{member.name} on {agent.hostname} breaks {broken}"
         if (member.region, member.zone) != (agent.region, agent.zone):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import origin_in, origin_of
-from etcdmesos.cluster.queries.members import outsiders
+from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.commands import PrepareUpload
 from etcdmesos.cluster.state.migration import MoveStage
@@ -149,7 +149,7 @@ def _still_moving(record: Record) -> str:
     """What is left to do of the way in.  That out takes as long as people take."""
     if record.move is None or record.move.stage is MoveStage.OUT:
         return ""
-    outside = len(outsiders(record))
+    outside = len(external_members(record))
     last_may_stay = record.move.stage is MoveStage.IN
     return f"{outside} external members remain" if outside > last_may_stay else ""
 

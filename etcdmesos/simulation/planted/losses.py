@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.cluster.operator_tasks import SKIPPED_GENERATIONS
-from etcdmesos.cluster.queries import copies
+from etcdmesos.cluster.queries import copies, stale_record
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import acts, leftovers, recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
@@ -38,7 +38,7 @@ def trusts_an_old_record() -> Cores:
     def stop(model: Model, act: acts.StopTask, now: float) -> Verdict:
         return Granted() if model.record.owner(act.task_id) is None else real(model, act, now)
 
-    return replacing(gate_with({acts.StopTask: stop}), copies, is_newer=lambda *_: False)
+    return replacing(gate_with({acts.StopTask: stop}), stale_record, is_newer=lambda *_: False)
 
 
 @planted(KEPT)

@@ -11,7 +11,7 @@ from etcdmesos.adapters.restore.checking import point_of
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source, Unsound
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.queries.recovery_attempt import under_way
+from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.restore.permission import known_backup, objection_to_restore
 from etcdmesos.cluster.restore.rollback import stop_members
 from etcdmesos.cluster.restore.stages import begin, chosen
@@ -63,7 +63,7 @@ def restores_though_members_live() -> Cores:
 
     def act(context: Context) -> Context:
         event, model = context.event, context.model
-        ours = isinstance(event, RestoreAsked) and model.store.loaded and not under_way(model)
+        ours = isinstance(event, RestoreAsked) and model.store.loaded and not active_restore(model)
         if not ours or not objection_to_restore(model):
             return ACTIONS["take_restore_asked"](context)
         return begin(context, Source(), "the operator ordered it", older=False, by_operator=True)

@@ -8,7 +8,7 @@ from itertools import product
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.queries.quorum import configurations, may_still_serve, proven
+from etcdmesos.cluster.queries.quorum import configurations, may_still_serve, quorum_impossible
 from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Record, Role, Step
 from tests.cluster import make
 
@@ -63,7 +63,7 @@ def test_proven_is_that_nobody_else_could_serve(size: int) -> None:
                 for state in (DEAD, HELD, NEITHER)
             }
             second = any(could_serve(one, by_state[NEITHER]) for one in possible)
-            assert proven(possible, by_state[DEAD], by_state[HELD]) == (not second), what
+            assert quorum_impossible(possible, by_state[DEAD], by_state[HELD]) == (not second), what
             left = may_still_serve(possible, by_state[DEAD], by_state[HELD])
             assert set(left) == by_state[NEITHER]
 
@@ -82,5 +82,5 @@ def test_accounting_for_more_members_never_makes_it_less_safe() -> None:
         names = sorted(frozenset().union(*possible))
         for states in product((False, True), repeat=len(names)):
             out = frozenset(n for n, gone in zip(names, states, strict=True) if gone)
-            if proven(possible, out, frozenset()):
-                assert all(proven(possible, out, frozenset({name})) for name in names)
+            if quorum_impossible(possible, out, frozenset()):
+                assert all(quorum_impossible(possible, out, frozenset({name})) for name in names)
