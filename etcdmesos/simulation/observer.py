@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 from attrs import define, evolve
 
 from etcdmesos.backups.manifest import Manifest
-from etcdmesos.cluster.state.record import Record, decode
+from etcdmesos.cluster.state.codec import decode
+from etcdmesos.cluster.state.record import Record
 from etcdmesos.executor.commands import OwnData, RestoreSeed, SendUpdate, StartEtcd
 from etcdmesos.executor.controller import Controller
 from etcdmesos.executor.events import KillAsked, MemberProbed, MessageReceived, ShutdownAsked

@@ -24,9 +24,9 @@ from etcdmesos.cluster.closing.requests import dry_run_of_close, dry_run_of_reop
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.codec import decode
+from etcdmesos.cluster.state.codec import encode as encode_record
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import decode
-from etcdmesos.cluster.state.record import encode as encode_record
 from etcdmesos.cluster.status.recovery import of_a_restore
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.protocol.orders import Sending, encode

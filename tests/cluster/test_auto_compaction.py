@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.cluster.state.codec import encode
 from etcdmesos.cluster.state.commands import Launch
-from etcdmesos.cluster.state.record import encode
 from etcdmesos.protocol.member_spec import MemberSpec
 from tests.cluster.stage import Stage
 

@@ -12,8 +12,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.backups.source import Source
+from etcdmesos.cluster.state.codec import MIGRATIONS, decode, encode
 from etcdmesos.cluster.state.record import (
-    MIGRATIONS,
     SCHEMA,
     Change,
     ChangeKind,
@@ -25,16 +25,31 @@ from etcdmesos.cluster.state.record import (
     Role,
     Rollout,
     Step,
-    decode,
-    encode,
 )
 from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded, ReseedStage
-from etcdmesos.cluster.state.restore import Restore, Restored, RestorePoint, RestoreStage
+from etcdmesos.cluster.state.restore import (
+    Restore,
+    Restored,
+    RestoreDetails,
+    RestorePoint,
+    RestoreStage,
+    SkippedBackup,
+)
 from etcdmesos.errors import RecordTooNew, RecordUnreadable
 from tests.cluster import make
 
 # Any text but lone surrogates, which UTF-8, and so ZooKeeper, can't hold.
-texts = st.text(st.characters(exclude_categories=["Cs"]), max_size=20)
+texts = st.text(st.characters(exclude_categories=["Cs"]), max_size=20) | st.sampled_from(
+    # Schema 4 gave these a meaning.
+    [
+        "a (point in time)",
+        "a; warning: b",
+        "a; skipped: b c",
+        "backup a",
+        "not recovered: a",
+        "etcd-mesos/metrics-port",
+    ]
+)
 counts = st.integers(0, 2**63 - 1)
 ports = st.integers(1, 65535)
 
@@ -78,8 +93,17 @@ changes = st.builds(
     planned=st.booleans(),
 )
 moments = st.integers(0, 2**33).map(float)
+details = st.just(RestoreDetails()) | st.builds(
+    RestoreDetails,
+    point_in_time=st.booleans(),
+    caveat=texts,
+    without_leased=st.booleans(),
+    skipped=st.lists(st.builds(SkippedBackup, name=texts, reason=texts), max_size=2).map(tuple),
+)
 reseeds = st.builds(
     Reseed,
+    before=texts,
+    details=details,
     generation=counts,
     stage=st.sampled_from(ReseedStage),
     began=moments,
@@ -150,6 +174,8 @@ restored = st.builds(
     member=texts,
     past=st.lists(texts, max_size=2).map(tuple),
     before=texts,
+    former=texts,
+    details=details,
 )
 records = st.builds(
     Record,
@@ -186,6 +212,7 @@ records = st.builds(
     | st.builds(Rollout, began=moments, goal=texts, paused=st.booleans(), stopped=texts),
     uninstalling=st.booleans(),
     auto_compaction=texts,
+    extensions=st.dictionaries(texts, texts, max_size=1),
 )
 
 EXAMPLES = Path(__file__).parent.parent / "data" / "records"
@@ -242,21 +269,23 @@ def kept(old: Any, new: Any) -> bool:
     return bool(old == new)
 
 
-@pytest.mark.parametrize("schema", range(1, SCHEMA))
+@pytest.mark.parametrize("schema", [1, 2, 3])
 def test_an_older_record_is_read_as_the_present_one(schema: int) -> None:
-    """A stored example of each older schema; what is written next is of the present one."""
+    """These migrations only add fields.  test_record_migration.py covers schema 4."""
     old = (EXAMPLES / f"schema-{schema}.json").read_bytes()
     record = decode(old)
     assert (record.schema, record.uninstalling, record.reseed) == (SCHEMA, False, None)
     assert record.attempted_generation == record.generation
-    assert kept({**json.loads(old), "schema": SCHEMA}, json.loads(encode(record)))
+    assert kept({**json.loads(old), "schema": 4}, json.loads(encode(record)))
     assert decode(encode(record)) == record
 
 
 def test_every_older_schema_has_a_migration_and_an_example() -> None:
     """A schema that was once written is never refused."""
     assert set(MIGRATIONS) == set(range(1, SCHEMA))
-    assert {path.stem for path in EXAMPLES.iterdir()} == {f"schema-{n}" for n in MIGRATIONS}
+    assert {path.stem for path in EXAMPLES.iterdir()} == {
+        f"schema-{n}" for n in (*MIGRATIONS, SCHEMA)
+    }
 
 
 @pytest.mark.parametrize("schema", [SCHEMA + 1, 0, None, "1", [1], True])
@@ -290,11 +319,10 @@ def test_the_release_before_reads_what_uses_nothing_new() -> None:
         1,
         "etcd-1",
         past=("etcd-1 on a in /sandbox",),
-        before="20261118T110640Z-d8fac5c8-g1-e1",
     )
     whole = evolve(
         RECORD,
-        members=(evolve(make.member(1, "a"), metrics_port=31002),),
+        members=(make.member(1, "a"),),
         rollout=Rollout(began=1.0, goal="x=1", former={}),
         reseed=Reseed(generation=2, stage=ReseedStage.HOLDING, began=1.0, why=""),
         restores=(restored,),
@@ -305,31 +333,7 @@ def test_the_release_before_reads_what_uses_nothing_new() -> None:
     assert new("Rollout", written["rollout"]) == set()
     assert sorted(written["reseed"]) == RESEED_OF_87AFA97.split()
     assert sorted(written["restores"][0]) == RESTORED_OF_87AFA97.split()
-    assert written["restores"][0]["past"][1:] == [f"backup {restored.before}"]
-
-
-def test_what_the_change_log_recovered_adds_no_field() -> None:
-    """The record keeps a reseed for years, and earlier schedulers refuse unknown fields."""
-    plain = Reseeded(
-        generation=2,
-        at=1.0,
-        why="",
-        member="etcd-1",
-        revision=130,
-        bump=0,
-        highest_revision=130,
-        proven=True,
-        by_operator=False,
-        past=("etcd-1 on a in /sandbox",),
-    )
-    extended = evolve(
-        plain, survivor_revision=100, log_fault="a segment is damaged", unacknowledged=True
-    )
-    record = evolve(RECORD, reseeds=(plain, extended))
-    first, second = json.loads(encode(record))["reseeds"]
-    assert first.keys() == second.keys()
-    assert not first.keys() & {"survivor_revision", "log_fault", "unacknowledged"}
-    assert decode(encode(record)) == record
+    assert written["schema"] == 4
 
 
 def test_what_was_not_written_takes_its_default() -> None:

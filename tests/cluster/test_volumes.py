@@ -8,6 +8,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.observe.tasks import take_task_update
+from etcdmesos.cluster.state.codec import encode
 from etcdmesos.cluster.state.commands import DestroyVolumes, Reconcile
 from etcdmesos.cluster.state.events import OffersReceived, TaskUpdated, TimerFired
 from etcdmesos.cluster.state.model import (
@@ -19,7 +20,7 @@ from etcdmesos.cluster.state.model import (
     ProgressView,
     StoreLink,
 )
-from etcdmesos.cluster.state.record import Record, encode
+from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.why import why
 from etcdmesos.cluster.volumes import IN_VAIN, SETTLED, leave_volumes, plan_volumes, with_found
 from etcdmesos.mesos.offers import Offer

@@ -27,7 +27,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from etcdmesos.cluster.state.record import Record, decode, encode
+from etcdmesos.cluster.state.codec import decode, encode
+from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import (
     BadUsage,
     RecordUnreadable,

@@ -24,7 +24,8 @@ from etcdmesos.adapters.zookeeper.client import (
     ZooKeeperSession,
     words,
 )
-from etcdmesos.cluster.state.record import Record, decode, encode
+from etcdmesos.cluster.state.codec import decode, encode
+from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import SaveConflict, StoreUnavailable
 
 

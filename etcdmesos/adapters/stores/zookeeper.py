@@ -41,13 +41,14 @@ from etcdmesos.adapters.zookeeper.client import (
     words,
     znode_path,
 )
+from etcdmesos.cluster.state.codec import decode, encode
 from etcdmesos.cluster.state.events import (
     Event,
     LeadershipGained,
     LeadershipLost,
     RecordExposed,
 )
-from etcdmesos.cluster.state.record import Record, decode, encode
+from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import (
     BadUsage,
     RecordUnreadable,

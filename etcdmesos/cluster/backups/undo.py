@@ -11,7 +11,7 @@ from itertools import groupby
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.state.restore import MOVED, Restored
+from etcdmesos.cluster.state.restore import Restored
 from etcdmesos.units import iso
 
 
@@ -22,7 +22,7 @@ def earlier_restore(restores: Sequence[Restored], name: str, revision: int) -> R
     """
 
     def same(one: Restored) -> bool:
-        same_moment = one.revision == revision if revision else MOVED not in one.why
+        same_moment = one.revision == revision if revision else not one.details.point_in_time
         return bool(one.before) and name in ("", one.source) and same_moment
 
     firsts = [next(series) for matches, series in groupby(restores, same) if matches]

@@ -21,7 +21,7 @@ from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.state.model import Context, Model, ProgressView, with_leftovers, without
 from etcdmesos.cluster.state.record import LONGEST_HISTORY, Member
 from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded, ReseedStage
-from etcdmesos.cluster.state.restore import Restored, RestorePoint
+from etcdmesos.cluster.state.restore import NO_DETAILS, Restored, RestoreDetails, RestorePoint
 from etcdmesos.cluster.state.views import Rollback
 from etcdmesos.etcd.raft_log import committed_revision
 from etcdmesos.statemachine.context import event_of
@@ -41,6 +41,7 @@ class Begun(Decision):
     """The backup that the cluster, which is alive, is to be set back to."""
     before: str = ""
     """The backup of it that was taken first."""
+    details: RestoreDetails = NO_DETAILS
 
 
 @frozen(kw_only=True)
@@ -248,6 +249,7 @@ def _rollback(
         member=seed.name,
         past=_past(model, seed),
         before=reseed.before,
+        details=reseed.details,
     )
 
 
@@ -276,6 +278,7 @@ def record_attempt(context: Context) -> Context:
         member=begun.member,
         point=begun.point,
         before=begun.before,
+        details=begun.details,
     )
     highest = highest_revision(model)
     # An etcd that has never answered since its start has had its restart.
@@ -431,7 +434,7 @@ def release(context: Context) -> Context:
         context = _asking_for_progress_anew(context)
         context = context.update(views=without(context.model.views, *stopped))
     context = _in_a_new_generation(stop_watching(context))
-    return context.update_reseed(disobedient=(), seed="", chosen=None, why=why)
+    return context.update_reseed(disobedient=(), seed="", chosen=None, why=why, details=NO_DETAILS)
 
 
 def note_restart(context: Context) -> Context:

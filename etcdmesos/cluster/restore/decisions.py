@@ -25,10 +25,9 @@ from etcdmesos.cluster.state.restore import (
     NOT_CLOSED,
     Restore,
     Restored,
+    RestoreDetails,
     RestorePoint,
     RestoreStage,
-    with_caveat,
-    with_refused,
 )
 from etcdmesos.cluster.state.views import RestoreView, Terms
 from etcdmesos.cluster.volumes import leave_volumes
@@ -146,7 +145,8 @@ def _told(context: Context, restore: Restore, seed: Member) -> Restored:
         revision=point.revision,
         bump=restore.bump,
         highest_revision=record.highest_revision,
-        why=with_refused(with_caveat(restore.why, point), restore.refused),
+        why=restore.why,
+        details=RestoreDetails.of(point, restore.refused),
         by_operator=restore.by_operator,
         member=seed.name,
         past=left_behind(record.lost_members),

@@ -30,7 +30,7 @@ from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupDamaged, RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.restore import RestorePoint, with_caveat, with_refused
+from etcdmesos.cluster.state.restore import RestoreDetails, RestorePoint
 from etcdmesos.cluster.state.views import Rollback
 from etcdmesos.statemachine.context import SOON
 
@@ -150,9 +150,14 @@ def stop_members(context: Context, point: RestorePoint, before: str) -> Context:
     """Begin to make the cluster anew out of `point`; the backup `before` leads back."""
     order = context.model.rollback
     moment = f" at {point.moment}" if point.moment is not None else ""
-    why = with_caveat(f"the operator requested a rollback to {point.name}{moment}", point)
-    why = with_refused(why, order.refused if order is not None else {})
-    begun = Begun(why=why, unproven=False, by_operator=True, point=point, before=before)
+    begun = Begun(
+        why=f"the operator requested a rollback to {point.name}{moment}",
+        unproven=False,
+        by_operator=True,
+        point=point,
+        before=before,
+        details=RestoreDetails.of(point, order.refused if order is not None else {}),
+    )
     context = decide(RESEED, context.update(rollback=None), begun)
     return context.wake_by(context.now + SOON).check_again()
 
@@ -196,4 +201,6 @@ def take_damage(context: Context, damage: BackupDamaged) -> Context:
     if damage.name and order.source.newest and order.older:
         refused = {**order.refused, damage.name: damage.reason}
         return context.update(rollback=evolve(order, refused=refused))
-    return give_up(context, with_refused(failure_of(damage, living=True), order.refused))
+    failure = failure_of(damage, living=True)
+    skipped = "; ".join(f"{name} {reason}" for name, reason in order.refused.items())
+    return give_up(context, f"{failure}; skipped: {skipped}" if skipped else failure)

@@ -1,72 +1,26 @@
 """The record: the part of the model that outlives the process.
 
-It is stored as JSON with a schema version, and written with compare-and-set.  Nothing here decides.
+`codec.py` serializes it, and stores write it with compare-and-set.  Nothing here decides.
 The `step` of a member says what is intended for it, never whether it is healthy.
 """
 
 from __future__ import annotations
 
 import enum
-import json
-import re
-from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from collections.abc import Mapping
+from typing import Any
 
-import cattrs
-from attrs import evolve, frozen
-from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
+from attrs import evolve, field, frozen
 
-from etcdmesos.backups.source import Source
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.cluster.state.closure import Closure
 from etcdmesos.cluster.state.migration import LeftOutside, Move, MoveStage, Outside
-from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded
-from etcdmesos.cluster.state.restore import Restore, Restored, RestorePoint
-from etcdmesos.errors import RecordTooNew, RecordUnreadable
+from etcdmesos.cluster.state.reseed import Reseed, Reseeded
+from etcdmesos.cluster.state.restore import Restore, Restored
 from etcdmesos.etcd.raft_log import Tail
-from etcdmesos.mesos import json_text
 from etcdmesos.mesos.resources import Claim
 
-# Migrations of the record from older schemas, one step for each.
-#
-# A step takes the decoded JSON of schema n and returns that of schema n + 1.  A step never changes
-# once a release has written that schema; `tests/data/records` has a stored example of each.
-
-
-Stored = Mapping[str, Any]
-
-
-def _uninstalling(stored: Stored) -> Stored:
-    """Schema 1 had no uninstalling, so the cluster is not to end."""
-    return {**stored, "uninstalling": False}
-
-
-def _reseeding(stored: Stored) -> Stored:
-    """Schema 2 had no reseeding, so the present generation is the highest ever tried."""
-    return {**stored, "attempted_generation": stored.get("generation", 0)}
-
-
-def _restoring(stored: Stored) -> Stored:
-    """Schema 3 had no restoring, so there is nothing to add."""
-    return stored
-
-
-MIGRATIONS: Mapping[int, Callable[[Stored], Stored]] = {
-    1: _uninstalling,
-    2: _reseeding,
-    3: _restoring,
-}
-
-
-def migrated(stored: Stored, schema: int) -> Stored:
-    """`stored` in `schema`.  Raises KeyError when there is no way from the schema it has."""
-    while stored["schema"] != schema:
-        written = stored["schema"]
-        stored = {**MIGRATIONS[written](stored), "schema": written + 1}
-    return stored
-
-
-SCHEMA = 4
+SCHEMA = 5
 LONGEST_HISTORY = 10
 """How many reseeds, and how many restores, are remembered."""
 
@@ -455,6 +409,9 @@ class Record:
     """How long etcd keeps history, for its `--auto-compaction-retention`; "0", or "" in a record of
     an older version: for ever.  It is on record because all members need the same value: whichever
     leads compacts for all."""
+    extensions: Mapping[str, Any] = field(default={}, hash=False)
+    """JSON values that later versions add for information.  A scheduler preserves the keys that it
+    does not know, so nothing that it must obey belongs here."""
 
     def member(self, name: str) -> Member | None:
         return next((m for m in self.members if m.name == name), None)
@@ -550,204 +507,3 @@ class Record:
     def next_generation(self) -> int:
         """The generation of the next attempt, never used before."""
         return max(self.generation, self.attempted_generation) + 1
-
-
-_converter = cattrs.Converter(forbid_extra_keys=True)
-# Fields of schema 4 that came later are left out while they say nothing: schedulers that do not
-# know them can read the record then.
-_later = override(omit_if_default=True)
-
-_member_as_text = make_dict_unstructure_fn(
-    Member, _converter, metrics_port=_later, outside=_later, corrupt=_later
-)
-_member_of_text = make_dict_structure_fn(Member, _converter)
-_METRICS_PORT = "etcd-mesos/metrics-port"
-"""Among the attributes of a member's agent: its own port for metrics."""
-
-
-def _write_member(member: Member) -> Stored:
-    """`metrics_port` is put into `attributes`, which earlier schedulers pass over."""
-    if not member.metrics_port:
-        return _member_as_text(member)
-    attributes = {**member.attributes, _METRICS_PORT: str(member.metrics_port)}
-    return _member_as_text(evolve(member, attributes=attributes, metrics_port=0))
-
-
-def _read_member(stored: Stored, kind: type[Member]) -> Member:
-    member = _member_of_text(stored, kind)
-    attributes = dict(member.attributes)
-    port = attributes.pop(_METRICS_PORT, "")
-    return evolve(member, attributes=attributes, metrics_port=int(port)) if port else member
-
-
-_converter.register_unstructure_hook(Member, _write_member)
-_converter.register_structure_hook(Member, _read_member)
-_converter.register_unstructure_hook(
-    Rollout, make_dict_unstructure_fn(Rollout, _converter, without_backup=_later)
-)
-_converter.register_unstructure_hook(
-    Source, make_dict_unstructure_fn(Source, _converter, at=_later, without_leased=_later)
-)
-_converter.register_unstructure_hook(
-    RestorePoint,
-    make_dict_unstructure_fn(
-        RestorePoint,
-        _converter,
-        moment=_later,
-        closed=_later,
-        caveat=_later,
-        without_leased=_later,
-        without_alarms=_later,
-    ),
-)
-_converter.register_unstructure_hook(
-    Chosen,
-    make_dict_unstructure_fn(Chosen, _converter, last_index=_later, last_term=_later, tail=_later),
-)
-_converter.register_unstructure_hook(
-    Reseed,
-    make_dict_unstructure_fn(
-        Reseed,
-        _converter,
-        point=_later,
-        before=_later,
-        restarted=_later,
-        survivor_revision=_later,
-        log_fault=_later,
-    ),
-)
-_converter.register_unstructure_hook(
-    Leftover, make_dict_unstructure_fn(Leftover, _converter, tail=_later)
-)
-_converter.register_unstructure_hook(
-    LeftVolume, make_dict_unstructure_fn(LeftVolume, _converter, disposable=_later)
-)
-
-
-_UNACKNOWLEDGED = "no operator has acknowledged the possible loss of writes"
-"""`unacknowledged` is stored as this entry of `past`, so that earlier schedulers can read it."""
-Recovery = TypeVar("Recovery", Reseeded, Restored)
-
-
-def _with_mark(one: Recovery) -> Recovery:
-    past = (_UNACKNOWLEDGED, *one.past) if one.unacknowledged else one.past
-    return evolve(one, past=past, unacknowledged=False)
-
-
-def _without_mark(one: Recovery) -> Recovery:
-    marked = one.past[:1] == (_UNACKNOWLEDGED,)
-    return evolve(one, past=one.past[1:], unacknowledged=True) if marked else one
-
-
-_reseeded_as_text = make_dict_unstructure_fn(
-    Reseeded,
-    _converter,
-    backup=_later,
-    survivor_revision=_later,
-    log_fault=_later,
-    unacknowledged=_later,
-)
-_reseeded_of_text = make_dict_structure_fn(Reseeded, _converter)
-_RECOVERED = re.compile("the change log has the writes after revision ([0-9]+)")
-_LOG_FAULT = "not recovered: "
-
-
-def _write_reseeded(one: Reseeded) -> Stored:
-    """What is said about the change log is put into `past`, as in `_write_restored`."""
-    one = _with_mark(one)
-    past = list(one.past)
-    if one.survivor_revision:
-        past.append(f"the change log has the writes after revision {one.survivor_revision}")
-    if one.log_fault:
-        past.append(_LOG_FAULT + one.log_fault)
-    return _reseeded_as_text(evolve(one, past=tuple(past), survivor_revision=0, log_fault=""))
-
-
-def _read_reseeded(stored: Stored, kind: type[Reseeded]) -> Reseeded:
-    one = _without_mark(_reseeded_of_text(stored, kind))
-    if one.past and one.past[-1].startswith(_LOG_FAULT):
-        one = evolve(one, past=one.past[:-1], log_fault=one.past[-1].removeprefix(_LOG_FAULT))
-    if one.past and (recovered := _RECOVERED.fullmatch(one.past[-1])):
-        one = evolve(one, past=one.past[:-1], survivor_revision=int(recovered[1]))
-    return one
-
-
-_converter.register_unstructure_hook(Reseeded, _write_reseeded)
-_converter.register_structure_hook(Reseeded, _read_reseeded)
-
-
-_restored_as_text = make_dict_unstructure_fn(
-    Restored, _converter, before=_later, former=_later, unacknowledged=_later
-)
-_restored_of_text = make_dict_structure_fn(Restored, _converter)
-_BACKUP = "backup "
-"""Before the name of a backup among the places where a former cluster is."""
-_FORMER = "the former cluster was "
-"""Before the value of `former`, in the same list."""
-
-
-def _write_restored(one: Restored) -> Stored:
-    """`before` and `former` are put into `past`: the record keeps a restore for years, and earlier
-    schedulers show what is in `past`, but refuse a field that they do not know."""
-    one = _with_mark(one)
-    past = (*one.past, f"{_BACKUP}{one.before}") if one.before else one.past
-    past = (*past, f"{_FORMER}{one.former}") if one.former else past
-    return _restored_as_text(evolve(one, past=past, before="", former=""))
-
-
-def _read_restored(stored: Stored, kind: type[Restored]) -> Restored:
-    one = _without_mark(_restored_of_text(stored, kind))
-    if one.past and one.past[-1].startswith(_FORMER):
-        one = evolve(one, past=one.past[:-1], former=one.past[-1].removeprefix(_FORMER))
-    if one.past and one.past[-1].startswith(_BACKUP):
-        one = evolve(one, past=one.past[:-1], before=one.past[-1].removeprefix(_BACKUP))
-    return one
-
-
-_converter.register_unstructure_hook(Restored, _write_restored)
-_converter.register_structure_hook(Restored, _read_restored)
-_converter.register_unstructure_hook(
-    Record,
-    make_dict_unstructure_fn(
-        Record,
-        _converter,
-        move=_later,
-        left_outside=_later,
-        starts_from=_later,
-        unended_backups=_later,
-        leftovers=_later,
-        corrupt_removed=_later,
-        suspect_logs=_later,
-        closure=_later,
-    ),
-)
-
-
-def encode(record: Record) -> bytes:
-    """`record` as the JSON that is stored."""
-    return json.dumps(_converter.unstructure(record), sort_keys=True).encode()
-
-
-def decode(data: bytes) -> Record:
-    """The record stored as `data`, migrated from an older schema if need be.
-
-    Raises RecordUnreadable, and RecordTooNew for a schema that only a newer scheduler knows.
-    """
-    try:
-        # Earlier versions stored agents' attributes as they came, even if they were not valid text.
-        raw = json_text.loads(data)
-        schema = raw["schema"]
-    except (ValueError, TypeError, KeyError, RecursionError) as error:
-        raise RecordUnreadable(f"the stored record is damaged: {error!r}") from error
-    # A list would be no key, and True is 1.
-    if schema != SCHEMA and not (type(schema) is int and schema in MIGRATIONS):
-        unknown = f"the stored record has schema {schema}, this scheduler knows {SCHEMA}"
-        if type(schema) is int and schema > SCHEMA:
-            raise RecordTooNew(f"{unknown}: run the version that wrote it, or a newer one")
-        raise RecordUnreadable(unknown)
-    try:
-        return _converter.structure(migrated(raw, SCHEMA), Record)
-    except Exception as error:
-        # cattrs raises an ExceptionGroup of anything; in any case the record is not usable.
-        detail = "; ".join(cattrs.transform_error(error))
-        raise RecordUnreadable(f"the stored record is damaged: {detail}") from error

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from attrs import frozen
 
-from etcdmesos.cluster.state.restore import RestorePoint
+from etcdmesos.cluster.state.restore import NO_DETAILS, RestoreDetails, RestorePoint
 from etcdmesos.etcd.raft_log import LogPosition, Tail
 
 
@@ -93,6 +93,8 @@ class Reseed:
     survivor_revision: int = 0
     log_fault: str = ""
     """As in `Reseeded`."""
+    details: RestoreDetails = NO_DETAILS
+    """The details of a rollback, until it succeeds or is abandoned."""
 
     @property
     def living(self) -> bool:

@@ -87,6 +87,40 @@ class Restore:
 
 
 @frozen(kw_only=True)
+class SkippedBackup:
+    """A newer backup, or a segment of the change log, that a restore could not use."""
+
+    name: str
+    reason: str
+
+
+@frozen(kw_only=True)
+class RestoreDetails:
+    """How a restore differs from a plain restore of the requested snapshot."""
+
+    point_in_time: bool = False
+    """Whether the change log moved the backup to another revision."""
+    caveat: str = ""
+    """How the result differs from the cluster at that moment; "" if it does not."""
+    without_leased: bool = False
+    """Whether leases and their keys were left out."""
+    skipped: tuple[SkippedBackup, ...] = ()
+
+    @classmethod
+    def of(cls, point: RestorePoint, refused: Mapping[str, str]) -> RestoreDetails:
+        """Describe a restore of `point`.  `refused` has the reason for each skipped backup."""
+        return cls(
+            point_in_time=point.moment is not None,
+            caveat=point.caveat,
+            without_leased=point.without_leased,
+            skipped=tuple(SkippedBackup(name=name, reason=why) for name, why in refused.items()),
+        )
+
+
+NO_DETAILS = RestoreDetails()
+
+
+@frozen(kw_only=True)
 class Restored:
     """A successful restore, with what an operator has to know about it."""
 
@@ -111,25 +145,8 @@ class Restored:
     """CLOSED or NOT_CLOSED; "" if the cluster was this scheduler's own, or there is no log."""
     unacknowledged: bool = False
     """It may have lost writes, and no operator has acknowledged that yet."""
+    details: RestoreDetails = NO_DETAILS
 
 
 CLOSED, NOT_CLOSED = "closed", "not closed"
 """A closed cluster had no later write.  One that was not closed may still be taking writes."""
-
-
-MOVED, CAVEAT, SKIPPED = " (point in time)", "; warning: ", "; skipped: "
-
-
-def with_caveat(why: str, point: RestorePoint) -> str:
-    """`why`, followed by whether the change log was used, and how `point` differs from the cluster
-    at its moment.  They have no fields in `Restored`, which earlier versions have to read."""
-    moved = MOVED if point.moment is not None else ""
-    unleased = "leases and their keys were left out" if point.without_leased else ""
-    caveat = "; ".join(filter(None, [point.caveat, unleased]))
-    return f"{why}{moved}{CAVEAT}{caveat}" if caveat else why + moved
-
-
-def with_refused(why: str, refused: Mapping[str, str]) -> str:
-    """`why`, followed by the newer backups that were skipped, and their faults."""
-    skipped = "; ".join(f"{name} {reason}" for name, reason in refused.items())
-    return f"{why}{SKIPPED}{skipped}" if skipped else why

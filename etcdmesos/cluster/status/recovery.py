@@ -35,13 +35,11 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.reseed import Reseed, Reseeded, ReseedStage
 from etcdmesos.cluster.state.restore import (
-    CAVEAT,
     CLOSED,
-    MOVED,
     NOT_CLOSED,
-    SKIPPED,
     Restore,
     Restored,
+    RestoreDetails,
     RestorePoint,
     RestoreStage,
 )
@@ -228,7 +226,7 @@ def _reseed_steps(before: Record, after: Record) -> Iterator[str]:
         yield "quorum is back"
     was, now = before.reseed, after.reseed
     if now is not None and (was is None or was.generation < now.generation):
-        yield f"generation {now.generation}: {now.stage.value}, because {now.why}"
+        yield f"generation {now.generation}: {now.stage.value}, because {_detailed_why(now)}"
     elif now is not None and was is not None and was.stage is not now.stage:
         seed = f" from {now.seed}" if now.seed else ""
         yield f"generation {now.generation}: {now.stage.value}{seed}"
@@ -250,7 +248,7 @@ def reseed_stats(model: Model, now: float) -> dict[str, Any]:
             "generation": reseed.generation,
             "stage": reseed.stage.value,
             "began": iso(reseed.began),
-            "why": reseed.why,
+            "why": _detailed_why(reseed),
             "by_operator": reseed.by_operator,
             "seed": reseed.seed,
             "proven": reseed.proven,
@@ -367,17 +365,15 @@ def of_a_restore(one: Restored) -> str:
 
 
 def _restore_action(one: Restored) -> str:
-    why = one.why.partition(SKIPPED)[0].partition(CAVEAT)[0]
     what = f"from {one.source} of {iso(one.taken_at)}"
-    if why.endswith(MOVED):
+    if one.details.point_in_time:
         what = f"to revision {one.revision} as of {iso(one.taken_at)}, from {one.source}"
-    by = "at an operator's request" if one.by_operator else f"because {why.removesuffix(MOVED)}"
+    by = "at an operator's request" if one.by_operator else f"because {one.why}"
     return f"restored {what}, {by}"
 
 
 def _restore_data(one: Restored) -> str:
-    why, _, skipped = one.why.partition(SKIPPED)
-    caveat = why.partition(CAVEAT)[2]
+    caveat, skipped = _caveats(one.details), _skipped(one.details)
     missing = f"Writes after revision {one.revision} are missing."
     if one.former == CLOSED:
         missing = (
@@ -431,17 +427,42 @@ def restore_stats(model: Model) -> dict[str, Any]:
             "failure": restore.failure,
             "refused": dict(restore.refused),
         },
-        "restores": [
-            {
-                **asdict(one, filter=lambda field, value: field.name != "former" or bool(value)),
-                "at": iso(one.at),
-                "taken_at": iso(one.taken_at),
-                "past": list(one.past),
-                "text": of_a_restore(one) + repeat_note(record.restores, one),
-            }
-            for one in record.restores
-        ],
+        "restores": [_restored(record, restored) for restored in record.restores],
     }
+
+
+def _restored(record: Record, restore: Restored) -> dict[str, Any]:
+    """Describe a successful restore for the API, which shows its details as part of `why`."""
+    omitted = ("details",) if restore.former else ("details", "former")
+    return {
+        **asdict(restore, filter=lambda field, _: field.name not in omitted),
+        "at": iso(restore.at),
+        "taken_at": iso(restore.taken_at),
+        "why": _detailed_why(restore),
+        "past": list(restore.past),
+        "text": of_a_restore(restore) + repeat_note(record.restores, restore),
+    }
+
+
+def _detailed_why(operation: Reseed | Restored) -> str:
+    """Return the reason for `operation`, followed by the details of what it restores."""
+    text, details = operation.why, operation.details
+    if details.point_in_time:
+        text += " (point in time)"
+    if caveats := _caveats(details):
+        text += f"; warning: {caveats}"
+    if details.skipped:
+        text += f"; skipped: {_skipped(details)}"
+    return text
+
+
+def _caveats(details: RestoreDetails) -> str:
+    leases = "leases and their keys were left out" if details.without_leased else ""
+    return "; ".join(filter(None, [details.caveat, leases]))
+
+
+def _skipped(details: RestoreDetails) -> str:
+    return "; ".join(f"{backup.name} {backup.reason}" for backup in details.skipped)
 
 
 def _leases(restored: Source | RestorePoint) -> dict[str, Any]:

@@ -16,8 +16,9 @@ from attrs import frozen
 from etcdmesos.cluster.data_loss import unacknowledged
 from etcdmesos.cluster.queries.mixed_versions import auth_enabled
 from etcdmesos.cluster.reason import sentence
+from etcdmesos.cluster.state.codec import encode
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Step, encode
+from etcdmesos.cluster.state.record import Step
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.backups import listed, s3_server
 from etcdmesos.cluster.status.forecast import forecast_stats

@@ -11,7 +11,8 @@ from typing import Any, TypeVar
 from attrs import define, field
 
 from etcdmesos.cluster import election as rules
-from etcdmesos.cluster.state.record import Record, decode, encode
+from etcdmesos.cluster.state.codec import decode, encode
+from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import EtcdMesosError, SaveConflict, SaveUnknown, StoreError, StoreUnavailable
 from etcdmesos.simulation.clock import ProcessClock, Timer
 from etcdmesos.simulation.zookeeper.client import AnswerLost, Client, NotConnected, Question, Steps

@@ -12,7 +12,8 @@ from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.restore import Restored, RestorePoint, with_caveat, with_refused
+from etcdmesos.cluster.state.codec import decode, encode
+from etcdmesos.cluster.state.restore import Restored, RestoreDetails, RestorePoint
 from etcdmesos.cluster.state.settings import RestoreSettings
 from etcdmesos.cluster.status import v1
 from etcdmesos.cluster.status.change_log import log_news
@@ -105,7 +106,7 @@ def test_the_history_has_the_moment_and_the_caveat() -> None:
     point = RestorePoint(
         name="b", revision=9, taken_at=UNTIL, size=1, sha256="", caveat="other users"
     )
-    why = with_caveat("it was ordered", evolve(point, moment=Moment(revision=9)))
+    point = evolve(point, moment=Moment(revision=9))
     restored = Restored(
         generation=2,
         at=UNTIL,
@@ -114,7 +115,8 @@ def test_the_history_has_the_moment_and_the_caveat() -> None:
         revision=9,
         bump=1,
         highest_revision=0,
-        why=with_refused(why, {"a": "is damaged"}),
+        why="it was ordered",
+        details=RestoreDetails.of(point, {"a": "is damaged"}),
         by_operator=True,
         member="etcd-4",
         past=(),
@@ -122,6 +124,26 @@ def test_the_history_has_the_moment_and_the_caveat() -> None:
     said = of_a_restore(restored)
     assert f"restored to revision 9 as of {iso(TAKEN)}, from b, at an operator's request" in said
     assert said.endswith("  Warning: other users.  Skipped: a is damaged.")
+
+
+def test_a_rollback_saves_its_details_and_reports_them() -> None:
+    stage = Stage()
+    stage.play("given healthy backups=yes\ncatalogue 60 7200")
+    assert answer(stage, over_living=True, older=True, without_leased=True).accepted
+    stage.play("tick 1\ndamaged 60\ntick 1\nchecked 7200\ntick 1")
+    stage.play("backup opened\nbackup sent\ntick 1\nbackup counted\ntick 1")
+    stage.model = evolve(stage.model, record=decode(encode(stage.model.record)))
+    why = (
+        f"the operator requested a rollback to {backed_up.name_at(7200)}; "
+        "warning: leases and their keys were left out; "
+        f"skipped: {backed_up.name_at(60)} is damaged: it does not end in its own hash"
+    )
+    assert status(stage)["reseed"]["why"] == why
+    for name in ("etcd-1", "etcd-2", "etcd-3"):
+        stage.play(f"report {name} held commit=10")
+    stage.play("tick 0.1\nlent\ntick 0.1\nfetched etcd-1\ntick 0.1")
+    stage.play("report etcd-1 seeded\nrestored etcd-1\ntick 1")
+    assert status(stage)["restores"][-1]["why"] == why
 
 
 def test_an_unclear_time_restores_no_new_cluster() -> None:

@@ -1,0 +1,222 @@
+"""Converts the record to and from its stored form: JSON with a schema version.
+
+Only this module knows the older schemas.  `tests/data/records` has an example of each.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import cattrs
+from cattrs.gen import make_dict_unstructure_fn, override
+
+from etcdmesos.backups.source import Source
+from etcdmesos.cluster.state.record import SCHEMA, Leftover, LeftVolume, Member, Record, Rollout
+from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded
+from etcdmesos.cluster.state.restore import NO_DETAILS, Restored, RestorePoint
+from etcdmesos.errors import RecordTooNew, RecordUnreadable
+from etcdmesos.mesos import json_text
+
+Stored = Mapping[str, Any]
+
+_OPTIONAL_FIELDS: Mapping[type, tuple[str, ...]] = {
+    Member: ("metrics_port", "outside", "corrupt"),
+    Rollout: ("without_backup",),
+    Source: ("at", "without_leased"),
+    RestorePoint: ("moment", "closed", "caveat", "without_leased", "without_alarms"),
+    Chosen: ("last_index", "last_term", "tail"),
+    Reseed: ("point", "before", "restarted", "survivor_revision", "log_fault", "details"),
+    Leftover: ("tail",),
+    LeftVolume: ("disposable",),
+    Reseeded: ("backup", "survivor_revision", "log_fault", "unacknowledged"),
+    Restored: ("before", "former", "unacknowledged", "details"),
+    Record: (
+        "move",
+        "left_outside",
+        "starts_from",
+        "unended_backups",
+        "leftovers",
+        "corrupt_removed",
+        "suspect_logs",
+        "closure",
+        "extensions",
+    ),
+}
+"""These fields are omitted while they have their default, because older schedulers reject fields
+that they do not know.  Each class comes before the classes that contain it."""
+
+
+def _make_converter() -> cattrs.Converter:
+    converter = cattrs.Converter(
+        forbid_extra_keys=True, unstruct_collection_overrides={tuple: list}
+    )
+    for kind, names in _OPTIONAL_FIELDS.items():
+        omitted: dict[str, Any] = dict.fromkeys(names, override(omit_if_default=True))
+        converter.register_unstructure_hook(
+            kind, make_dict_unstructure_fn(kind, converter, **omitted)
+        )
+    return converter
+
+
+_converter = _make_converter()
+
+
+def encode(record: Record) -> bytes:
+    """Return the bytes to store for `record`."""
+    stored = _converter.unstructure(record)
+    if record.schema == 5 and _fits_schema_4(record, stored):
+        stored["schema"] = 4  # so that the scheduler can still be downgraded
+    return json.dumps(stored, sort_keys=True).encode()
+
+
+def decode(data: bytes) -> Record:
+    """Return the record that `data` holds, in the current schema.
+
+    Raises RecordUnreadable, and RecordTooNew for a schema that only a newer scheduler knows.
+    """
+    try:
+        # Earlier versions stored agents' attributes as they came, even if they were not valid text.
+        raw = json_text.loads(data)
+        schema = raw["schema"]
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
+        raise RecordUnreadable(f"the stored record is damaged: {error!r}") from error
+    # A list would be no key, and True is 1.
+    if schema != SCHEMA and not (type(schema) is int and schema in MIGRATIONS):
+        unknown = f"the stored record has schema {schema}, this scheduler knows {SCHEMA}"
+        if type(schema) is int and schema > SCHEMA:
+            raise RecordTooNew(f"{unknown}: run the version that wrote it, or a newer one")
+        raise RecordUnreadable(unknown)
+    try:
+        return _converter.structure(migrated(raw, SCHEMA), Record)
+    except Exception as error:
+        # cattrs raises an ExceptionGroup of anything; in any case the record is not usable.
+        detail = "; ".join(cattrs.transform_error(error))
+        raise RecordUnreadable(f"the stored record is damaged: {detail}") from error
+
+
+def _fits_schema_4(record: Record, stored: Stored) -> bool:
+    """Whether `record` has no field of schema 5, and no text that schema 4 reads as a field."""
+    former_members = (*record.lost_members, *(leftover.member for leftover in record.leftovers))
+    uses_new_field = (
+        record.extensions
+        or any(member.metrics_port for member in (*record.members, *former_members))
+        or any(recovery.unacknowledged for recovery in record.recoveries)
+        or any(reseed.survivor_revision or reseed.log_fault for reseed in record.reseeds)
+        or any(restore.before or restore.former for restore in record.restores)
+        or any(restore.details != NO_DETAILS for restore in record.restores)
+        or (record.reseed is not None and record.reseed.details != NO_DETAILS)
+    )
+    return not uses_new_field and _unpack_texts(stored) == stored
+
+
+# Each migration takes the JSON of schema n, and returns that of schema n + 1 without changing its
+# argument.  A migration never changes once a release has written its schema.
+
+
+def _uninstalling(stored: Stored) -> Stored:
+    """Schema 1 had no uninstalling, so the cluster is not to end."""
+    return {**stored, "uninstalling": False}
+
+
+def _reseeding(stored: Stored) -> Stored:
+    """Schema 2 had no reseeding, so the present generation is the highest ever tried."""
+    return {**stored, "attempted_generation": stored.get("generation", 0)}
+
+
+def _restoring(stored: Stored) -> Stored:
+    """Schema 3 had no restoring, so there is nothing to add."""
+    return stored
+
+
+def _unpack_texts(stored: Stored) -> Stored:
+    """Schema 4 packed some fields into texts.  A few of its versions stored them as fields."""
+    record = dict(stored)
+    for name, unpack in (
+        ("members", _unpack_member),
+        ("lost_members", _unpack_member),
+        ("leftovers", _unpack_leftover),
+        ("reseeds", _unpack_reseeded),
+        ("restores", _unpack_restored),
+    ):
+        if record.get(name):
+            record[name] = [unpack(entry) for entry in record[name]]
+    reseed = record.get("reseed")
+    if reseed and reseed.get("before") and reseed["stage"] != "releasing":  # a rollback
+        record["reseed"] = _unpack_why(reseed)
+    return record
+
+
+def _unpack_member(member: Stored) -> Stored:
+    attributes = dict(member.get("attributes", {}))
+    port = attributes.pop("etcd-mesos/metrics-port", "")
+    return {**member, "attributes": attributes, "metrics_port": port} if port else member
+
+
+def _unpack_leftover(leftover: Stored) -> Stored:
+    return {**leftover, "member": _unpack_member(leftover["member"])}
+
+
+def _unpack_reseeded(reseed: Stored) -> Stored:
+    return _unpack_past(
+        reseed,
+        log_fault="not recovered: (.*)",
+        survivor_revision="the change log has the writes after revision ([0-9]+)",
+    )
+
+
+def _unpack_restored(restore: Stored) -> Stored:
+    return _unpack_past(
+        _unpack_why(restore), former="the former cluster was (.*)", before="backup (.*)"
+    )
+
+
+def _unpack_past(recovery: Stored, **patterns: str) -> Stored:
+    """Move the notes in `past` into fields.  `patterns` match its last entries, from the end."""
+    unpacked, past = dict(recovery), recovery["past"]
+    if past and past[0] == "no operator has acknowledged the possible loss of writes":
+        unpacked["unacknowledged"], past = True, past[1:]
+    for name, pattern in patterns.items():
+        if past and (match := re.fullmatch(pattern, past[-1], re.DOTALL)):
+            unpacked[name], past = match[1], past[:-1]
+    return {**unpacked, "past": past}
+
+
+_BEFORE_SKIPPED_NAME = re.compile(r"; (?=\S*(?:\d{8}T\d{6}Z\S*|\.seg) )")
+"""A reason may contain a semicolon, so an entry starts only at the name of a backup or segment."""
+
+
+def _unpack_why(restore: Stored) -> Stored:
+    """Parse `why` as: REASON[ (point in time)][; warning: CAVEAT][; skipped: NAME REASON; ...]."""
+    text, _, skipped = restore["why"].partition("; skipped: ")
+    text, _, warning = text.partition("; warning: ")
+    why = text.removesuffix(" (point in time)")
+    if why == restore["why"]:
+        return restore
+    caveat = re.sub("(^|; )leases and their keys were left out$", "", warning)
+    entries = (entry.partition(" ") for entry in _BEFORE_SKIPPED_NAME.split(skipped) if entry)
+    details = {
+        "point_in_time": why != text,
+        "caveat": caveat,
+        "without_leased": caveat != warning,
+        "skipped": [{"name": name, "reason": reason} for name, _, reason in entries],
+    }
+    return {**restore, "why": why, "details": details}
+
+
+MIGRATIONS: Mapping[int, Callable[[Stored], Stored]] = {
+    1: _uninstalling,
+    2: _reseeding,
+    3: _restoring,
+    4: _unpack_texts,
+}
+
+
+def migrated(stored: Stored, schema: int) -> Stored:
+    """Return `stored` in `schema`.  Raises KeyError if no migrations lead there."""
+    while stored["schema"] != schema:
+        written = stored["schema"]
+        stored = {**MIGRATIONS[written](stored), "schema": written + 1}
+    return stored

@@ -1,0 +1,126 @@
+"""Schema 5 has fields for the facts that schema 4 packed into texts.
+
+The last version with schema 4 wrote schema-4.json, and reported stats-of-schema-4.json for it.
+"""
+
+import json
+from pathlib import Path
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.cluster.backups.undo import earlier_restore
+from etcdmesos.cluster.state.codec import decode, encode
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.restore import RestoreDetails, SkippedBackup
+from etcdmesos.cluster.status.recovery import of_a_restore, reseed_stats, restore_stats
+from etcdmesos.errors import RecordUnreadable
+from tests.cluster import make
+from tests.cluster.stage import Stage
+
+DATA = Path(__file__).parents[1] / "data"
+PACKED, UNPACKED = ((DATA / "records" / f"schema-{n}.json").read_bytes() for n in (4, 5))
+FULL = decode(UNPACKED)
+EMPTY = Record(cluster_name="test", framework_name="etcd-test", target_size=3)
+RESTORED = make.restored(1, "etcd-1")
+RESEEDED = evolve(FULL.reseeds[0], unacknowledged=False, survivor_revision=0, log_fault="")
+ROLLBACK = evolve(FULL.reseed, details=RestoreDetails())
+
+
+def test_packed_facts_become_fields():
+    record = decode(PACKED)
+    assert record == FULL
+    assert json.loads(encode(record)) == json.loads(UNPACKED)
+    members = (*record.members, *record.lost_members, record.leftovers[0].member)
+    assert [member.metrics_port for member in members] == [31010, 31020, 31030]
+    assert record.restores[1].why == "all members were lost"
+    assert record.reseed.details == record.restores[1].details
+    assert record.reseed.details == RestoreDetails(
+        point_in_time=True,
+        caveat="users may differ; check the roles",
+        without_leased=True,
+        skipped=(
+            SkippedBackup(
+                name="20261118T120000Z-d8fac5c8-g1-e1", reason="is damaged; its hash is wrong"
+            ),
+            SkippedBackup(name="20261118T110000Z-d8fac5c8-g1-e1", reason="is missing"),
+        ),
+    )
+
+
+def test_the_api_reports_an_old_record_as_before():
+    stage = Stage()
+    stage.play("given healthy")
+    model = evolve(stage.model, record=decode(PACKED))
+    stats = reseed_stats(model, stage.now) | restore_stats(model)
+    expected = json.loads((DATA / "stats-of-schema-4.json").read_text())
+    assert {name: stats[name] for name in expected} == expected
+
+
+def test_schema_4_may_already_have_the_fields():
+    """Versions before 63c3eb8 did not pack `metrics_port` and `before`."""
+    record = evolve(EMPTY, members=FULL.members, restores=(evolve(RESTORED, before="undo"),))
+    assert decode(encode(evolve(record, schema=4))) == record
+
+
+@pytest.mark.parametrize("field", ["members", "leftovers", "reseed", "reseeds", "restores"])
+@pytest.mark.parametrize("value", [7, [7], [{}]], ids=str)
+def test_damage_in_a_migrated_field_is_reported(field, value):
+    with pytest.raises(RecordUnreadable, match="damaged"):
+        decode(json.dumps({**json.loads(PACKED), field: value}).encode())
+
+
+def test_a_record_without_new_fields_keeps_schema_4():
+    record = evolve(
+        EMPTY,
+        members=(make.member(1, "a"),),
+        restores=(RESTORED,),
+        reseeds=(RESEEDED,),
+        reseed=ROLLBACK,
+    )
+    assert json.loads(encode(record))["schema"] == 4
+
+
+NEED_SCHEMA_5 = {
+    "metrics port": {"members": FULL.members},
+    "lost member's metrics port": {"lost_members": FULL.lost_members},
+    "leftover's metrics port": {"leftovers": FULL.leftovers},
+    "rollback's details": {"reseed": FULL.reseed},
+    "unacknowledged reseed": {"reseeds": (evolve(RESEEDED, unacknowledged=True),)},
+    "survivor's revision": {"reseeds": (evolve(RESEEDED, survivor_revision=1),)},
+    "log fault": {"reseeds": (evolve(RESEEDED, log_fault="damaged"),)},
+    "unacknowledged restore": {"restores": (evolve(RESTORED, unacknowledged=True),)},
+    "undo backup": {"restores": (evolve(RESTORED, before="undo"),)},
+    "former cluster": {"restores": (evolve(RESTORED, former="closed"),)},
+    "restore's details": {"restores": (evolve(RESTORED, details=FULL.reseed.details),)},
+    "extension": {"extensions": {"later": 1}},
+    "text in a restore's why": {"restores": (evolve(RESTORED, why="a (point in time)"),)},
+    "text in a rollback's why": {"reseed": evolve(ROLLBACK, why="a; warning: b")},
+    "text in past": {"restores": (evolve(RESTORED, past=("backup on a in /sandbox",)),)},
+    "text in an attribute": {
+        "members": (evolve(make.member(1, "a"), attributes={"etcd-mesos/metrics-port": "x"}),)
+    },
+}
+
+
+@pytest.mark.parametrize("fields", NEED_SCHEMA_5.values(), ids=NEED_SCHEMA_5)
+def test_a_record_that_schema_4_would_misread_has_schema_5(fields):
+    record = evolve(EMPTY, **fields)
+    assert json.loads(encode(record))["schema"] == 5
+    assert decode(encode(record)) == record
+
+
+@pytest.mark.parametrize("why", ["a (point in time)", "a; warning: b", "a; skipped: b c"])
+def test_a_reason_changes_no_decision(why):
+    plain = evolve(RESTORED, why="REASON", by_operator=False, before="undo")
+    [loaded] = decode(encode(evolve(EMPTY, restores=(evolve(plain, why=why),)))).restores
+    assert earlier_restore([loaded], loaded.source, 0) is loaded
+    assert of_a_restore(loaded) == of_a_restore(plain).replace("REASON", why)
+    point_in_time = evolve(loaded, details=RestoreDetails(point_in_time=True))
+    assert earlier_restore([point_in_time], loaded.source, 0) is None
+
+
+def test_an_unknown_extension_survives_a_load_and_a_save():
+    stored = {**json.loads(UNPACKED), "extensions": {"later": {"a": [1, 2.5, None, True, "b", {}]}}}
+    assert json.loads(encode(decode(json.dumps(stored).encode()))) == stored
+    assert "extensions" not in json.loads(encode(EMPTY))

@@ -1,0 +1,23 @@
+"""A released scheduler refuses a record with schema 5 as too new, and not as damaged."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.cluster.state.codec import decode, encode
+from tests.fetching import released_executables
+
+pytestmark = pytest.mark.requires.with_args(released_executables)
+
+LOAD = "import sys; from etcdmesos.cluster.record import decode; decode(sys.stdin.buffer.read())"
+
+
+def test_the_released_codec_asks_for_a_newer_version():
+    record = decode((Path(__file__).parents[1] / "data/records/schema-4.json").read_bytes())
+    sources = released_executables().parent
+    result = subprocess.run(
+        [sys.executable, "-c", LOAD], cwd=sources, input=encode(record), capture_output=True
+    )
+    assert b"RecordTooNew: the stored record has schema 5" in result.stderr
