@@ -1,4 +1,4 @@
-"""What this scheduler knows about a leftover, and how that is changed."""
+"""These functions update what the scheduler knows about a leftover."""
 
 from __future__ import annotations
 

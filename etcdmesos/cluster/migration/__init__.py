@@ -1,5 +1,5 @@
-"""Members that run outside: a living cluster is taken in from elsewhere, and let go again.
+"""A migration adopts a running cluster from elsewhere, or moves a cluster out of Mesos.
 
-An outsider is a member on record without a task.  Nobody here can start or stop it, but it is
-probed, replaced and removed like every other one.
+An external member is in the record but has no task.  The scheduler cannot start or stop it, but
+probes, replaces and removes it like any other member.
 """

@@ -1,4 +1,4 @@
-"""Have the voters agreed about their data since the CORRUPT alarm was raised?"""
+"""These queries check whether the voters' data has matched since the CORRUPT alarm was raised."""
 
 from __future__ import annotations
 
@@ -7,14 +7,16 @@ from etcdmesos.cluster.state.model import Model
 
 
 def all_voters_agree(model: Model) -> bool:
-    """Whether all voters have agreed since the alarm was raised.  One that gave no hash may be the
-    corrupt one."""
+    """Return whether all voters have agreed since the alarm was raised.
+
+    A voter that sent no hash may be the corrupt member.
+    """
     hashes = model.comparison.last.hashes
-    return majority_agrees(model) and all(one.name in hashes for one in voters(model.record))
+    return majority_agrees(model) and all(voter.name in hashes for voter in voters(model.record))
 
 
 def majority_agrees(model: Model) -> bool:
-    """Whether a majority has agreed since the alarm was raised, and no member has differed."""
+    """Return whether a majority has agreed since the alarm was raised, and no member differed."""
     view = model.comparison
     recent = view.last_asked_at >= view.changed_at
     differs = any(model.record.member(name) for name in view.last.differing)

@@ -12,46 +12,49 @@ from etcdmesos.protocol.orders import COPIED
 
 
 def busy_with_data(model: Model, member: Member) -> bool:
-    """Whether etcd of `member` reads or rewrites all its data, so that its silence says nothing.
+    """Return whether `member` reads or rewrites its whole database, which explains its silence.
 
-    Who says itself that it is being defragmented is not silent.
+    A member that reports its own defragmentation is not silent, so it does not count.
     """
-    seen = not any(task.id in model.out_of_reach for task in member.tasks)
-    rewrites = seen and _defragmented_by_us(model, member)
+    reachable = not any(task.id in model.out_of_reach for task in member.tasks)
+    rewrites = reachable and _defragmented_by_us(model, member)
     loads = any(map(may_load_data, statuses(model, member))) and down_reason(model, member) is None
     return rewrites or loads
 
 
 def defragmenting(model: Model, member: Member) -> bool:
-    """Whether `member` is being defragmented, and so answers no client."""
+    """Return whether `member` is being defragmented, by this scheduler or by an operator."""
     latest = model.view(member.name).latest
     return _defragmented_by_us(model, member) or (latest is not None and latest.defragmenting)
 
 
 def _defragmented_by_us(model: Model, member: Member) -> bool:
-    asked = model.under_way(Defragment)
-    return asked is not None and asked.member == member.name
+    command = model.under_way(Defragment)
+    return command is not None and command.member == member.name
 
 
 def is_loading(model: Model, member: Member) -> bool:
-    """Whether etcd of `member` may be reading its data, by its executor's word."""
+    """Return whether the executor of `member` reports that etcd may be loading its data."""
     return any(map(loads_data, statuses(model, member))) and down_reason(model, member) is None
 
 
 def loads_data(status: TaskStatus) -> bool:
-    """Whether an executor says that etcd was started, and has yet to answer."""
+    """Return whether `status` says that etcd has started and has not answered yet."""
     if status.state is TaskState.RUNNING:
         return LOADING in said_with(status.data)
     return status.state is TaskState.STARTING
 
 
 def may_load_data(status: TaskStatus) -> bool:
-    """The same, or it may have said so to the scheduler before us: the master leaves that out."""
-    unheard = status.state is TaskState.RUNNING and not (status.uuid or status.data)
-    return loads_data(status) or (unheard and status.healthy is False)
+    """Return whether etcd is loading its data, or `status` cannot rule that out.
+
+    After a takeover, the master repeats a task's status without the executor's details.
+    """
+    from_master = status.state is TaskState.RUNNING and not (status.uuid or status.data)
+    return loads_data(status) or (from_master and status.healthy is False)
 
 
 def copy_seconds(model: Model) -> float:
-    """How much longer than a small one the largest database in sight may take to be copied."""
-    seen = [latest.db_size for m in model.record.members if (latest := model.view(m.name).latest)]
-    return float(max(seen, default=0) // COPIED)
+    """Return the extra seconds to allow for copying the largest known database."""
+    sizes = [latest.db_size for m in model.record.members if (latest := model.view(m.name).latest)]
+    return float(max(sizes, default=0) // COPIED)

@@ -1,12 +1,12 @@
-"""The alarm that stops the writes of a closed cluster.
+"""The closing alarm stops the writes of a closed cluster.
 
 It is etcd's CORRUPT alarm, which rejects puts, deletes, transactions that write, and the expiry of
-leases.  Reads and watches go on.  The alarm is an entry of the raft log, so every member obeys it
-from the same revision on, also after a restart and without a scheduler.
+leases.  Reads and watches continue.  The alarm is an entry of the raft log, so every member applies
+it at the same revision, and keeps it after a restart and without a scheduler.
 
-In place of a member's ID it has one that names the closed cluster.  So it is never taken for
-corruption, and a cluster that was restored from a snapshot with the alarm can tell that it is not
-meant.
+The alarm's member ID is derived from the ID of the closed cluster.  The scheduler therefore never
+mistakes it for corruption, and can tell when a restored cluster has only inherited it from a
+snapshot.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ _PREFIX = "c105ed00"
 
 
 def closing_alarm(cluster_id: str) -> Alarm:
-    """The alarm that closes that cluster."""
+    """Return the alarm that closes the cluster `cluster_id`."""
     return Alarm(member_id=_PREFIX + cluster_id[-8:], kind=_KIND)
 
 
 def is_closing(alarm: Alarm) -> bool:
-    """Whether `alarm` was raised to close this cluster or an earlier one."""
+    """Return whether `alarm` was raised to close this cluster or an earlier one."""
     return alarm.kind == _KIND and alarm.member_id.startswith(_PREFIX)

@@ -1,7 +1,7 @@
-"""Which copies of the data exist, according to executors, etcd and the backup target.
+"""These queries find the copies of the data: data directories, backups and the change log.
 
-The record only says what was intended.  It may be older than the cluster, which `newer_than_record`
-finds out.
+They rely on the executors, etcd and the backup target, because the record only says what was
+intended.
 """
 
 from __future__ import annotations
@@ -24,39 +24,42 @@ from etcdmesos.protocol.orders import CopyReport
 
 @frozen(kw_only=True)
 class Copy:
-    """A data directory of the present cluster."""
+    """A copy is one data directory of the current cluster."""
 
     holder: str
-    """The member's name, or the task's ID if it is no member any more."""
+    """The holder is the member's name, or the task's ID if the task is no longer a member."""
     revision: int
-    """The newest that it is known to have; it may have newer ones."""
+    """The copy has at least this revision."""
     path: str
-    """Its sandbox on the agent; "" if that is not known."""
+    """The copy is in this sandbox on its agent.  The path is "" if it is unknown."""
 
 
 def copy_report(model: Model, member: Member) -> CopyReport | None:
-    """What the executor of `member` last said about its data."""
+    """Return the last report of the member's executor about its data, or None."""
     return model.copies.get(member.tasks[-1].id) if member.tasks else None
 
 
 def revision_in(model: Model, member: Member, cluster_id: str) -> int:
-    """The newest revision that `member` has shown of that cluster; 0 if none."""
-    shown = (model.view(member.name).latest, copy_report(model, member))
-    return max((one.revision for one in shown if one and one.cluster_id == cluster_id), default=0)
+    """Return the newest revision of the cluster `cluster_id` that `member` has reported, or 0."""
+    reports = (model.view(member.name).latest, copy_report(model, member))
+    return max(
+        (report.revision for report in reports if report and report.cluster_id == cluster_id),
+        default=0,
+    )
 
 
 def of_member(model: Model, member: Member) -> Copy:
-    """The member's own data."""
+    """Return the copy that `member` holds."""
     record, report = model.record, last_report(model, member)
     revision = revision_in(model, member, record.cluster_id)
-    own = record.reseed is not None and record.reseed.point is None
-    if own and report and report.snapshot and report.cluster_id == record.cluster_id:
+    uses_own_data = record.reseed is not None and record.reseed.point is None
+    if uses_own_data and report and report.snapshot and report.cluster_id == record.cluster_id:
         revision = max(revision, report.snapshot.committed)
     return Copy(holder=member.name, revision=revision, path=member.sandbox)
 
 
 def of_strays(model: Model) -> Iterator[Copy]:
-    """The copies that running tasks hold which are no members any more."""
+    """Yield the copies of running tasks that are no longer members."""
     for task_id in model.strays():
         report = model.copies.get(task_id)
         if (
@@ -71,7 +74,7 @@ _UNREAD = Catalogue(read_at=0.0)
 
 
 def installation(model: Model) -> Installation:
-    """This framework's backups that are known to be complete."""
+    """Return the index of this framework's complete backups."""
     return _installation(model.backups.catalogue or _UNREAD, model.record.framework_id)
 
 
@@ -81,81 +84,95 @@ def _installation(catalogue: Catalogue, framework_id: str) -> Installation:
 
 
 def backups(model: Model) -> tuple[Manifest, ...]:
-    """This framework's backups, newest first, without those of former members."""
+    """Return this framework's backups, newest first, except the snapshots of former members."""
     return installation(model).backups
 
 
 def current_backups(model: Model) -> tuple[Manifest, ...]:
-    """Those of the present cluster."""
+    """Return the backups of the current cluster, newest first."""
     return installation(model).of_cluster(model.record.cluster_id)
 
 
 def base_backups(model: Model) -> Iterator[Manifest]:
-    """Those of the present cluster that were taken with a quorum.  The change log follows them."""
+    """Return the current cluster's backups that were taken with a quorum.
+
+    The change log continues from these backups.
+    """
     return (backup for backup in current_backups(model) if not backup.survivor)
 
 
 def backup_of(model: Model, leftover: Leftover) -> str:
-    """The backup with that former member's data; "" if it has none, or the target has lost it."""
+    """Return the name of the backup with the data of `leftover`, or "" if the target has none."""
     lost = model.backups.catalogue and leftover.backup not in installation(model).by_name
     return "" if lost else leftover.backup
 
 
 def drills(model: Model) -> Mapping[str, Drill]:
-    """By backup, the results of restore drills."""
+    """Return the results of the restore drills, by backup name."""
     return (model.backups.catalogue or _UNREAD).drills
 
 
 def newest_backup(model: Model, damaged: Collection[str] = ()) -> Manifest | None:
-    """The backup of the present cluster with the highest revision that is not known to be damaged;
-    None if there is none."""
+    """Return the current cluster's backup with the highest revision, or None.
+
+    Backups that failed a check or are named in `damaged` are skipped.
+    """
     failed = installation(model).failed
-    sound = (m for m in current_backups(model) if m.name not in failed and m.name not in damaged)
-    return next(sound, None)
+    intact = (
+        backup
+        for backup in current_backups(model)
+        if backup.name not in failed and backup.name not in damaged
+    )
+    return next(intact, None)
 
 
 def log_holders(model: Model) -> set[str]:
-    """The backups whose folders may have the newest segments of the change log.  That of the
-    backup before the newest has them until the follower has copied them."""
+    """Return the backups whose folders may have the newest segments of the change log.
+
+    The second newest backup keeps these segments until the follower has copied them.
+    """
     base = model.follower.base
     return {backup.name for backup in current_backups(model)[:2]} if base is None else {base.name}
 
 
 def older_logs(model: Model) -> Mapping[str, Coverage]:
-    """By cluster ID: the backups, and the log in the folders that get no more segments."""
+    """Return, by cluster ID, what the backups and the finished change log folders cover."""
     return _older_logs(installation(model), model.follower.older)
 
 
 @memoised
-def _older_logs(ours: Installation, logs: Mapping[str, tuple[Extent, ...]]) -> dict[str, Coverage]:
-    return coverage(ours.backups, logs, ours.failed)
+def _older_logs(index: Installation, logs: Mapping[str, tuple[Extent, ...]]) -> dict[str, Coverage]:
+    return coverage(index.backups, logs, index.failed)
 
 
 def open_log(model: Model, cluster_id: str) -> tuple[Extent, ...]:
-    """The rest of that cluster's log: the runs in the folder that the follower has open."""
+    """Return the cluster's change log runs in the folder that the follower still writes to."""
     base = model.follower.base
-    ours = base and base.cluster_id == cluster_id and base.name in installation(model).by_name
-    return model.follower.runs if ours else ()
+    matches = base and base.cluster_id == cluster_id and base.name in installation(model).by_name
+    return model.follower.runs if matches else ()
 
 
 def stored_log(model: Model) -> list[Extent]:
-    """What is known of the present cluster's change log at the backup target.  The newest folders
-    are listed first, so only older parts may be unknown."""
+    """Return the known runs of the current cluster's change log at the backup target.
+
+    The newest folders are listed first, so only older runs can be missing.
+    """
     older = older_logs(model).get(model.record.cluster_id)
     return [*(older.runs if older else ()), *open_log(model, model.record.cluster_id)]
 
 
 def log_end(model: Model) -> int:
-    """The present cluster's newest revision that is known to be in the change log, stored or not;
-    0 if there is none."""
+    """Return the current cluster's newest revision in the change log, stored or not, or 0."""
     follower = model.follower
     tail = follower.tail if follower.cluster_id == model.record.cluster_id else None
     return max([tail.last if tail else 0, *(run.last for run in stored_log(model))])
 
 
 def newest_kept_revision(model: Model) -> int:
-    """The newest revision that is not known to be gone: in a member's data, or in a backup with its
-    stored change log."""
+    """Return the newest revision that is not known to be lost.
+
+    The revision is in a member's data, or in a backup with its stored change log.
+    """
     members = (*model.record.members, *model.record.lost_members)
     backup = newest_backup(model)
     kept = [of_member(model, member).revision for member in members if not member.data_gone]

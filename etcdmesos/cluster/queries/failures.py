@@ -1,4 +1,4 @@
-"""Which members have failed, and have to be replaced.  Pure."""
+"""These queries decide which members have failed and must be replaced."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from etcdmesos.mesos.tasks import TaskState
 
 
 def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None:
-    """Why `member` has to be replaced; None when it does not."""
+    """Return why `member` must be replaced, or None if it can stay."""
     name, settings = member.name, model.settings
     if model.ended(member):
         if restarts_in_place(model, member, now):
@@ -26,14 +26,19 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
     if member.id in corrupt_ids(model, now):
         return Reason(Code.MEMBER_CORRUPT, member=name)
     if member.step in (Step.VOTER, Step.REMOVING):
-        patience = _absence_timeout(model, member)
-        apart = now - model.apart_since.get(name, now)
-        # It may come back, so it stays as long as no replacement could be launched.
-        if apart >= patience and launch_blocker(model) is None:
-            return Reason(Code.MEMBER_NOT_IN_QUORUM, member=name, seconds=patience)
+        timeout = _absence_timeout(model, member)
+        absent_for = now - model.apart_since.get(name, now)
+        # The member may return, so it stays as long as no replacement could be launched.
+        if absent_for >= timeout and launch_blocker(model) is None:
+            return Reason(Code.MEMBER_NOT_IN_QUORUM, member=name, seconds=timeout)
         return None
-    away = [now - at for t in member.tasks if (at := model.out_of_reach.get(t.id)) is not None]
-    if away and min(silent_for(model, member, now), *away) >= settings.member_timeout:
+    unreachable_for = [
+        now - at for t in member.tasks if (at := model.out_of_reach.get(t.id)) is not None
+    ]
+    if (
+        unreachable_for
+        and min(silent_for(model, member, now), *unreachable_for) >= settings.member_timeout
+    ):
         return Reason(Code.MEMBER_TIMEOUT, member=name, seconds=settings.member_timeout)
     if member.role is Role.VOTER and _late_to_start(model, member, now):
         return Reason(Code.MEMBER_START_TIMEOUT, member=name, seconds=settings.bootstrap_limit)
@@ -41,8 +46,10 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
 
 
 def replaced_at(model: Model, member: Member, now: float) -> float | None:
-    """When a voter that does not serve is replaced, unless it returns.  None if that is already
-    due, or needs more than time."""
+    """Return when an absent voter will be replaced unless it returns.
+
+    The result is None if the replacement is already due, or depends on more than time.
+    """
     since = model.apart_since.get(member.name)
     if since is None or member.step is Step.REMOVING or reason_to_replace(model, member, now):
         return None
@@ -52,34 +59,39 @@ def replaced_at(model: Model, member: Member, now: float) -> float | None:
 
 
 def _late_to_start(model: Model, member: Member, now: float) -> bool:
-    """Whether `member`, which was never seen serving, had the time for it."""
-    heard = statuses(model, member)
-    if any(one.state is TaskState.RUNNING and one.healthy is not False for one in heard):
+    """Return whether `member`, which was never seen serving, has exceeded its start timeout."""
+    task_statuses = statuses(model, member)
+    if any(
+        status.state is TaskState.RUNNING and status.healthy is not False
+        for status in task_statuses
+    ):
         return False  # its executor sees it serve before we do
     restart = model.restarts.get(member.name)
     since = max(model.attempt_since, restart.at if restart is not None else 0.0)
-    # Without the others nobody can join: after a loss of quorum it needs a moment.
-    together = now - model.apart_since.get(member.name, now) >= model.settings.watch_gap
-    return together and now >= since + model.settings.bootstrap_limit
+    # A member cannot join without a quorum, so it gets extra time after quorum returns.
+    could_join = now - model.apart_since.get(member.name, now) >= model.settings.watch_gap
+    return could_join and now >= since + model.settings.bootstrap_limit
 
 
 def _absence_timeout(model: Model, member: Member) -> float:
-    """How long a voter may be cut off from those that serve.
+    """Return for how many seconds a voter may be cut off from the serving members.
 
-    Not long once its agent has left for good: the agent kills its executors, but Mesos drops their
-    last status updates.  Longer while its etcd reads or rewrites all its data, and so answers
-    nobody: another member would have to get a copy of that first.
+    The timeout is short after the agent has left permanently: the agent kills its executors, but
+    Mesos drops their last status updates.  It is longer while etcd reads or rewrites all its data,
+    because a replacement would first have to copy that data.
     """
-    settings, patience = model.settings, model.settings.member_timeout
+    settings, timeout = model.settings, model.settings.member_timeout
     if any(task.id in model.abandoned for task in member.tasks):
-        patience = min(2 * settings.probe_patience, patience)
+        timeout = min(2 * settings.probe_patience, timeout)
     elif busy_with_data(model, member):
-        patience = max(patience, settings.bootstrap_limit + copy_seconds(model))
-    # Its last answer as one of those that serve is valid for this long.
-    return max(patience, FRESH_INTERVALS * settings.probe_interval)
+        timeout = max(timeout, settings.bootstrap_limit + copy_seconds(model))
+    # The voter's last successful probe is valid for this long.
+    return max(timeout, FRESH_INTERVALS * settings.probe_interval)
 
 
 def reasons_to_replace(model: Model, now: float) -> Mapping[str, Reason]:
-    """By name, the members that have to be replaced, and why."""
-    found = {member.name: reason_to_replace(model, member, now) for member in model.record.members}
-    return {name: why for name, why in found.items() if why is not None}
+    """Return the reason for each member that must be replaced, by member name."""
+    reasons = {
+        member.name: reason_to_replace(model, member, now) for member in model.record.members
+    }
+    return {name: reason for name, reason in reasons.items() if reason is not None}

@@ -1,7 +1,7 @@
-"""Is the cluster healthy?  Judged by the answers to probes, which are planned here, too.
+"""These queries assess the cluster's health from the results of probes.
 
-Three signals are kept apart, because none of them implies another: the state of a member's task
-(from Mesos), the member's own status (which needs no quorum), and a write that a quorum committed.
+They keep three signals apart, because none implies another: the state of a member's task (from
+Mesos), the member's own status (which needs no quorum), and a write that a quorum committed.
 """
 
 from __future__ import annotations
@@ -18,36 +18,43 @@ from etcdmesos.etcd.members import Alarm, MemberHealth
 
 FRESH_INTERVALS = 3
 """A probe's result is valid for this many intervals."""
+ELECTION_SECONDS = 10.0
+"""An election takes at most this long, which is ten of etcd's election timeouts.
+
+A member without a leader is probed more often during this time.
+"""
 
 
 @frozen(kw_only=True)
 class Assessment:
-    """The cluster's health.  Member names are in the order of the record."""
+    """An assessment describes the cluster's health.  It lists members in the record's order."""
 
     voters: int
-    """The number of voters in the configuration in force."""
+    """The current configuration has this many voters."""
     leader: str
-    """etcd's member id of the leader that a quorum agrees on; "" when there is none."""
+    """A quorum agrees on the leader with this etcd ID.  The ID is "" without such a leader."""
     agreeing: tuple[str, ...]
-    """The voters that serve and agree on this leader, in the same term."""
+    """These voters serve, and agree on the leader and the term."""
     serving: bool
     """A quorum agrees on a leader and commits writes."""
     healthy: bool
     """All wanted members serve, none is corrupt, and two probes in a row showed the same leader and
     term."""
     alarms: tuple[Alarm, ...]
-    """The alarms that serving voters reported lately, sorted."""
+    """Serving voters recently reported these alarms.  The alarms are sorted."""
 
 
 def serves(record: Record, health: MemberHealth) -> bool:
-    """Whether this is the answer of a serving voter of our cluster; another cluster may have taken
-    over the address."""
+    """Return whether `health` comes from a serving voter of this cluster.
+
+    Another cluster may have taken over the member's address.
+    """
     return health.serving_voter and record.cluster_id in ("", health.cluster_id)
 
 
 @memoised
 def assess(model: Model, now: float) -> Assessment:
-    """The cluster's health at `now`, from the probes that are still valid."""
+    """Return the cluster's health at `now`, from the probes that are still valid."""
     record = model.record
     config = voters(record)
     fresh = {
@@ -55,57 +62,63 @@ def assess(model: Model, now: float) -> Assessment:
         for m in config
         if (view := fresh_view(model, m, now)) is not None and not _stopped(model, m)
     }
-    said = {
+    answers = {
         name: latest
         for name, view in fresh.items()
         if (latest := view.latest) is not None and serves(record, latest)
     }
-    words = {name: (word.cluster_id, word.leader, word.term) for name, word in said.items()}
-    votes = list(words.values())
+    leader_views = {
+        name: (answer.cluster_id, answer.leader, answer.term) for name, answer in answers.items()
+    }
+    votes = list(leader_views.values())
     # Sorted, so that a tie cannot depend on the order in which probes came back.
     common = max(sorted(set(votes)), key=votes.count, default=None)
-    agreeing = tuple(name for name, word in words.items() if word == common)
+    agreeing = tuple(name for name, answer in leader_views.items() if answer == common)
     serving = bool(config) and has_quorum(len(agreeing), len(config)) and progressing(model, now)
     if record.reseed is not None and record.reseed.is_rollback:
-        serving = False  # its members are being stopped, whatever they said before
-    sound = not any(member.corrupt for member in config)
-    complete = sound and len(agreeing) == len(config) >= record.target_size
+        serving = False  # its members are being stopped, so their earlier answers are void
+    intact = not any(member.corrupt for member in config)
+    complete = intact and len(agreeing) == len(config) >= record.target_size
     return Assessment(
         voters=len(config),
         leader=common[1] if serving and common is not None else "",
         agreeing=agreeing,
         serving=serving,
         healthy=serving and complete and all(_stable(fresh[name]) for name in agreeing),
-        alarms=tuple(sorted({alarm for word in said.values() for alarm in word.alarms})),
+        alarms=tuple(sorted({alarm for answer in answers.values() for alarm in answer.alarms})),
     )
 
 
 def _stopped(model: Model, member: Member) -> bool:
-    """Whether its executor says that etcd is stopped for the reseed under way, so that what it
-    answered before counts no more."""
+    """Return whether the member is stopped for the current reseed, which voids its last probe."""
     reseed, report = model.record.reseed, last_report(model, member)
     if reseed is None or report is None or report.generation != reseed.generation:
         return False
     return report.standing in STOPPED
 
 
-def health_unknown(model: Model, state: Assessment, now: float) -> bool:
-    """Whether a quorum may well serve, as this scheduler has only begun to ask, stood still for a
-    while, or has answers from before and after a change: that is no outage."""
-    if state.serving or model.quorum_watch is not None:
+def health_unknown(model: Model, health: Assessment, now: float) -> bool:
+    """Return whether a quorum may serve although the probes do not show it yet.
+
+    This is not an outage.  It happens when the scheduler has just started or was suspended, or has
+    answers from before and after a change.
+    """
+    if health.serving or model.quorum_watch is not None:
         return False
     if _answers_lag(model, now):
         return True
-    living = [m for m in voters(model.record) if not model.ended(m)]
-    unasked = sum(not probed_recently(model, member, now) for member in living)
-    if not has_quorum(len(state.agreeing) + unasked, state.voters):
+    alive = [m for m in voters(model.record) if not model.ended(m)]
+    unprobed = sum(not probed_recently(model, member, now) for member in alive)
+    if not has_quorum(len(health.agreeing) + unprobed, health.voters):
         return False
-    return unasked > 0 or (model.progress.failing_since is None and not progressing(model, now))
+    return unprobed > 0 or (model.progress.failing_since is None and not progressing(model, now))
 
 
 def _answers_lag(model: Model, now: float) -> bool:
-    """Whether writes are committed and a quorum follows a leader, though the answers differ: some
-    are from before a handover, or before a learner's promotion."""
+    """Return whether a quorum follows a leader and commits writes although the answers differ.
+
+    Some answers are then older than a leader handover or a learner's promotion.
+    """
     if model.record.reseed is not None or model.progress.failing_since is not None:
         return False
     config = voters(model.record)
@@ -115,15 +128,14 @@ def _answers_lag(model: Model, now: float) -> bool:
 
 
 def electing(model: Model, now: float) -> bool:
-    """Whether enough voters answer to agree on a leader, if they do not yet: that is no outage
-    until it lasts."""
+    """Return whether enough voters answer to elect a leader.  A short election is no outage."""
     config = voters(model.record)
     answering = sum(fresh_view(model, member, now) is not None for member in config)
     return model.quorum_watch is None and has_quorum(answering, len(config))
 
 
 def probed_recently(model: Model, member: Member, now: float) -> bool:
-    """Whether what is known of `member` is its last answer, or that it gives none."""
+    """Return whether `member` has a current probe result: an answer, a refusal or a failure."""
     view = model.view(member.name)
     if view.failing_since is not None or view.refusal:
         return True
@@ -135,7 +147,7 @@ def _outdated(model: Model, view: MemberView, now: float) -> bool:
 
 
 def fresh_view(model: Model, member: Member, now: float) -> MemberView | None:
-    """The results of probing `member`, if they are still valid at `now`."""
+    """Return the probe results of `member`, or None if they are no longer valid at `now`."""
     view = model.view(member.name)
     if view.latest is None or _outdated(model, view, now):
         return None
@@ -144,14 +156,17 @@ def fresh_view(model: Model, member: Member, now: float) -> MemberView | None:
     return None if failing or model.ended(member) else view
 
 
-def serves_others(member: Member, state: Assessment) -> bool:
-    """Whether `member` is one of those that serve.  Their leader is, even if it does not answer us:
-    its followers would have elected another one if it did not answer them."""
-    return member.name in state.agreeing or (member.id != "" and member.id == state.leader)
+def serves_others(member: Member, health: Assessment) -> bool:
+    """Return whether `member` is one of the serving voters.
+
+    The leader counts even if it does not answer the scheduler.  Its followers would have elected
+    another leader if it did not answer them.
+    """
+    return member.name in health.agreeing or (member.id != "" and member.id == health.leader)
 
 
 def _stable(view: MemberView) -> bool:
-    """Whether two probes in a row showed the same leader and term."""
+    """Return whether two probes in a row showed the same leader and term."""
     latest, previous = view.latest, view.previous
     return (
         latest is not None
@@ -161,7 +176,7 @@ def _stable(view: MemberView) -> bool:
 
 
 def progressing(model: Model, now: float) -> bool:
-    """Whether a quorum committed a write lately, and has not failed to for too long since."""
+    """Return whether a quorum recently committed a write, and any failures since are brief."""
     progress, settings = model.progress, model.settings
     if progress.made_at is None or progress.made_at <= progress.lost_at:
         return False
@@ -172,25 +187,18 @@ def progressing(model: Model, now: float) -> bool:
 
 
 def detection_seconds(model: Model) -> float:
-    """Seconds from a failure until the probes of a scheduler that keeps running have shown it."""
+    """Return how long the probes of a running scheduler need to detect a failure."""
     return FRESH_INTERVALS * model.settings.probe_interval + 2 * model.settings.probe_patience
 
 
 def writes_stopped_at(model: Model, now: float) -> float:
-    """When the present outage began for clients: at the last successful probe, if a scheduler was
-    watching then."""
+    """Return when the current outage began for clients.
+
+    If a scheduler was probing then, this is the time of the last successful probe.
+    """
     made_at, last = model.progress.made_at, model.availability
     if model.record.quorum_lost_at:
         return min(now, model.record.quorum_lost_at - model.settings.wall_clock)
     if last.state is State.DOWN:
         return max(last.since, made_at or last.since)
     return made_at if made_at is not None and now - made_at <= detection_seconds(model) else now
-
-
-# The plan for probes: when each member is asked for its status, and when it is tried whether etcd
-# still commits writes.
-
-
-ELECTION_SECONDS = 10.0
-"""Seconds.  A member without a leader is probed more often, but only for this long (ten of etcd's
-election time-outs): after that, it is not an election that it waits for."""

@@ -1,4 +1,4 @@
-"""Could a new member join the cluster, with this scheduler's etcd and quota?"""
+"""These queries check that this scheduler's programs and quota allow a launch or a restore."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from etcdmesos.cluster.state.model import Model
 
 @memoised
 def launch_blocker(model: Model) -> Reason | None:
-    """Why no new member can be launched, and what to do; None when one can be."""
+    """Return why no new member can be launched, or None."""
     return version_blocker(model) or quota_blocker(model)
 
 
 def backup_blocker(model: Model, name: str, size: int, etcd_version: str) -> Reason | None:
-    """Why the backup `name` can't be restored, and what to do; None when it can be."""
+    """Return why the backup `name` cannot be restored, or None."""
     return backup_version_blocker(model, name, etcd_version) or backup_size_blocker(
         model, name, size
     )
 
 
 def restore_blocker(model: Model) -> Reason | None:
-    """Why this scheduler can't restore anything, or not the chosen backup; None when it can."""
+    """Return why this scheduler cannot restore the chosen backup or any backup, or None."""
     if model.settings.artifacts.restorer is None:
         return Reason(Code.NO_RESTORE_TOOL)
     restore = model.record.restore

@@ -11,25 +11,25 @@ from etcdmesos.protocol.orders import Report, SavedSnapshot
 
 
 def view_of(model: Model, leftover: Leftover) -> LeftoverView:
-    """What was observed about the present task of `leftover`."""
+    """Return the observations about the current task of `leftover`."""
     return model.leftover_views.get(leftover.task.id, LeftoverView())
 
 
 def is_running(model: Model, leftover: Leftover) -> bool:
-    """Whether Mesos reports its task as alive."""
+    """Return whether Mesos reports the task of `leftover` as alive."""
     status = model.tasks.get(leftover.task.id)
     return status is not None and status.state in ALIVE
 
 
 def accepts_commands(model: Model, leftover: Leftover) -> bool:
-    """Whether its executor is reachable, and is not being killed."""
+    """Return whether the executor of `leftover` is reachable and is not being killed."""
     status = model.tasks.get(leftover.task.id)
     reachable = status is not None and status.state in TAKES_ORDERS
     return reachable and leftover.task.id not in model.kills
 
 
 def hold_report(model: Model, leftover: Leftover) -> Report | None:
-    """The report in which its executor confirms that etcd is stopped; None if there is none."""
+    """Return the report in which the leftover's executor confirms that etcd stopped, or None."""
     report = view_of(model, leftover).report
     if report is None or report.standing not in STOPPED:
         return None
@@ -37,14 +37,16 @@ def hold_report(model: Model, leftover: Leftover) -> Report | None:
 
 
 def snapshot_of(model: Model, leftover: Leftover) -> SavedSnapshot | None:
-    """The snapshot in its sandbox that has all of its data; None if there is none yet."""
+    """Return the snapshot with all of the leftover's data, or None if its sandbox has none yet."""
     report = hold_report(model, leftover)
     return None if report is None else report.complete_snapshot
 
 
 def ignores_hold(model: Model, leftover: Leftover) -> bool:
-    """Whether its executor has had enough time to stop etcd, and has not confirmed that.  Orders
-    are counted instead of seconds, as a scheduler that was suspended has sent none."""
+    """Return whether the leftover's executor is late to confirm that etcd is stopped.
+
+    The wait is counted in commands instead of seconds, because a suspended scheduler sends none.
+    """
     settings = model.settings
     waited = (view_of(model, leftover).holds - 1) * settings.order_again
     return (

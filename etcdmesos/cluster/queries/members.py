@@ -12,66 +12,65 @@ from etcdmesos.protocol.member_spec import Down
 from etcdmesos.protocol.orders import ExecutorState, Report
 
 STOPPED = (ExecutorState.HELD, ExecutorState.MEASURING)
-"""Executor states in which no etcd runs, neither on the member's own data nor as a seed."""
+"""In these executor states no etcd runs, either on the member's own data or as a seed."""
 
 
 def statuses(model: Model, member: Member) -> list[TaskStatus]:
-    """The last known status of each task of `member`."""
+    """Return the last known status of each task of `member`."""
     return [model.tasks[task.id] for task in member.tasks if task.id in model.tasks]
 
 
 def last_report(model: Model, member: Member) -> Report | None:
-    """The last report of the member's executor, about any reseed or restore."""
+    """Return the last report of the member's executor about any reseed or restore, or None."""
     return model.reports.get(member.tasks[-1].id) if member.tasks else None
 
 
 def down_reason(model: Model, member: Member) -> Down | None:
-    """Why the executor of `member` runs without its etcd; None if it has not said so."""
-    said = model.down.get(member.tasks[-1].id) if model.down and member.tasks else None
-    return None if said is None else said[0]
+    """Return why the executor of `member` runs without etcd, or None if it reported no failure."""
+    reported = model.down.get(member.tasks[-1].id) if model.down and member.tasks else None
+    return None if reported is None else reported[0]
 
 
 def refuses_status(model: Model, member: Member) -> bool:
-    """Whether `member` lives and refuses to report its status, so that it may well serve."""
+    """Return whether `member` is alive and refuses to report its status.  It may still serve."""
     return bool(model.view(member.name).refusal) and not model.ended(member)
 
 
 def silent_for(model: Model, member: Member, now: float) -> float:
-    """For how many seconds every probe of `member` has failed; 0 if the last one was answered."""
+    """Return for how many seconds all probes of `member` have failed, or 0 if it answers."""
     since = model.view(member.name).failing_since
     return 0.0 if since is None else now - since
 
 
 def leader_ended(model: Model, leader: str) -> bool:
-    """Whether the member with etcd's id `leader` is proven to have ended.
+    """Return whether the member with the etcd ID `leader` is proven to have exited.
 
-    The others still name it as their leader until an election time-out has passed.  That it does
-    not answer us is no proof.
+    The other members still name it as their leader until an election timeout has passed.  A failed
+    probe is not proof.
     """
     for member in model.record.members:
         if member.id == leader:
-            heard = statuses(model, member)
-            return model.ended(member) and not any(status.hearsay for status in heard)
+            task_statuses = statuses(model, member)
+            return model.ended(member) and not any(status.hearsay for status in task_statuses)
     return False
 
 
 def is_silent(model: Model, member: Member) -> bool:
-    """Whether the member's etcd did not answer its last probe.
+    """Return whether the member has exited, or its etcd did not answer the last probe.
 
-    A member that this scheduler has not probed yet, as it has just taken over, is not silent.
+    After a takeover, a member that has not been probed yet is not silent.
     """
     return model.ended(member) or model.view(member.name).failing_since is not None
 
 
 def dead_names(model: Model) -> frozenset[str]:
-    """Members whose tasks are all proven to have ended."""
+    """Return the names of the members whose tasks are all proven to have exited."""
     return frozenset(m.name for m in model.record.members if model.ended(m))
 
 
 def all_ended(model: Model) -> bool:
-    """Whether every member has ended."""
-    # A member that is being added has neither a task nor data yet, nor has one outside that has yet
-    # to be started.
+    """Return whether every member that was started has exited."""
+    # Skip members without data: those being added, and external members that have not started.
     members = [
         m
         for m in model.record.members
@@ -81,7 +80,7 @@ def all_ended(model: Model) -> bool:
 
 
 def reachable_members(model: Model) -> tuple[Member, ...]:
-    """Members whose executors take orders, in the order of the record."""
+    """Return the members whose executors accept commands, in the record's order."""
     return tuple(
         member
         for member in model.record.members
@@ -90,27 +89,27 @@ def reachable_members(model: Model) -> tuple[Member, ...]:
 
 
 def is_unreachable(model: Model, member: Member) -> bool:
-    """Whether Mesos has given up all tasks of the member that are not known to be dead.
+    """Return whether Mesos has lost contact with each task of `member` that may still run.
 
-    UNKNOWN and LOST mean that only if the agent is not registered.
+    TASK_UNKNOWN and TASK_LOST count only if the agent is not registered.
     """
-    state = model.mesos.state
-    heard = [status for status in statuses(model, member) if not status.dead]
-    return bool(heard) and all(
+    master_state = model.mesos.state
+    not_dead = [status for status in statuses(model, member) if not status.dead]
+    return bool(not_dead) and all(
         status.state is TaskState.UNREACHABLE
         or (
             status.out_of_reach
-            and state is not None
-            and status.agent_id not in state.registered_agents
+            and master_state is not None
+            and status.agent_id not in master_state.registered_agents
         )
-        for status in heard
+        for status in not_dead
     )
 
 
 def is_learner(model: Model, member: Member) -> bool:
-    """Whether the member is a learner, both on record and by its own status.
+    """Return whether `member` is a learner in the record, and its own status does not disagree.
 
-    If it was just being promoted, only the member may know that it is a voter.
+    During a promotion, only the member itself may know that it is already a voter.
     """
     if member.role is not Role.LEARNER:
         return False
@@ -119,17 +118,19 @@ def is_learner(model: Model, member: Member) -> bool:
 
 
 def only_learners(model: Model) -> tuple[Member, ...]:
-    """The members in reach, if all of them are learners, which may lack most of the data; else
-    ()."""
-    reach = reachable_members(model)
-    return reach if all(is_learner(model, member) for member in reach) else ()
+    """Return the reachable members if all of them are learners, and otherwise ().
+
+    A learner may lack most of the data.
+    """
+    reachable = reachable_members(model)
+    return reachable if all(is_learner(model, member) for member in reachable) else ()
 
 
 def only_learners_reason(learners: Iterable[Member]) -> Reason:
-    """Why no new cluster is started from `learners` unless the operator asks for it."""
+    """Explain why a reseed from `learners` needs the operator's request."""
     return Reason(Code.ONLY_LEARNERS_LEFT, members=tuple(member.name for member in learners))
 
 
 def external_members(record: Record) -> tuple[Member, ...]:
-    """The members that run outside."""
+    """Return the members that run outside this framework."""
     return tuple([member for member in record.members if member.outside is not None])

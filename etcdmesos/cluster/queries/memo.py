@@ -6,22 +6,23 @@ from collections.abc import Callable
 from functools import update_wrapper
 from typing import TypeVar, TypeVarTuple
 
-# The conditions and plans of one step ask the same of the same model, many times over.
-
 V = TypeVar("V")
 Ts = TypeVarTuple("Ts")
 T = TypeVar("T")
 
 
-def memoised(work_out: Callable[[V, *Ts], T]) -> Callable[[V, *Ts], T]:
-    """`work_out`, which is not asked twice in a row for one and the same value."""
+def memoised(function: Callable[[V, *Ts], T]) -> Callable[[V, *Ts], T]:
+    """Wrap `function` so that it reuses its last result when the arguments are unchanged.
+
+    The first argument is compared by identity, and the others by equality.
+    """
     last: tuple[V, tuple[*Ts], T] | None = None
 
-    def remembered(value: V, *more: *Ts) -> T:
+    def cached(value: V, *args: *Ts) -> T:
         nonlocal last
-        known = last
-        if known is None or known[0] is not value or known[1] != more:
-            last = known = (value, more, work_out(value, *more))
-        return known[2]
+        entry = last
+        if entry is None or entry[0] is not value or entry[1] != args:
+            last = entry = (value, args, function(value, *args))
+        return entry[2]
 
-    return update_wrapper(remembered, work_out)
+    return update_wrapper(cached, function)

@@ -15,35 +15,35 @@ from etcdmesos.etcd.versions import Version
 OLD, NEW = (3, 4), (3, 5)
 
 Versions = Mapping[str, Version]
-"""The versions of the running members, by name."""
+"""This type maps the name of each running member to its etcd version."""
 
 
 def auth_enabled(model: Model) -> bool:
-    """Whether etcd gave this scheduler a token, or refused it for lack of one."""
+    """Return whether etcd gave this scheduler a token, or rejected a request without one."""
     listing = model.membership.listing
     return bool(model.progress.user_token or (listing is not None and listing.refusal))
 
 
-def mixing_blocker(model: Model, runs: Versions, *, auth: bool) -> Reason | None:
-    """Why the etcd of -etcd-bin needs a confirmation to join; None if it needs none.
+def mixing_blocker(model: Model, versions: Versions, *, auth: bool) -> Reason | None:
+    """Return why the etcd of -etcd-bin needs the operator's confirmation to join, or None.
 
-    A cluster that is mixed already needs none: a refusal would only keep it mixed for longer.
+    An already mixed cluster needs no confirmation, because waiting would keep it mixed for longer.
     """
-    given = model.settings.artifacts.etcd_version
-    if not auth or model.settings.allow_mixed_versions or not given.startswith("3.5."):
+    configured = model.settings.artifacts.etcd_version
+    if not auth or model.settings.allow_mixed_versions or not configured.startswith("3.5."):
         return None
-    if _members(runs, OLD) and not _members(runs, NEW):
-        return Reason(Code.ETCD_MIX_UNCONFIRMED, given=given)
+    if _members(versions, OLD) and not _members(versions, NEW):
+        return Reason(Code.ETCD_MIX_UNCONFIRMED, given=configured)
     return None
 
 
-def mixed_versions_warning(model: Model, runs: Versions) -> Reason | None:
-    """The warning for a cluster that is mixed now; None if passwords can be set safely."""
-    old, new = _members(runs, OLD), _members(runs, NEW)
+def mixed_versions_warning(model: Model, versions: Versions) -> Reason | None:
+    """Return the warning for a mixed cluster, or None if passwords can be set safely."""
+    old, new = _members(versions, OLD), _members(versions, NEW)
     if old and new and auth_enabled(model):
         return Reason(Code.ETCD_VERSIONS_MIXED, old=old, new=new)
     return None
 
 
-def _members(runs: Versions, minor: tuple[int, int]) -> tuple[str, ...]:
-    return tuple(name for name, version in runs.items() if version[:2] == minor)
+def _members(versions: Versions, minor: tuple[int, int]) -> tuple[str, ...]:
+    return tuple(name for name, version in versions.items() if version[:2] == minor)

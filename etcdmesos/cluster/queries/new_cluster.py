@@ -8,34 +8,34 @@ from etcdmesos.cluster.state.record import Origin, Record
 
 
 def is_new(record: Record) -> bool:
-    """Whether the record has no cluster yet."""
+    """Return whether `record` has no cluster yet."""
     return not (record.served or record.members)
 
 
 def awaits(record: Record, origin: Origin) -> bool:
-    """Whether the record has no cluster yet, and is to get one of that origin."""
+    """Return whether `record` has no cluster yet, and expects a cluster from `origin`."""
     return is_new(record) and record.origin is origin
 
 
 def new_cluster_blocker(model: Model) -> Reason | None:
-    """Why a new record must not get a cluster from any source now; None if it may, or has one."""
-    state, record = model.mesos.state, model.record
+    """Return why a new record must not get a cluster from any origin now, or None."""
+    master_state, record = model.mesos.state, model.record
     if not is_new(record):
         return None
-    if state is None:
+    if master_state is None:
         return Reason(Code.WAITING_FOR_MASTER_STATE)
-    listed = {framework.id for framework in state.frameworks}
+    listed = {framework.id for framework in master_state.frameworks}
     if model.mesos.subscribed and record.framework_id not in listed:
         return Reason(Code.FRAMEWORKS_HIDDEN, framework=record.framework_id)
-    if state.outstanding_agents:
-        return Reason(Code.WAITING_FOR_AGENTS, count=state.outstanding_agents)
+    if master_state.outstanding_agents:
+        return Reason(Code.WAITING_FOR_AGENTS, count=master_state.outstanding_agents)
     if (namesake := namesake_blocker(model)) is not None:
         return namesake
     return empty_bootstrap_blocker(record) if record.origin is Origin.ESTABLISHED else None
 
 
 def namesake_blocker(model: Model) -> Reason | None:
-    """That another framework of this name has tasks; None if the master shows none."""
+    """Return a blocker if another framework with this name has tasks, or None."""
     for framework in model.mesos.state.frameworks if model.mesos.state is not None else ():
         tasks = tuple(sorted(task.id for task in framework.tasks))
         if (tasks or framework.uses_agents) and framework.id != model.record.framework_id:
@@ -44,6 +44,7 @@ def namesake_blocker(model: Model) -> Reason | None:
 
 
 def empty_bootstrap_blocker(record: Record) -> Reason:
+    """Explain why the origin of `record` forbids an empty cluster."""
     flag = {Origin.BACKUP: "-restore-from", Origin.ADOPTED: "-adopt"}.get(record.origin)
     code = Code.CLUSTER_EXISTED if flag is None else Code.ORIGIN_FLAG_MISSING
     return Reason(code, cluster=record.cluster_name, flag=flag or "")

@@ -1,7 +1,7 @@
-"""Which members that ended can be restarted on the data that they left on their agents?
+"""These queries decide whether a member that exited can restart with the data on its agent.
 
-That is better than a reseed or a backup, because the data has every acknowledged write, and quicker
-than a new member, which would need a copy of everything.  Pure; asks for nothing.
+A restart is safer than a reseed or a restore, because the data has every acknowledged write.  It is
+faster than a replacement, which has to copy the whole database.
 """
 
 from __future__ import annotations
@@ -25,19 +25,21 @@ from etcdmesos.mesos.tasks import TaskState
 
 DRAINED = "REASON_AGENT_DRAINING"
 DOWN = "Machine DOWN"
-"""In Mesos' message when a machine goes down for maintenance."""
+"""A task's status message contains this text when its machine goes down for maintenance."""
 MAX_RESTARTS = 2
-"""How many restarts of a member may fail in a row while others serve.  More than one, as the first
-may fail for another reason than the data."""
+"""This many restarts of a member may fail in a row while the others serve.
+
+The first failure may have a cause other than the data.
+"""
 
 
 def has_data(model: Model, member: Member) -> bool:
-    """Whether `member` has ended and, as far as is known, its data is still on its agent."""
+    """Return whether `member` has exited, and its data is believed to be still on its agent."""
     return model.ended(member) and has_usable_data(model, member)
 
 
 def has_usable_data(model: Model, member: Member) -> bool:
-    """Whether `member` left data that a new task could use, once no other task does."""
+    """Return whether a new task could use the member's data after the current task has exited."""
     change = model.record.change
     # Its removal may never have been carried out; if it was, the restarted etcd exits at once.
     listed = member.step in (Step.JOINING, Step.VOTER) or (
@@ -52,93 +54,100 @@ def has_usable_data(model: Model, member: Member) -> bool:
 
 
 def restarts_in_place(model: Model, member: Member, now: float) -> bool:
-    """Whether a voter that ended is restarted on its data instead of being replaced, while the
-    others serve.  It gets the same grace period as a silent one, unless restarting it has failed
-    twice, its data is corrupt or not offered, or its machine is being emptied."""
+    """Return whether an exited voter restarts with its data while the other voters serve.
+
+    The voter gets the same timeout as a silent voter.  It is replaced earlier if two restarts have
+    failed, its data is corrupt or not offered, or its machine is being drained.
+    """
     if member.role is not Role.VOTER or member.step is Step.REMOVING or member.leaves_alone:
         return False
     if not has_data(model, member) or foreign_volume_role(member, model.settings):
         return False
-    launched = model.restarts.get(member.name)
+    restart = model.restarts.get(member.name)
     if member.id in corrupt_ids(model, now) or (
-        launched is not None and launched.tries >= MAX_RESTARTS
+        restart is not None and restart.tries >= MAX_RESTARTS
     ):
         return False
-    heard = statuses(model, member)
-    emptied = any(status.reason == DRAINED or DOWN in status.message for status in heard)
-    apart = now - model.apart_since.get(member.name, now)
-    return not emptied and apart < model.settings.member_timeout
+    task_statuses = statuses(model, member)
+    draining = any(status.reason == DRAINED or DOWN in status.message for status in task_statuses)
+    absent_for = now - model.apart_since.get(member.name, now)
+    return not draining and absent_for < model.settings.member_timeout
 
 
 def awaited_until(model: Model, member: Member, now: float) -> float:
-    """Until when a replacement, reseed or restore waits for `member` to return with its data; 0.0
-    if it is not expected to."""
-    settings, launched = model.settings, model.restarts.get(member.name)
+    """Return until when a replacement, reseed or restore waits for `member` and its data.
+
+    The result is 0.0 if the member is not expected to return.
+    """
+    settings, restart = model.settings, model.restarts.get(member.name)
     if model.quorum_watch is None and assess(model, now).serving:
         since = model.apart_since.get(member.name, now)
         return since + settings.member_timeout if restarts_in_place(model, member, now) else 0.0
     if has_data(model, member):
         since = now if model.quorum_watch is None else model.quorum_watch.waiting_since
         return since + settings.reseed_timeout
-    if launched is None or model.ended(member):
+    if restart is None or model.ended(member):
         return 0.0
-    return launched.at + settings.reseed_timeout
+    return restart.at + settings.reseed_timeout
 
 
 def members_awaited(model: Model, now: float) -> tuple[Member, ...]:
-    """The members that may soon be restarted on their data, or have just been."""
+    """Return the members that may soon restart with their data, or have just restarted."""
     return tuple(m for m in model.record.members if now < awaited_until(model, m, now))
 
 
 def wait_for(model: Model, members: Iterable[Member], now: float) -> tuple[Reason, float]:
-    """(the reason that says that `members` are awaited, until when)"""
+    """Return the reason and the deadline of the wait for `members`."""
     members = tuple(members)
     until = min(awaited_until(model, member, now) for member in members)
-    if (lacking := restart_blocker(model, now)) is not None:
-        return lacking, until
+    if (blocker := restart_blocker(model, now)) is not None:
+        return blocker, until
     names = tuple(member.name for member in members)
     hosts = tuple(dict.fromkeys(member.hostname for member in members))
-    why = Reason(Code.WAITING_FOR_OWN_DATA, members=names, hosts=hosts, left=until - now)
-    return why, until
+    reason = Reason(Code.WAITING_FOR_OWN_DATA, members=names, hosts=hosts, left=until - now)
+    return reason, until
 
 
 def restart_blocker(model: Model, now: float) -> Reason | None:
-    """What this scheduler lacks to restart members needed for a quorum on their data: their version
-    of etcd, or the role of their volumes; None if it has both."""
-    if (lacking := missing_etcd_blocker(model, now)) is not None or not quorum_missing(model, now):
-        return lacking
+    """Return why this scheduler cannot restart the members that a quorum needs, or None.
+
+    The scheduler may lack their etcd version, or the role of their volumes.
+    """
+    if (blocker := missing_etcd_blocker(model, now)) is not None or not quorum_missing(model, now):
+        return blocker
     return volume_role_blocker(model, (m for m in model.record.members if has_data(model, m)))
 
 
 def volume_role_blocker(model: Model, members: Iterable[Member]) -> Reason | None:
-    """That Mesos offers volumes of `members` to another role alone; None if there are none such."""
-    missed = {member.name: foreign_volume_role(member, model.settings) for member in members}
-    missed = {name: role for name, role in missed.items() if role}
-    if not missed:
+    """Return a blocker if Mesos offers volumes of `members` only to another role, or None."""
+    foreign_roles = {member.name: foreign_volume_role(member, model.settings) for member in members}
+    foreign_roles = {name: role for name, role in foreign_roles.items() if role}
+    if not foreign_roles:
         return None
-    roles = tuple(dict.fromkeys(missed.values()))
-    return Reason(Code.VOLUMES_OF_OTHER_ROLE, members=tuple(missed), role=roles)
+    roles = tuple(dict.fromkeys(foreign_roles.values()))
+    return Reason(Code.VOLUMES_OF_OTHER_ROLE, members=tuple(foreign_roles), role=roles)
 
 
 def missing_etcd_blocker(model: Model, now: float) -> Reason | None:
-    """That members needed for a quorum can't be restarted on their data, because this scheduler
-    lacks their version of etcd; None when it has it."""
-    left = [
+    """Return a blocker if a quorum needs members whose etcd this scheduler lacks, or None."""
+    blocked = [
         m
         for m in model.record.members
         if has_data(model, m) and artifacts_without_quorum(model, m) is None
     ]
-    if not left or not quorum_missing(model, now):
+    if not blocked or not quorum_missing(model, now):
         return None
-    ran = tuple(dict.fromkeys(version_of(member) for member in left))
-    names, given = tuple(m.name for m in left), model.settings.artifacts.etcd_version
-    return Reason(Code.ETCD_OF_THE_DATA, members=names, ran=ran, given=given)
+    versions = tuple(dict.fromkeys(version_of(member) for member in blocked))
+    names, configured = tuple(m.name for m in blocked), model.settings.artifacts.etcd_version
+    return Reason(Code.ETCD_OF_THE_DATA, members=names, ran=versions, given=configured)
 
 
 @memoised
 def quorum_missing(model: Model, now: float) -> bool:
-    """Whether there is no quorum: too many members have ended, quorum is lost for another reason,
-    or restarted members do not serve yet."""
+    """Return whether the cluster has no quorum.
+
+    That includes the time in which a seed or restarted members do not serve yet.
+    """
     if seed_of(model.record) is not None:
         return True
     if quorum_impossible(configurations(model.record), dead_names(model), frozenset()):
@@ -147,14 +156,17 @@ def quorum_missing(model: Model, now: float) -> bool:
 
 
 def lacks_capacity(model: Model, member: Member) -> bool:
-    """Whether the agent of `member` is reachable with its data, but offers too little to run it."""
-    lacking = model.short_of.get(member.name, "")
-    return bool(lacking) and NO_VOLUME not in lacking and has_data(model, member)
+    """Return whether the member's agent is reachable and has its data, but offers too little."""
+    shortage = model.short_of.get(member.name, "")
+    return bool(shortage) and NO_VOLUME not in shortage and has_data(model, member)
 
 
 def start_blocked_until(model: Model, member: Member) -> float:
-    """If the last restart reached the member's agent, but the executor could not start etcd there:
-    until when the data counts as reachable.  Each further such restart extends that.  Else 0.0."""
+    """Return until when the member's data counts as reachable although etcd does not start.
+
+    Each restart that reaches the agent and then fails in the executor extends this time.  The
+    result is 0.0 if the last restart did not fail in that way.
+    """
     restart = model.restarts.get(member.name)
     if restart is None or not has_data(model, member):
         return 0.0

@@ -1,20 +1,14 @@
-"""Could the old cluster still serve beside a new one?
+"""These queries count voters, as in section 5 of the raft paper.
 
-A reseed starts a new cluster from one survivor.  If the old cluster could still commit writes,
-somewhere out of reach, clients would write to two clusters, and the writes to one of them would be
-lost.  So what must hold before a seed starts: the old cluster can never commit anything again.
+A reseed relies on them to prove that the old cluster can never commit again.  Otherwise clients
+could write to two clusters, and the writes to one cluster would be lost.
 
-It commits only with a quorum of its voters.  A voter can't vote if it is dead, or if its executor
-has confirmed that etcd is stopped and will stay so ("held").  If all other voters together are
-fewer than a quorum, it is proven that no second cluster can serve (`proven`).  For example, of
-three voters two must be dead or held; the third alone decides nothing.
+A voter cannot vote if it is dead or held.  It is held when its executor has confirmed that etcd is
+stopped and will stay stopped.  If the remaining voters are fewer than a quorum, the old cluster
+cannot serve.  For example, two of three voters must be dead or held.
 
-A membership change may have been under way when quorum was lost, and nobody knows whether etcd
-carried it out.  So the count must be right for the voters before the change and after it
-(`configurations`).
-
-Only sets of members' names and arithmetic; nothing about time, tasks or orders.  A member that
-somebody else added is called "member <etcd's id>".
+If quorum is lost during a membership change, the scheduler cannot know whether etcd applied the
+change.  The proof must therefore hold both before and after the change.
 """
 
 from __future__ import annotations
@@ -24,17 +18,47 @@ from collections.abc import Iterable
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.state.record import Change, ChangeKind, Member, Record, Role, Step
 
+
+def quorum(voters: int) -> int:
+    """Return the size of a majority of `voters`.  It is at least 1, even without voters."""
+    return voters // 2 + 1
+
+
+def has_quorum(present: int, voters: int) -> bool:
+    """Return whether `present` members are a majority of `voters`."""
+    return present >= quorum(voters)
+
+
+def tolerated(voters: int) -> int:
+    """Return how many of `voters` can fail at once without a loss of quorum."""
+    return max(0, voters - quorum(voters))
+
+
+def voters(record: Record) -> tuple[Member, ...]:
+    """Return the voters of the current configuration, according to the record."""
+    return tuple([m for m in record.members if m.role is Role.VOTER and m.step is not Step.ADDING])
+
+
+def learner(record: Record) -> Member | None:
+    """Return the learner, or None.  A cluster has at most one learner."""
+    for member in record.members:  # a loop, as this runs many times in each step
+        if member.role is Role.LEARNER:
+            return member
+    return None
+
+
 Configuration = frozenset[str]
-"""The names of the voters in one configuration of raft."""
+"""A configuration holds the names of raft's voters.
+
+A voter that the scheduler did not add is named "member <etcd ID>".
+"""
 
 
 @memoised
 def configurations(record: Record) -> tuple[Configuration, ...]:
-    """Every configuration that may be in force: the recorded one before and after the change under
-    way.
+    """Return every configuration that may be in effect: before and after the pending change.
 
-    Learners have no vote.  Changes that somebody else made after the list was last read are not
-    known.
+    Changes that an operator made after the member list was last read are unknown.
     """
     recorded = frozenset(member.name for member in voters(record))
     foreign = frozenset(_foreign_name(member_id) for member_id in record.foreign_voters)
@@ -46,7 +70,7 @@ def _foreign_name(member_id: str) -> str:
 
 
 def _before_and_after(voting: Configuration, change: Change | None) -> Iterable[Configuration]:
-    """The voters before and after `change`; `voting` is one of the two."""
+    """Return the voters before and after `change`.  `voting` is either of these two sets."""
     if change is None or change.kind is ChangeKind.ADD:
         return (voting,)
     subject = {change.member or _foreign_name(change.id)}
@@ -58,44 +82,12 @@ def _before_and_after(voting: Configuration, change: Change | None) -> Iterable[
 def quorum_impossible(
     possible: Iterable[Configuration], dead: frozenset[str], held: frozenset[str]
 ) -> bool:
-    """Whether no second cluster can serve: in every configuration, the voters that are neither dead
-    nor held are fewer than a quorum."""
-    return all(not has_quorum(len(one - dead - held), len(one)) for one in possible)
+    """Return whether no configuration has a quorum of voters that are neither dead nor held."""
+    return all(not has_quorum(len(config - dead - held), len(config)) for config in possible)
 
 
 def may_still_serve(
     possible: Iterable[Configuration], dead: frozenset[str], held: frozenset[str]
 ) -> tuple[str, ...]:
-    """The voters that are neither dead nor held, sorted."""
+    """Return the names of the voters that are neither dead nor held, sorted."""
     return tuple(sorted(frozenset().union(*possible) - dead - held))
-
-
-# Quorum arithmetic, as in raft's paper (section 5) and etcd's own package `quorum`.
-
-
-def quorum(voters: int) -> int:
-    """How many of `voters` make a majority; 1 for no voters, so that nobody is never a quorum."""
-    return voters // 2 + 1
-
-
-def has_quorum(present: int, voters: int) -> bool:
-    """Whether `present` of `voters` are a majority."""
-    return present >= quorum(voters)
-
-
-def tolerated(voters: int) -> int:
-    """How many of `voters` may fail at once without losing the quorum."""
-    return max(0, voters - quorum(voters))
-
-
-def voters(record: Record) -> tuple[Member, ...]:
-    """The voters of the configuration in force, as recorded."""
-    return tuple([m for m in record.members if m.role is Role.VOTER and m.step is not Step.ADDING])
-
-
-def learner(record: Record) -> Member | None:
-    """The member on its way to becoming a voter; there is at most one."""
-    for member in record.members:  # a loop, as this runs many times in each step
-        if member.role is Role.LEARNER:
-            return member
-    return None

@@ -1,4 +1,8 @@
-"""These queries check that the database fits into the quota of new members."""
+"""These queries check that the database fits into the quota of new members.
+
+The smallest quota limits the whole cluster.  A member that reaches its quota raises an alarm, and
+etcd then rejects all writes.
+"""
 
 from __future__ import annotations
 
@@ -8,20 +12,14 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.settings import Settings
 
-# Does the database fit into the quota that new members get?
-#
-# The smallest quota decides for the whole cluster: a member that reaches its own raises an alarm,
-# and then etcd refuses all writes.
-
-
 QUOTA_OVERSHOOT = 1.1
-"""A database can exceed its quota by this factor, as etcd checks its size only now and then."""
+"""A database can exceed its quota by this factor, because etcd checks its size only at times."""
 
 
 def quota_blocker(model: Model) -> Reason | None:
-    """Why no member can be launched with this quota, and what to do; None when one can be.
+    """Return a blocker if the database exceeds the quota of a new member, or None.
 
-    Where the alarm is raised already, another member makes nothing worse.
+    If NOSPACE is already raised, a new member makes nothing worse and is not blocked.
     """
     quota = model.settings.quota_bytes
     for member in model.record.members:
@@ -35,23 +33,22 @@ def quota_blocker(model: Model) -> Reason | None:
     return None
 
 
-def backup_size_blocker(model: Model, backup: str, octets: int) -> Reason | None:
-    """Why `backup`, a database of `octets` bytes, cannot be restored; None when it can be."""
+def backup_size_blocker(model: Model, backup: str, size: int) -> Reason | None:
+    """Return a blocker if `backup`, which has `size` bytes, exceeds the quota, or None."""
     quota = model.settings.quota_bytes
-    if octets <= quota * QUOTA_OVERSHOOT:
+    if size <= quota * QUOTA_OVERSHOOT:
         return None
-    sizes = {"quota": mebibytes(quota), "size": mebibytes(octets)}
+    sizes = {"quota": mebibytes(quota), "size": mebibytes(size)}
     return Reason(
         Code.BACKUP_TOO_LARGE, backup=backup, limit=quota_limit_flag(model.settings), **sizes
     )
 
 
 def quota_limit_flag(settings: Settings) -> str:
-    """The flag that bounds the quota: it is at most a quarter of the disk that the data is on."""
+    """Return the flag that limits the quota.  The quota is at most a quarter of the data disk."""
     return "-sandbox-disk-limit" if settings.volumes is None else "-volume-size"
 
 
 def quota_of(member: Member, settings: Settings) -> int:
-    """The size in bytes at which `member` refuses writes.  It goes on with what it was launched
-    with, whatever the present flags say."""
+    """Return the member's quota in bytes.  A member keeps the quota that it was launched with."""
     return int(member.given.get("quota-backend-bytes", settings.quota_bytes))

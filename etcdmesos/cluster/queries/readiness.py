@@ -9,8 +9,10 @@ from etcdmesos.cluster.state.model import Leadership, Model
 
 
 def readiness_blocker(model: Model) -> Reason | None:
-    """Why this scheduler can't act yet: it lacks the leadership, the record, or a subscription to
-    the master; None when it has them."""
+    """Return why this scheduler cannot act yet, or None.
+
+    The scheduler needs the leadership, the latest record and a subscription to the master.
+    """
     store, mesos, record = model.store, model.mesos, model.record
     if not model.leadership.held:
         return _standby_reason(model.leadership)
@@ -25,11 +27,11 @@ def readiness_blocker(model: Model) -> Reason | None:
     if mesos.removed:
         name, framework = model.settings.cluster_name, record.framework_id
         return Reason(Code.FRAMEWORK_REMOVED, cluster=name, framework=framework)
-    # A new framework is not registered before it may begin a cluster.
-    found = (
+    # A new framework is not registered before it may bootstrap a cluster.
+    blocker = (
         new_cluster_blocker(model) if mesos.state is not None and not record.framework_id else None
     )
-    return found or Reason(Code.WAITING_FOR_MASTER, said=mesos.reason)
+    return blocker or Reason(Code.WAITING_FOR_MASTER, said=mesos.reason)
 
 
 def _standby_reason(leadership: Leadership) -> Reason:
@@ -41,9 +43,9 @@ def _standby_reason(leadership: Leadership) -> Reason:
 
 
 def reconciliation_blocker(model: Model) -> Reason | None:
-    """What the master has yet to report before anything is decided; None for nothing.
+    """Return what the master must still report before the scheduler decides anything, or None.
 
-    Its state is needed only for a new cluster, as another one of that name may exist.
+    Only a new cluster needs the master's state, because a cluster with its name may already exist.
     """
     mesos = model.mesos
     if mesos.unaccounted:

@@ -1,8 +1,7 @@
-"""With what is a member started again on its data?
+"""These queries choose the programs and resources for a member that restarts with its data.
 
-With the etcd that it had, as a newer one may change the data for good: upgrades are left to a
-rollout, which goes from member to member and can be undone.  And with what its agent has room for.
-Pure; asks for nothing.
+A member keeps its etcd version where possible, because a newer etcd may change the data
+permanently.  Upgrades are left to a rollout, which updates one member at a time and can be undone.
 """
 
 from __future__ import annotations
@@ -24,71 +23,81 @@ from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.etcd.versions import numbers
 
 OUT_OF_MEMORY = "REASON_CONTAINER_LIMITATION_MEMORY"
-"""Mesos' reason for a task killed for its memory."""
+"""Mesos reports this reason when it kills a task for exceeding its memory limit."""
 
 
 def artifacts_with_quorum(model: Model, member: Member) -> Artifacts | None:
-    """The programs for `member` while the others serve; a newer etcd may join them, too.  None if
-    this scheduler has none that fit."""
-    found = artifacts_without_quorum(model, member) or model.settings.artifacts
-    given = evolve(model, settings=evolve(_keeping_capacity(model, member), artifacts=found))
-    if quota_blocker(given) is not None:
+    """Return the programs for restarting `member` while the others serve, or None if none fit.
+
+    A newer etcd is acceptable if it can join the serving members.
+    """
+    artifacts = artifacts_without_quorum(model, member) or model.settings.artifacts
+    proposed = evolve(model, settings=evolve(_keeping_capacity(model, member), artifacts=artifacts))
+    if quota_blocker(proposed) is not None:
         return None
-    had = numbers(version_of(member))
-    objection = version_blocker(given) or raft_log_blocker(given, member, had)
-    return found if objection is None else None
+    version = numbers(version_of(member))
+    blocker = version_blocker(proposed) or raft_log_blocker(proposed, member, version)
+    return artifacts if blocker is None else None
 
 
 def artifacts_without_quorum(model: Model, member: Member) -> Artifacts | None:
-    """The programs for `member` while there is no quorum without it; None if this scheduler has
-    none that leave a way back."""
-    ours, rollout = model.settings.artifacts, model.record.rollout
-    offered = (model.flags or model.settings).artifacts
+    """Return the programs for restarting a member that the quorum needs.
+
+    The result is None if every available etcd could change the data irreversibly.
+    """
+    current, rollout = model.settings.artifacts, model.record.rollout
+    configured = (model.flags or model.settings).artifacts
     fits = data_version_blocker(model) is None
-    # The operator wants this member updated; or changed back, when `settings` are the former ones.
+    # The operator wants this member updated, or rolled back if `settings` are the former ones.
     if fits and (member.renewal or model.flags is not None):
-        return ours
-    for artifacts in (ours, offered, *offered.kept):
+        return current
+    for artifacts in (current, configured, *configured.kept):
         if _ran_same_etcd(member, artifacts):
             return artifacts
     if fits and rollout is not None and not rollout.stopped:
-        return ours  # the rollout brings it to all members
-    before, now = numbers(version_of(member)), numbers(ours.etcd_version)
-    return ours if before is None or now is None or before[:2] == now[:2] else None
+        return current  # the rollout brings it to all members
+    old, new = numbers(version_of(member)), numbers(current.etcd_version)
+    return current if old is None or new is None or old[:2] == new[:2] else None
 
 
 def image_for(model: Model, member: Member, attempts: int) -> str:
-    """The image for a new task on the data of `member`, after that many `attempts`.  An unplanned
-    restart first uses the image that the member had, because the configured one may be untested."""
+    """Return the container image for restarting `member` after `attempts` earlier restarts.
+
+    An unplanned restart first uses the member's last image, because the configured image may be
+    untested.
+    """
     if member.renewal or attempts or not member.given:
         return model.settings.container_image
     return member.given.get("image", "")
 
 
 def version_of(member: Member) -> str:
-    """The version of etcd that last ran on the data of `member`; "" if that is not known."""
-    given = member.given.get("etcd", "")
-    known = numbers(given) is not None
-    return given.partition(" ")[0] if known else member.etcd_version
+    """Return the etcd version that last ran on the member's data, or "" if it is unknown."""
+    launched = member.given.get("etcd", "")
+    known = numbers(launched) is not None
+    return launched.partition(" ")[0] if known else member.etcd_version
 
 
 def _ran_same_etcd(member: Member, artifacts: Artifacts) -> bool:
-    """Whether `member` ran the etcd of `artifacts`."""
-    if given := member.given.get("etcd"):
-        return given == program_versions(artifacts)["etcd"]
+    """Return whether `member` ran the etcd of `artifacts`."""
+    if launched := member.given.get("etcd"):
+        return launched == program_versions(artifacts)["etcd"]
     return artifacts.etcd_sha256 == member.artifact
 
 
 def _keeping_capacity(model: Model, member: Member) -> Settings:
-    """The present settings, but with no less room for the database than `member` had: one that does
-    not fit stops all writes.  Only a rollout takes some away, as it looks at the size first."""
-    settings, had = model.settings, launched_with(model, member)
+    """Return the current settings, with at least the disk and the quota that `member` had.
+
+    A database that does not fit stops all writes.  Only a rollout reduces the capacity, because it
+    checks the database's size first.
+    """
+    settings, previous = model.settings, launched_with(model, member)
     if member.renewal == BY_ROLLOUT:
         return settings
-    disk, quota = float(had.get("disk", 0)), int(had.get("quota-backend-bytes", 0))
+    disk, quota = float(previous.get("disk", 0)), int(previous.get("quota-backend-bytes", 0))
     latest = model.view(member.name).latest
     if not quota and latest is not None and latest.db_size > settings.quota_bytes:
-        # It is not on record, and was that at most.
+        # The quota was not saved.  It was at most a quarter of the disk.
         quota = int((disk + member.volume) * 1024 * 1024 / 4)
     return evolve(
         settings,
@@ -98,22 +107,25 @@ def _keeping_capacity(model: Model, member: Member) -> Settings:
 
 
 def resource_choices(model: Model, member: Member) -> Iterator[Settings]:
-    """The resources for `member`, best first: more memory if it was killed for lack of it; and
-    what it had, as its agent may have no room for what the present flags give."""
-    last, launched = model.tasks.get(member.tasks[-1].id), model.restarts.get(member.name)
-    settings, had = _keeping_capacity(model, member), launched_with(model, member)
+    """Yield the settings to try for restarting `member`, best first.
+
+    A member that ran out of memory first tries more memory.  The last choice is limited to the
+    member's previous resources, because its agent may be too small for the current flags.
+    """
+    last, restart = model.tasks.get(member.tasks[-1].id), model.restarts.get(member.name)
+    settings, previous = _keeping_capacity(model, member), launched_with(model, member)
     if last is not None and last.reason == OUT_OF_MEMORY:
-        more = 2.0 ** (1 + (launched.tries if launched is not None else 0))
-        yield evolve(settings, memory=settings.memory * more)
+        factor = 2.0 ** (1 + (restart.tries if restart is not None else 0))
+        yield evolve(settings, memory=settings.memory * factor)
     yield settings
-    former = evolve(
+    reduced = evolve(
         settings,  # older versions did not record all of these
-        cpus=min(settings.cpus, float(had.get("cpus", settings.cpus))),
-        memory=min(settings.memory, float(had.get("mem", settings.memory))),
-        disk=min(model.settings.disk, float(had.get("disk", settings.disk))),
+        cpus=min(settings.cpus, float(previous.get("cpus", settings.cpus))),
+        memory=min(settings.memory, float(previous.get("mem", settings.memory))),
+        disk=min(model.settings.disk, float(previous.get("disk", settings.disk))),
         quota_bytes=min(
-            settings.quota_bytes, int(had.get("quota-backend-bytes", settings.quota_bytes))
+            settings.quota_bytes, int(previous.get("quota-backend-bytes", settings.quota_bytes))
         ),
     )
-    if former != settings:
-        yield former
+    if reduced != settings:
+        yield reduced

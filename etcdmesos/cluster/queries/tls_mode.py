@@ -1,4 +1,9 @@
-"""These queries decide whether a member uses TLS."""
+"""These queries decide whether a member uses TLS while the cluster moves to TLS or back.
+
+etcd accepts peers either with TLS or without it, so the move takes two passes.  First every member
+restarts with a certificate.  Clients can then connect either way, and the member can reach both
+kinds of peers.  Then members that use only TLS replace the others one by one.
+"""
 
 from __future__ import annotations
 
@@ -7,54 +12,53 @@ from attrs import evolve
 from etcdmesos.cluster.state.record import Member, Record, Step
 from etcdmesos.cluster.state.settings import Settings
 
-# Moving a cluster from plain connections to TLS, and back, while it serves.
-#
-# etcd accepts peers either with TLS or without, never both.  So this takes two passes.  First
-# every member is restarted with a certificate: clients can then connect either way, and the member
-# can reach peers of both kinds.  Then members that use only TLS replace the others one by one.
-
-
 OPTIONAL, ONLY = "optional", "only"
 
 
 def launch_tls_mode(record: Record, settings: Settings) -> str:
-    """Whether members launched now use TLS: OPTIONAL, ONLY, or "" for not at all."""
+    """Return the TLS mode of a member that is launched now: OPTIONAL, ONLY, or "" for no TLS."""
     plain = any(
         member.scheme == "http" and not member.certified
         for member in record.members
         if member.step is not Step.REMOVING
     )
-    asked = configured_tls_mode(settings)
-    return OPTIONAL if plain and asked else asked
+    configured = configured_tls_mode(settings)
+    return OPTIONAL if plain and configured else configured
 
 
 def configured_tls_mode(settings: Settings) -> str:
-    """The same for the last pass: what the flags say."""
+    """Return the TLS mode that the flags request, which applies in the last pass."""
     if settings.tls is None:
         return ""
     return OPTIONAL if settings.tls.optional else ONLY
 
 
 def with_launch_tls(member: Member, record: Record, settings: Settings) -> Member:
-    """`member`, a new one, with TLS or without, so that all others can reach it."""
+    """Return the new `member` with a TLS mode in which all other members can reach it."""
     tls = launch_tls_mode(record, settings)
     return evolve(member, scheme="https" if tls == ONLY else "http", certified=tls == OPTIONAL)
 
 
 def with_restart_tls(member: Member, settings: Settings) -> Member:
-    """`member` in its next task.  etcd keeps its URL for peers with the data."""
+    """Return `member` with the TLS mode of its next task.
+
+    The scheme cannot change, because etcd stores its peer URL with the data.
+    """
     if member.scheme == "https":
         return member
     return evolve(member, certified=settings.tls is not None)
 
 
 def with_usable_tls(record: Record, settings: Settings) -> Record:
-    """`record` as this scheduler reaches the members: those with optional TLS answer one without
-    certificates, too, and have theirs still when one with certificates is back."""
+    """Return `record` with optional TLS turned on only if this scheduler has certificates.
+
+    A member with optional TLS also answers a scheduler without certificates.  It keeps its own
+    certificate, so a later scheduler can use TLS again.
+    """
 
     def reached(member: Member) -> Member:
-        had = member.given.get("tls")
-        certified = member.certified or (member.scheme == "http" and had == OPTIONAL)
+        mode = member.given.get("tls")
+        certified = member.certified or (member.scheme == "http" and mode == OPTIONAL)
         return evolve(member, certified=certified and settings.tls is not None)
 
     return evolve(record, members=tuple(map(reached, record.members)))

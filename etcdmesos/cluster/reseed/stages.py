@@ -218,7 +218,7 @@ def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
         return d.GivenUp(
             why=str(only_corrupt) if corrupt and not reseed.failures else _nobody(reseed)
         )
-    if all(candidate.learns for candidate in candidates(model)) and not reseed.by_operator:
+    if all(candidate.learner for candidate in candidates(model)) and not reseed.by_operator:
         return d.GivenUp(why=str(only_learners_reason([best.member])))
     if best.snapshot is not None:
         verdict = gate.permit(model, ChooseSeed(best.member, best.snapshot, best.position), now)

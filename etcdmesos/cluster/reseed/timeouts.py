@@ -7,26 +7,24 @@ from etcdmesos.cluster.queries.recovery_attempt import report_of
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.protocol.orders import COPIED
 
-# How long each stage may take
-
 
 def measure_limit(model: Model) -> float:
-    """How long survivors may take to save a snapshot."""
+    """Return how many seconds the survivors may take to save a snapshot."""
     return model.settings.measure_limit + _longer(model)
 
 
 def copy_limit(model: Model) -> float:
-    """How long the best candidate may take until it has a snapshot."""
+    """Return how many seconds the best candidate may take to get a snapshot."""
     return model.settings.copy_limit + _longer(model)
 
 
 def seed_limit(model: Model) -> float:
-    """How long a seed may take from the order until it serves."""
+    """Return how many seconds a seed may take from the command until it serves."""
     return model.settings.seed_limit + _longer(model)
 
 
 def _longer(model: Model) -> float:
-    """The time for the size of a backup, or of the database."""
+    """Return the extra seconds to allow for the size of the backup or the database."""
     reseed = model.record.reseed
     if reseed is not None and reseed.point is not None:
         return reseed.point.size / model.settings.restore.slowest

@@ -1,7 +1,6 @@
-"""What may be stopped or destroyed, and when.  Planners propose, and `gate.py` decides.
+"""The gate decides what may be stopped or destroyed, and when.
 
-`acts.py` has what they can propose.  The gate goes by `copies.py` (which copies of the data exist),
-`budget.py` (which voters are out of service) and `operations.py` (which operation goes first).
-`origin.py` has its rule for bootstrapping an empty cluster, and `recovery.py` its rules for reseeds
-and restores.  Pure.
+Planners propose the acts in `acts.py`, and `gate.py` grants or delays them.  `budget.py` limits how
+many voters are out of service, and `operations.py` ranks the operations.  The other modules hold
+the gate's rules for bootstraps, reseeds, restores and the data of former members.
 """

@@ -1,4 +1,4 @@
-"""What planners can propose to the gate, and what it answers."""
+"""Planners propose these acts to the gate, and the gate answers with a verdict."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Granted:
     """The act may be carried out now."""
 
     reason: Reason | None = None
-    """Why, if the operator should know."""
+    """The reason is set if the operator should know why the act was granted."""
     unproven: bool = False
     """Unreachable members could still serve as a second cluster."""
 
@@ -30,7 +30,10 @@ class Wait:
 
     reason: Reason
     until: float | None = None
-    """When it is granted if nothing changes; None if time alone does not help."""
+    """The gate grants the act at this time if nothing changes.
+
+    None means that time is not enough.
+    """
 
 
 Verdict = Granted | Wait
@@ -38,7 +41,7 @@ Verdict = Granted | Wait
 
 @frozen
 class Act:
-    """Something that stops a member or discards a copy of the data."""
+    """An act is a proposal that can stop a member or discard a copy of the data."""
 
 
 @frozen
@@ -54,18 +57,18 @@ class StopTask(Act):
     agent_id: str
     executor_id: str
     force: bool = False
-    """Shut the executor down at once, as it does not obey."""
+    """Shut the executor down at once, because it ignores commands."""
 
     @classmethod
     def of(cls, task: RecordedTask | TaskStatus, *, force: bool = False) -> Self:
-        """For a task of the record, or one that only Mesos knows."""
+        """Return the act that stops `task`, which is in the record or known only to Mesos."""
         task_id = task.id if isinstance(task, RecordedTask) else task.task_id
         return cls(task_id, task.agent_id, task.executor_id or task_id, force)
 
 
 @frozen
 class RemoveFromCluster(Act):
-    """Remove an entry from etcd's member list for good."""
+    """Remove an entry from etcd's member list permanently."""
 
     entry: ListedMember
 
@@ -87,7 +90,7 @@ class RaiseClosingAlarm(Act):
 
 @frozen
 class DisarmClosingAlarm(Act):
-    """Allow writes again, which a cluster that was restored from this one will lack."""
+    """Allow writes again.  A cluster that was restored from this cluster will lack them."""
 
     alarm: Alarm
 
@@ -124,13 +127,13 @@ class ChooseSeed(Act):
 
     member: Member
     snapshot: SavedSnapshot
-    """Extended by the change log, if that was done."""
+    """The snapshot includes any revisions that the change log has added."""
     position: LogPosition
 
 
 @frozen
 class StartSeed(Act):
-    """Have the chosen member set its data aside and restore the chosen snapshot."""
+    """Tell the chosen member to set its data aside and restore the chosen snapshot."""
 
     member: Member
 
@@ -141,7 +144,7 @@ class DiscardSeed(Act):
 
     seed: Member
     since: float
-    """Since when this scheduler has waited for it."""
+    """This scheduler has waited for the seed since this time."""
 
 
 @frozen
@@ -156,7 +159,7 @@ class RestoreOverLiving(Act):
 
 @frozen
 class DeleteSetAside(Act):
-    """Have an executor delete what reseeds before that generation left in its sandbox."""
+    """Delete what reseeds before the generation `before` left in the member's sandbox."""
 
     member: Member
     before: int
@@ -200,4 +203,4 @@ class DeleteOldBackup(Act):
 
 @frozen
 class TearDown(Act):
-    """End the framework with all its tasks, and then delete the record."""
+    """Remove the framework with all its tasks, and then delete the record."""

@@ -1,4 +1,4 @@
-"""The disruption budget: a healthy voter is taken out of service only while all others serve."""
+"""The disruption budget allows stopping a healthy voter only while all other voters serve."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from etcdmesos.cluster.state.record import Member
 
 @frozen(kw_only=True)
 class Budget:
-    """The voters that are out of service, by name."""
+    """The budget lists the names of the voters that are out of service."""
 
     down: tuple[str, ...]
-    """They do not serve with a quorum, missed their last probe, or have corrupt data."""
+    """These voters do not serve with a quorum, missed their last probe, or have corrupt data."""
     stopping: tuple[str, ...]
-    """Their tasks are being killed."""
+    """The tasks of these voters are being killed."""
     busy: tuple[str, ...]
-    """They are being defragmented."""
+    """These voters are being defragmented."""
 
 
 def budget(model: Model, now: float) -> Budget:
-    """Which voters are out of service at `now`."""
-    state, members, damaged = assess(model, now), voters(model.record), corrupt_ids(model, now)
-    serving = state.agreeing if state.serving else ()
+    """Return the voters that are out of service at `now`."""
+    health, members, damaged = assess(model, now), voters(model.record), corrupt_ids(model, now)
+    serving = health.agreeing if health.serving else ()
     return Budget(
         down=tuple(
             m.name
@@ -44,7 +44,7 @@ def budget(model: Model, now: float) -> Budget:
 
 
 def disruption_blocker(model: Model, now: float) -> Reason | None:
-    """Why no further voter may be taken out of service; None if one may."""
+    """Return why no further voter may be taken out of service, or None."""
     spent = budget(model, now)
     if spent.busy:
         return Reason(Code.DEFRAGMENTING, member=spent.busy[0])
@@ -56,17 +56,18 @@ def disruption_blocker(model: Model, now: float) -> Reason | None:
 
 
 def serving_ids(model: Model, now: float) -> frozenset[str]:
-    """etcd's IDs of the voters that serve and whose data is not corrupt."""
-    # As they report them: a member that was never seen before its removal has none in the record.
+    """Return the etcd IDs of the voters that serve and are not corrupt."""
+    # Use the reported IDs: the record has no ID for a member that was not seen before its removal.
     healths = (model.view(name).latest for name in assess(model, now).agreeing)
-    return frozenset(one.member_id for one in healths if one is not None) - corrupt_ids(model, now)
+    return frozenset(health.member_id for health in healths if health is not None) - corrupt_ids(
+        model, now
+    )
 
 
 def serves_without(model: Model, member: Member, now: float) -> bool:
-    """Whether the other voters are a quorum, and have committed a write since the executor of
-    `member` said that its etcd is down."""
+    """Return whether the other voters are a quorum, and committed a write since `member` failed."""
     _, since = model.down[member.tasks[-1].id]
     spent, members = budget(model, now), voters(model.record)
-    out = {member.name, *spent.down, *spent.stopping}
-    serving = [m for m in members if m.name not in out and down_reason(model, m) is None]
+    unavailable = {member.name, *spent.down, *spent.stopping}
+    serving = [m for m in members if m.name not in unavailable and down_reason(model, m) is None]
     return has_quorum(len(serving), len(members)) and (model.progress.made_at or 0.0) >= since

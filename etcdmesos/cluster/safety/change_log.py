@@ -1,8 +1,8 @@
-"""The change log as a copy of the data, during a reseed.
+"""During a reseed, the gate treats the change log as a copy of the data.
 
 The log is added to the best survivor's snapshot.  If that fails, it is added to a backup instead.
-A part that proves unusable is saved among the attempt's failures, under one of the names below or
-the name of a segment.
+An unusable part is saved in the attempt's failures, under a segment's name or one of the keys
+below.
 """
 
 from __future__ import annotations
@@ -17,27 +17,31 @@ from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.views import LogSearch
 
 NOT_EXTENDED = "the change log"
-"""It could not be added to a survivor's snapshot."""
+"""This key means that the log could not be added to a survivor's snapshot."""
 NOT_RESTORED = "a backup with the change log"
-"""That did not help either."""
+"""This key means that a backup with the log did not help either."""
 
 
 def applies(model: Model, member: Member) -> bool:
-    """Whether the log may be added to that member's snapshot.  A corrupt member may count its
-    revisions differently."""
+    """Return whether the change log may be added to the snapshot of `member`.
+
+    A corrupt member is excluded, because it may count its revisions differently.
+    """
     reseed = model.record.reseed
     own_data = reseed is not None and reseed.point is None
     return bool(model.settings.change_log) and own_data and not member.corrupt
 
 
 def followed(model: Model) -> bool:
-    """Whether this scheduler has followed the cluster while it served.  The backup target then has
-    nothing newer than `end`."""
+    """Return whether this scheduler read the cluster's changes while the cluster served.
+
+    The backup target then has nothing newer than `last_revision`.
+    """
     return model.followed == (model.record.epoch, model.record.cluster_id)
 
 
 def last_search(model: Model) -> LogSearch | None:
-    """What this scheduler has found in the present generation of the attempt."""
+    """Return this scheduler's search of the log in the attempt's current generation, or None."""
     search, reseed = model.log_search, model.record.reseed
     if search is None or reseed is None:
         return None
@@ -45,7 +49,7 @@ def last_search(model: Model) -> LogSearch | None:
 
 
 def failed_search(model: Model) -> LogSearch | None:
-    """The search of the attempt that was abandoned last, while the stored log stays unreadable."""
+    """Return the search of the last abandoned attempt while the stored log stays unreadable."""
     search, record = model.log_search, model.record
     abandoned = record.reseed is None or record.reseed.stage is ReseedStage.RELEASING
     if search is None or not (search.failure and abandoned and record.reseed_failures):
@@ -55,25 +59,27 @@ def failed_search(model: Model) -> LogSearch | None:
 
 
 def search_for(model: Model, member: Member) -> LogSearch | None:
-    """The same, if it was for the revision of that member's own snapshot."""
-    search, held = last_search(model), candidate_of(model, member)
-    return search if search and held and search.found.after == held.own_revision else None
+    """Return the last search if it started at the revision of the member's snapshot, or None."""
+    search, candidate = last_search(model), candidate_of(model, member)
+    return search if search and candidate and search.found.after == candidate.own_revision else None
 
 
 def last_revision(model: Model) -> int:
-    """The newest revision that the log is known to have; 0 without a log."""
+    """Return the newest revision that the change log is known to have, or 0 without a log."""
     search = last_search(model)
     return max(copies.log_end(model), search.found.end if search is not None else 0)
 
 
 def is_complete(model: Model, search: LogSearch) -> bool:
-    """Whether the backup target cannot add anything to what was found."""
+    """Return whether `search` has found everything that the backup target can add."""
     return search.found.stored or (followed(model) and search.found.last >= last_revision(model))
 
 
 def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int) -> bool:
-    """Whether `backup` with the log is better than the member's snapshot of `revision`, although
-    the backup alone is not newer."""
+    """Return whether `backup` with the log is better than the member's snapshot at `revision`.
+
+    The caller has already found that the backup alone is not newer.
+    """
     reseed, search = model.record.reseed, search_for(model, member)
     if reseed is None or search is None or NOT_RESTORED in reseed.failures:
         return False
@@ -85,32 +91,36 @@ def prefers_backup(model: Model, backup: Manifest, member: Member, revision: int
 
 
 def _users_may_differ(model: Model, backup: Manifest, revision: int) -> bool:
-    """Whether users may have changed between `revision` and `backup`.  The log has no such changes,
-    but each one leads to a backup."""
-    ours = copies.installation(model).of_cluster(backup.cluster_id)
-    before = next((one for one in ours if one.revision < revision and not one.survivor), None)
+    """Return whether etcd's users may have changed between `revision` and `backup`.
+
+    The log does not contain such changes, but each change triggers a backup.
+    """
+    backups = copies.installation(model).of_cluster(backup.cluster_id)
+    before = next(
+        (older for older in backups if older.revision < revision and not older.survivor), None
+    )
     unknown = backup.users is not None and not backup.users.known
     return unknown or before is None or before.users != backup.users
 
 
 def damaged_segments(model: Model) -> tuple[str, ...]:
-    """The segments that the attempt has found damaged or missing beside a backup."""
+    """Return the log segments that the attempt has found damaged or missing."""
     reseed = model.record.reseed
     return tuple(name for name in reseed.failures if name.endswith(SEGMENT)) if reseed else ()
 
 
 def fault(model: Model, seed: Member) -> str:
-    """Why a seed from that member may lack a part of the log; "" if it has all of it."""
+    """Describe why `seed` may lack a part of the change log, or return "" if it lacks nothing."""
     reseed, search = model.record.reseed, search_for(model, seed)
     assert reseed is not None
-    said = [f"{name} {reseed.failures[name]}" for name in damaged_segments(model)]
+    faults = [f"{name} {reseed.failures[name]}" for name in damaged_segments(model)]
     if reseed.point is not None:
-        return "; ".join(filter(None, [*said, reseed.point.caveat]))
+        return "; ".join(filter(None, [*faults, reseed.point.caveat]))
     failed = (name for name in (NOT_EXTENDED, NOT_RESTORED) if name in reseed.failures)
-    said += (f"{name} {reseed.failures[name]}" for name in failed)
+    faults += (f"{name} {reseed.failures[name]}" for name in failed)
     if search is not None and not is_complete(model, search):
-        why = search.failure or "it did not answer in time"
-        said.append(f"the change log at the backup target could not be read: {why}")
+        cause = search.failure or "it did not answer in time"
+        faults.append(f"the change log at the backup target could not be read: {cause}")
     elif search is not None and search.found.damage:
-        said.append(search.found.damage)
-    return "; ".join(dict.fromkeys(said))
+        faults.append(search.found.damage)
+    return "; ".join(dict.fromkeys(faults))

@@ -1,4 +1,4 @@
-"""The gate: may this be stopped or destroyed now?
+"""The gate decides whether a member may be stopped or a copy of the data destroyed.
 
 The first promise is to keep the newest copy of the data.  Planners only propose acts (`acts.py`).
 `permit` answers, and no other module creates the commands that carry them out, or removes a
@@ -17,15 +17,15 @@ What may stop a member?
   task would have other flags, or if its data is gone or a reseed could not use it.  Never because
   its disk is full.
 - An abandoned bootstrap or restore, whose members have no acknowledged writes.
-- A reseed, or a restore over a living cluster.  It stops etcd and keeps the data.  It kills only an
-  executor that does not confirm that; if that one may have the newest copy, the attempt is given
-  up, and the member is restarted on its data.
+- A reseed, or a restore over a running cluster.  It stops etcd and keeps the data.  It kills only
+  an executor that does not confirm the stop.  If that member may have the newest copy, the attempt
+  is abandoned, and the member restarts with its data.
 
 When is a copy discarded?
 
-- A task that is no member any more is killed, which releases its sandbox.  Without a quorum it is
+- A task that is no longer a member is killed, which releases its sandbox.  Without a quorum it is
   asked first, and it stays if it has the newest copy.
-- A reseed begins only after quorum is lost (`recovery.py`), and not by itself while the missing
+- A reseed begins only after quorum is lost (`recovery.py`), and not automatically while the missing
   voters have readable data on reachable agents.  A majority that has its data is restarted first.
 - The seed is the newest reachable copy with its log's tail, or the newest backup if that is newer,
   plus all that the change log adds to it (`seed_choice.py`).  Only the operator can choose an older
@@ -33,8 +33,8 @@ When is a copy discarded?
   For one that only may be newer, -reseed-policy decides how long to wait.
 - A seed that has taken writes is never discarded.  If its task ended, it is restarted on its data.
   If it is unreachable, -reseed-policy decides how long to wait.
-- A backup is restored by itself only if no reachable agent has the data of a member.  It is
-  restored over a living cluster only after a new backup that undoes the restore.
+- A backup is restored automatically only if no reachable agent has the data of a member.  It is
+  restored over a running cluster only after a new backup that undoes the restore.
 - A former member's volume is destroyed only while a quorum serves, and a day after a reseed or
   restore at the earliest.  That does not apply to an empty one, or during an uninstall.
 - A former member that may be newer than the new cluster (a leftover) is kept without a deadline
@@ -100,21 +100,21 @@ from etcdmesos.protocol.member_spec import Down
 
 
 def permit(model: Model, act: Act, now: float) -> Verdict:
-    """Whether `act` may be carried out at `now`."""
-    if (missing := readiness_blocker(model)) is not None:
-        return Wait(missing)
+    """Decide whether `act` may be carried out at `now`."""
+    if (reason := readiness_blocker(model)) is not None:
+        return Wait(reason)
     if closed(model) and isinstance(act, _NOT_WHILE_CLOSED):
         return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=Operation.CLOSURE.value))
     return _RULES[type(act)](model, act, now)
 
 
 def allows(model: Model, act: Act, now: float) -> bool:
-    """The same without the reason."""
+    """Return whether the gate grants `act`."""
     return isinstance(permit(model, act, now), Granted)
 
 
 def blocker(model: Model, act: Act, now: float) -> Reason | None:
-    """Why `act` has to wait; None if it does not."""
+    """Return why `act` must wait, or None if the gate grants it."""
     verdict = permit(model, act, now)
     return verdict.reason if isinstance(verdict, Wait) else None
 
@@ -134,12 +134,13 @@ def _grant_unless(reason: Reason | None) -> Verdict:
     return Granted() if reason is None else Wait(reason)
 
 
-def _grant_if(saved: bool) -> Verdict:
-    """For an act that only carries out a decision which the gate has granted before."""
-    return Granted() if saved else Wait(Reason(Code.NOT_DECIDED))
+def _grant_if(decided: bool) -> Verdict:
+    """Grant an act that follows from an earlier decision, if that decision was made."""
+    return Granted() if decided else Wait(Reason(Code.NOT_DECIDED))
 
 
 def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
+    """Decide whether to kill the task of a member, a leftover or a stray."""
     record, member = model.record, model.record.owner(act.task_id)
     if record.uninstalling:
         return Granted()
@@ -169,7 +170,10 @@ def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
 
 
 def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -> Verdict:
-    """A new task may cure an etcd that keeps failing; a full disk is only cured by room."""
+    """Decide whether to kill a task whose etcd keeps failing.
+
+    A new task may fix a crash, but it cannot fix a full disk.
+    """
     attempt = model.record.reseed or active_restore(model)
     if failure is Down.DISK_FULL or attempt or model.pause(now) is not None or closed(model):
         return _grant_if(False)
@@ -183,8 +187,10 @@ def _may_stop_failing(model: Model, member: Member, failure: Down, now: float) -
 
 
 def _other_flags_may_help(model: Model, member: Member) -> bool:
-    """Whether a new task is known to get other flags.  Without a quorum every sandbox is needed, so
-    only one at a time is left without a task."""
+    """Return whether a new task for `member` would get other flags, and may be tried now.
+
+    Without a quorum every sandbox is needed, so only one sandbox at a time is left without a task.
+    """
     restarts, wanted = (
         model.restarts.get(member.name),
         current_launch_config(model.record, model.settings),
@@ -197,6 +203,7 @@ def _other_flags_may_help(model: Model, member: Member) -> bool:
 
 
 def _may_stop_stray(model: Model, task_id: str, now: float) -> Verdict:
+    """Decide whether to kill a task that is no longer a member, which releases its sandbox."""
     restore = active_restore(model)
     replaced = restore is not None and (restore.by_operator or bool(model.record.members))
     if replaced or not model.record.served or assess(model, now).serving:
@@ -211,16 +218,20 @@ def _may_stop_stray(model: Model, task_id: str, now: float) -> Verdict:
 
 
 def _may_remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdict:
+    """Grant a removal if the remaining voters keep a quorum.
+
+    A serving voter is removed only if the cluster is above its target size and all voters serve.
+    """
     entry, listing = act.entry, model.membership.listing
     if entry.learner or not entry.name:
         return Granted()  # it never voted
     serving = serving_ids(model, now)
-    rest = [e for e in listing.members if not e.learner and e != entry] if listing else []
-    # A corrupt member still votes.  It is removed next, if a sound one is left.
+    remaining = [e for e in listing.members if not e.learner and e != entry] if listing else []
+    # A corrupt member still votes.  It is removed next, if an intact voter is left.
     agreeing = assess(model, now).agreeing
     voting = serving | {m.id for m in model.record.members if m.corrupt and m.name in agreeing}
-    sound = any(e.id in serving for e in rest)
-    if not (sound and has_quorum(sum(e.id in voting for e in rest), len(rest))):
+    any_intact = any(e.id in serving for e in remaining)
+    if not (any_intact and has_quorum(sum(e.id in voting for e in remaining), len(remaining))):
         return Wait(Reason(Code.REMOVAL_UNSAFE, members=(entry.name,)))
     if entry.id not in serving:
         return Granted()
@@ -230,6 +241,7 @@ def _may_remove(model: Model, act: acts.RemoveFromCluster, now: float) -> Verdic
 
 
 def _may_defragment(model: Model, _act: acts.DefragmentMember, now: float) -> Verdict:
+    """Grant a defragmentation while the cluster is healthy and no other operation runs."""
     listing = model.membership.listing
     if (other := operation_blocker(model, Operation.DEFRAGMENT, now)) is not None:
         return Wait(other)
@@ -241,6 +253,7 @@ def _may_defragment(model: Model, _act: acts.DefragmentMember, now: float) -> Ve
 
 
 def _may_begin_closing(model: Model, _act: acts.BeginClosing, now: float) -> Verdict:
+    """Grant a closure while a quorum serves and no operation is in progress."""
     for operation in Operation:
         if in_progress(model, operation, now):
             return Wait(Reason(Code.OPERATION_IN_PROGRESS, operation=operation.value))
@@ -257,6 +270,7 @@ def _may_disarm_closing_alarm(model: Model, act: acts.DisarmClosingAlarm, _now: 
 
 
 def _may_disarm_etcd_alarm(model: Model, act: acts.DisarmEtcdAlarm, _now: float) -> Verdict:
+    """Grant disarming CORRUPT only after the corrupt member is removed and all voters agree."""
     if act.alarm.kind != CORRUPT:
         return Granted()  # etcd raises NOSPACE again if it has to
     record = model.record
@@ -281,21 +295,23 @@ def _may_delete_set_aside(model: Model, act: acts.DeleteSetAside, now: float) ->
 
 
 def _may_destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Verdict:
-    volume, record, unix = act.volume, model.record, model.unix_time(now)
+    """Decide whether a former member's volume is no longer needed."""
+    volume, record, unix_now = act.volume, model.record, model.unix_time(now)
     if record.uninstalling:
         return Granted()
     if any(m.name == volume.member and m.volume for m in (*record.members, *record.lost_members)):
         return _grant_if(False)
     if (leftover := record.leftover(volume.member)) is not None and not leftover.released:
         return Wait(Reason(Code.VOLUME_KEPT, member=volume.member))
-    if unix < volume.until:
-        return Wait(Reason(Code.VOLUME_KEPT, member=volume.member), now + volume.until - unix)
+    if unix_now < volume.until:
+        return Wait(Reason(Code.VOLUME_KEPT, member=volume.member), now + volume.until - unix_now)
     if volume.disposable or not record.served or assess(model, now).serving:
         return Granted()
     return Wait(Reason(Code.VOLUME_MAY_BE_NEEDED, member=volume.member))
 
 
 def _may_delete_backup(model: Model, act: acts.DeleteOldBackup, now: float) -> Verdict:
+    """Grant deleting an expired backup unless a reseed or restore is in progress."""
     recovering = (Operation.RESTORE, Operation.RESEED, Operation.PREPARE_RESTORE)
     for operation in recovering:
         if in_progress(model, operation, now):
@@ -304,7 +320,7 @@ def _may_delete_backup(model: Model, act: acts.DeleteOldBackup, now: float) -> V
 
 
 def expired_backups(model: Model) -> tuple[str, ...]:
-    """The backups that nothing keeps any more, oldest first."""
+    """Return the backups that are past their retention and no longer needed, oldest first."""
     settings, catalogue = model.settings.backups, model.backups.catalogue
     if settings is None or catalogue is None:
         return ()
@@ -314,17 +330,19 @@ def expired_backups(model: Model) -> tuple[str, ...]:
         needed.add(drilled.manifest.name)
     if model.settings.change_log:
         needed |= copies.log_holders(model)
-    ours = origin_of(model.record.framework_id)
-    return _expired(catalogue, settings, ours, needed)
+    own_origin = origin_of(model.record.framework_id)
+    return _expired(catalogue, settings, own_origin, needed)
 
 
 @memoised
 def _expired(
-    catalogue: Catalogue, settings: BackupSettings, ours: str, needed: set[str]
+    catalogue: Catalogue, settings: BackupSettings, own_origin: str, needed: set[str]
 ) -> tuple[str, ...]:
-    size = next((backup.size for backup in catalogue.backups if origin_in(backup.name) == ours), 0)
+    size = next(
+        (backup.size for backup in catalogue.backups if origin_in(backup.name) == own_origin), 0
+    )
     apart = 2 * (settings.interval + settings.limit_of(size))
-    old = expired(catalogue, settings.keep, ours, apart, settings.interval)
+    old = expired(catalogue, settings.keep, own_origin, apart, settings.interval)
     return tuple(name for name in old if name not in needed)
 
 
@@ -359,25 +377,28 @@ _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
 
 
 def stop_task(context: Context, act: acts.StopTask) -> Context:
-    """Send a KILL.  Mesos does not enforce it, so soon after the grace period it is repeated with a
-    SHUTDOWN of the executor, which the agent does enforce."""
-    model, now, asked = context.model, context.now, context.model.kills.get(act.task_id)
-    if asked is not None and now < asked.again_at:
-        return context.wake_by(asked.again_at)
+    """Send a KILL for the task.
+
+    Mesos does not enforce a KILL.  Soon after the grace period, the gate repeats it with a SHUTDOWN
+    of the executor, which the agent does enforce.
+    """
+    model, now, previous = context.model, context.now, context.model.kills.get(act.task_id)
+    if previous is not None and now < previous.again_at:
+        return context.wake_by(previous.again_at)
     if not allows(model, act, now):
         return context
-    again = now + model.settings.grace + model.settings.kill_again
-    noted = KillAsked(agent_id=act.agent_id, executor_id=act.executor_id, again_at=again)
-    context = context.update(kills={**model.kills, act.task_id: noted}).wake_by(again)
+    retry_at = now + model.settings.grace + model.settings.kill_again
+    kill = KillAsked(agent_id=act.agent_id, executor_id=act.executor_id, again_at=retry_at)
+    context = context.update(kills={**model.kills, act.task_id: kill}).wake_by(retry_at)
     grace = model.settings.grace
     context = context.emit(c.Kill(task_id=act.task_id, agent_id=act.agent_id, grace_seconds=grace))
-    if asked is None and not act.force:
+    if previous is None and not act.force:
         return context
     return context.emit(c.Shutdown(executor_id=act.executor_id, agent_id=act.agent_id))
 
 
 def remove_member(context: Context, entry: ListedMember, name: str, through: Member) -> Context:
-    """Ask `through` to remove `entry`, which is the member `name` or ("") none of ours."""
+    """Ask the member `through` to remove `entry`.  `name` is "" if the record lacks the entry."""
     if not allows(context.model, acts.RemoveFromCluster(entry), context.now):
         return context
     return context.ask(c.RemoveMember(member=name, id=entry.id, **through.reached))
@@ -391,12 +412,11 @@ def defragment(context: Context, member: Member, revision: int) -> Context:
 
 
 ALARM_RETRY_SECONDS = 5.0
-"""Seconds until a request about the closing alarm is repeated; the members' next answers show
-whether it still holds."""
+"""A request about the closing alarm is repeated after this time, unless probes show its effect."""
 
 
 def stop_writes(context: Context, through: Member) -> Context:
-    """Ask `through` to raise the closing alarm, and for its revision."""
+    """Ask the member `through` to raise the closing alarm and report its revision."""
     if not allows(context.model, acts.RaiseClosingAlarm(), context.now):
         return context
     alarm = closing_alarm(context.model.record.cluster_id)
@@ -405,7 +425,7 @@ def stop_writes(context: Context, through: Member) -> Context:
 
 
 def allow_writes(context: Context, alarm: Alarm, through: Member) -> Context:
-    """Ask `through` to disarm a closing alarm."""
+    """Ask the member `through` to disarm a closing alarm."""
     if not allows(context.model, acts.DisarmClosingAlarm(alarm), context.now):
         return context
     command = c.AllowWrites(member=through.name, alarm=alarm, **through.reached)
@@ -424,7 +444,7 @@ def drop_leftover(context: Context, act: acts.DropLeftover) -> Context:
     """Remove a leftover from the record.  Its task becomes a stray."""
     if not allows(context.model, act, context.now):
         return context
-    kept = (one for one in context.model.record.leftovers if one.name != act.leftover.name)
+    kept = (other for other in context.model.record.leftovers if other.name != act.leftover.name)
     return context.update_record(leftovers=tuple(kept))
 
 
@@ -436,7 +456,7 @@ def evict_leftover(context: Context, act: acts.EvictLeftover) -> Context:
 
 
 def hold_order(model: Model, member: Member, now: float) -> orders.Order | None:
-    """The order that stops the etcd of `member`."""
+    """Return the command that stops the etcd of `member`, or None if it is not granted."""
     reseed = model.record.reseed
     if reseed is None or not allows(model, acts.HoldMember(member), now):
         return None
@@ -445,7 +465,7 @@ def hold_order(model: Model, member: Member, now: float) -> orders.Order | None:
 
 
 def leftover_hold_order(model: Model, act: acts.HoldLeftover, now: float) -> orders.Order | None:
-    """The order that stops the etcd of a leftover."""
+    """Return the command that stops the etcd of a leftover, or None if it is not granted."""
     if not allows(model, act, now):
         return None
     task, epoch, generation = act.leftover.task, model.record.epoch, model.record.generation
@@ -455,20 +475,20 @@ def leftover_hold_order(model: Model, act: acts.HoldLeftover, now: float) -> ord
 def seed_order(
     model: Model, member: Member, sha256: str, bump: int, now: float
 ) -> orders.Order | None:
-    """The order to restore the snapshot of that hash as a new cluster."""
+    """Return the command that starts a new cluster from the snapshot `sha256`, if it is granted."""
     restorer = model.settings.artifacts.restorer
     # If a scheduler without the tool took over, the stage ends by its time limit.
     if restorer is None or not allows(model, acts.StartSeed(member), now):
         return None
-    to = command_fields(model, member)
-    token = model.record.token_of(to["generation"])
+    fields = command_fields(model, member)
+    token = model.record.token_of(fields["generation"])
     return orders.Seed(
-        **to, token=token, tool=restorer.tool, snapshot_sha256=sha256, bump_revision=bump
+        **fields, token=token, tool=restorer.tool, snapshot_sha256=sha256, bump_revision=bump
     )
 
 
 def discard_order(model: Model, act: acts.DeleteSetAside, now: float) -> orders.Order | None:
-    """The order to list what is set aside, and to delete what is old."""
+    """Return the command that lists set-aside data and deletes the old part, if it is granted."""
     if not allows(model, act, now):
         return None
     record, task = model.record, act.member.tasks[-1]
@@ -478,28 +498,30 @@ def discard_order(model: Model, act: acts.DeleteSetAside, now: float) -> orders.
 
 
 def release_resources(context: Context, offer: Offer) -> Context | None:
-    """Destroy the volumes of former members in `offer`, and release what was reserved with them;
-    None if there is nothing to release.  While a volume is kept, the rest is released all the same,
-    as another member may need it."""
-    model, unix = context.model, context.model.unix_time(context.now)
+    """Destroy the volumes of former members in `offer`, and release their reservations.
+
+    If a volume is kept, its other resources are still released, because another member may need
+    them.  The result is None if there is nothing to release.
+    """
+    model, unix_now = context.model, context.model.unix_time(context.now)
     if readiness_blocker(model) is not None:
         return None
     record, released = model.record, []
-    left: list[LeftVolume] = []
+    volumes: list[LeftVolume] = []
     for volume in record.volumes_left:
         claim = evolve(record.claim_of(volume.member), framework_id=volume.framework_id)
         granted = allows(model, acts.DestroyVolume(volume), context.now)
-        found = [r for r in offer.resources if _belongs_to(r, claim, with_data=granted)]
-        left.append(evolve(volume, asked=unix) if found and granted else volume)
-        released += found
+        claimed = [r for r in offer.resources if _belongs_to(r, claim, with_data=granted)]
+        volumes.append(evolve(volume, asked=unix_now) if claimed and granted else volume)
+        released += claimed
     if not released:
         return None
-    plain = (without_volume(one) if volume_id(one) else one for one in released)
-    return context.update_record(volumes_left=tuple(left)).emit(
+    plain = (without_volume(resource) if volume_id(resource) else resource for resource in released)
+    return context.update_record(volumes_left=tuple(volumes)).emit(
         c.DestroyVolumes(
             offer_ids=(offer.id,),
-            volumes=tuple(one for one in released if volume_id(one)),
-            reserved=tuple(one for one in plain if claim_of(one) is not None),
+            volumes=tuple(resource for resource in released if volume_id(resource)),
+            reserved=tuple(resource for resource in plain if claim_of(resource) is not None),
         )
     )
 
@@ -511,14 +533,14 @@ def _belongs_to(resource: Resource, claim: Claim, *, with_data: bool) -> bool:
 
 
 def delete_backup(context: Context, name: str) -> Context:
-    """Delete the backup of that name."""
+    """Delete the backup `name` at the target."""
     if not allows(context.model, acts.DeleteOldBackup(name), context.now):
         return context
     return context.ask(c.DeleteBackup(name=name))
 
 
 def tear_down(context: Context) -> Context:
-    """End the framework or, once that is over, delete the record."""
+    """Remove the framework from Mesos, or delete the record if the framework is already gone."""
     if not allows(context.model, acts.TearDown(), context.now):
         return context
     return context.ask(c.DeleteRecord() if context.model.framework_is_over else c.Teardown())

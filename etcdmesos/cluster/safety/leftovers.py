@@ -1,4 +1,4 @@
-"""The gate's rules for the data of former members.  `gate.py` states them in prose."""
+"""These rules of the gate protect the data of former members.  `gate.py` states them in prose."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from etcdmesos.cluster.state.record import Leftover
 
 
 def expires(leftover: Leftover) -> bool:
-    """Whether its `until` applies.  It never does to what may be the last copy of a write."""
+    """Return whether `leftover.until` applies.  A possible last copy of a write never expires."""
     return bool(leftover.backup) or leftover.removed_as_corrupt
 
 
 def may_evict(model: Model, act: EvictLeftover, now: float) -> Verdict:
-    """A new member needs the room, and the backup target has the snapshot."""
+    """Grant an eviction if a new member needs the capacity and the target has the snapshot."""
     leftover = act.leftover
     listed = leftover.backup in copies.installation(model).by_name
     if listed and out_of_capacity(model, now) and leftover.name in blocking_placement(model, now):
@@ -26,16 +26,16 @@ def may_evict(model: Model, act: EvictLeftover, now: float) -> Verdict:
 
 
 def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
-    """No write is lost with it, or the operator accepts that."""
-    leftover, unix = act.leftover, model.unix_time(now)
+    """Grant dropping a leftover if no write is lost with it, or the operator accepts the loss."""
+    leftover, unix_now = act.leftover, model.unix_time(now)
     gone = leftover.member.data_gone and not leftover.backup
     if act.by_operator or gone or 0 < leftover.revision <= leftover.base:
         return Granted()
     kept = Reason(Code.LEFTOVER_KEPT, member=leftover.name)
     if not expires(leftover):
         return Wait(kept)
-    if unix < leftover.until:
-        return Wait(kept, now + leftover.until - unix)
+    if unix_now < leftover.until:
+        return Wait(kept, now + leftover.until - unix_now)
     listed = leftover.backup in copies.installation(model).by_name
-    spare = listed or leftover.released or leftover.removed_as_corrupt
-    return Granted() if spare and assess(model, now).serving else Wait(kept)
+    expendable = listed or leftover.released or leftover.removed_as_corrupt
+    return Granted() if expendable and assess(model, now).serving else Wait(kept)

@@ -1,7 +1,7 @@
-"""Which operation goes first.
+"""The gate ranks operations by urgency.
 
-An operation takes its next step only while none above it in `Operation` is in progress.  A step of
-a lower one that has begun can't be interrupted; it takes a voter out of service, which `budget.py`
+An operation takes its next step only while no operation above it in `Operation` is in progress.  A
+step that has begun cannot be interrupted.  It takes a voter out of service, which `budget.py`
 counts.
 """
 
@@ -20,7 +20,7 @@ from etcdmesos.cluster.state.record import Member
 
 
 class Operation(enum.Enum):
-    """All operations, the most urgent first; each with its name for people."""
+    """The operations are listed with the most urgent first.  The values appear in messages."""
 
     UNINSTALL = "the uninstall"
     CLOSURE = "the closure of the cluster"
@@ -34,12 +34,12 @@ class Operation(enum.Enum):
 
 
 def in_progress(model: Model, operation: Operation, now: float) -> bool:
-    """Whether `operation` has begun and is not finished."""
+    """Return whether `operation` has begun and is not finished."""
     return _IN_PROGRESS[operation](model, now)
 
 
 def operation_blocker(model: Model, operation: Operation, now: float) -> Reason | None:
-    """The more urgent operation that `operation` has to wait for; None if there is none."""
+    """Return a blocker if an operation more urgent than `operation` is in progress, or None."""
     for other, running in _IN_PROGRESS.items():
         if other is operation:
             break
@@ -51,7 +51,7 @@ def operation_blocker(model: Model, operation: Operation, now: float) -> Reason 
 
 
 def closed(model: Model) -> bool:
-    """Whether the cluster is being closed, or the target may still have the closed mark."""
+    """Return whether the cluster is being closed, or the target may still mark it as closed."""
     closure = model.record.closure
     return closure is not None and closure.stage is not ClosureStage.RESUMING
 
@@ -62,12 +62,12 @@ def _restoring(model: Model, _now: float) -> bool:
 
 
 def membership_changing(model: Model) -> bool:
-    """Whether etcd's member list is being changed, or a learner has yet to be promoted."""
+    """Return whether etcd's member list is being changed, or a learner awaits its promotion."""
     return model.record.change is not None or learner(model.record) is not None
 
 
 def restarting(model: Model, member: Member, now: float) -> bool:
-    """Whether the member was stopped for a planned restart, and is still expected back."""
+    """Return whether `member` was stopped for a planned restart, and is still expected back."""
     stopped = bool(member.renewal) and (model.ended(member) or model.ending(member))
     return stopped and reason_to_replace(model, member, now) is None
 

@@ -1,4 +1,4 @@
-"""When may an empty cluster be bootstrapped?  Only if all of this holds:
+"""The gate allows the bootstrap of an empty cluster only if all of these conditions hold.
 
 1. The record is new: no member has served, and none is launched.
 2. Its origin is `empty`.  The origin is saved with the first write of the record: -restore-from
@@ -8,10 +8,10 @@
 3. The master's state shows that no cluster of this name can be running: the master hides no
    frameworks, expects no agent to register again, and has no such framework with tasks.
 4. The backup target has no timeline of this framework name that never ended, except those that the
-   operator has given up.  The record lists them, so a scheduler that cannot see them waits too.
+   operator has abandoned.  The record lists them, so a scheduler that cannot see them waits too.
    A target that cannot be read delays the bootstrap only for a limited time.
 
-The third also holds for a new cluster that is restored or adopted.
+The third condition also applies to a new cluster that is restored or adopted.
 """
 
 from __future__ import annotations
@@ -33,12 +33,14 @@ from etcdmesos.cluster.state.record import Origin, Record
 from etcdmesos.cluster.state.settings import RunMode, Settings
 
 FAILING_TARGET, SLOW_TARGET = 60.0, 300.0
-"""Seconds that a bootstrap waits for the list of backups: if reading it has failed, and if the
-first reading is still in progress."""
+"""A bootstrap waits this many seconds for the list of backups.
+
+The first value applies after a read has failed, and the second while the first read is in progress.
+"""
 
 
 def may_bootstrap_empty(model: Model, now: float) -> Verdict:
-    """The gate's rule for `BootstrapEmpty`."""
+    """Grant `BootstrapEmpty` if the four conditions of this module hold."""
     record = model.record
     if (reason := new_cluster_blocker(model)) is not None:
         return Wait(reason)
@@ -50,7 +52,7 @@ def may_bootstrap_empty(model: Model, now: float) -> Verdict:
 
 
 def blocking_timelines(model: Model) -> Reason | None:
-    """That an earlier cluster's backups block the bootstrap; None if there are none."""
+    """Return a blocker if an earlier cluster's backups forbid the bootstrap, or None."""
     if not (names := unended_backups(model)):
         return None
     missing = "-backup-url" if model.settings.backups is None else ""
@@ -58,8 +60,10 @@ def blocking_timelines(model: Model) -> Reason | None:
 
 
 def unended_backups(model: Model) -> tuple[str, ...]:
-    """The newest backup of each timeline that blocks the bootstrap.  A timeline that has vanished
-    still does: its folder may not be mounted."""
+    """Return the newest backup of each timeline that blocks the bootstrap.
+
+    A timeline that has vanished still blocks it, because its folder may not be mounted.
+    """
     if not awaits(model.record, Origin.EMPTY):
         return ()
     catalogue = model.backups.catalogue
@@ -70,12 +74,12 @@ def unended_backups(model: Model) -> tuple[str, ...]:
 
 
 def is_abandoned(model: Model, backup: str) -> bool:
-    """Whether an operator has ended the timeline whose newest backup this is."""
+    """Return whether an operator has ended the timeline whose newest backup is `backup`."""
     return backup in model.settings.start_empty or origin_in(backup) in model.endings.noted
 
 
 def wait_for_target(model: Model, now: float) -> Wait | None:
-    """The wait for the first list of backups; None once it is over."""
+    """Return the wait for the first list of backups, or None when that wait is over."""
     view, since = model.backups, model.endings.looking_since
     if model.settings.backups is None or view.catalogue is not None:
         return None
@@ -86,7 +90,7 @@ def wait_for_target(model: Model, now: float) -> Wait | None:
 
 
 def with_origin(record: Record, settings: Settings) -> Record:
-    """`record` with the origin that the flags name, if it is new and they name one."""
+    """Return `record` with the origin that the flags select.  Only a new record is changed."""
     if not is_new(record) or record.restore is not None:
         return record
     if settings.run_mode is RunMode.REBUILD:
@@ -99,7 +103,7 @@ def with_origin(record: Record, settings: Settings) -> Record:
 
 
 def note_existing_cluster(context: Context) -> Context:
-    """Save that a cluster of this name exists: its tasks may end, but its data stays."""
+    """Save that a cluster with this name exists, because its data outlives its tasks."""
     model = context.model
     if (
         model.in_charge

@@ -1,4 +1,4 @@
-"""The gate's rules for reseeds and restores.  `gate.py` states them in prose."""
+"""These rules of the gate cover reseeds and restores.  `gate.py` states them in prose."""
 
 from __future__ import annotations
 
@@ -65,15 +65,18 @@ from etcdmesos.statemachine.asking import doubling
 
 
 def may_reseed_for_operator(model: Model, now: float) -> Verdict:
-    """The operator vouches that unreachable members do not serve, and for nothing else."""
+    """Decide whether to begin a reseed that the operator requested.
+
+    The request confirms only that unreachable members do not serve.
+    """
     if not quorum_gone(model, now):
         serving = assess(model, now).serving
         return Wait(Reason(Code.QUORUM_NOT_LOST if serving else Code.QUORUM_NOT_KNOWN_LOST))
     if model.settings.artifacts.restorer is None:
         return Wait(Reason(Code.NO_RESTORE_TOOL))
     voting = (m for m in external_members(model.record) if m in voters(model.record))
-    if outside := tuple(m.name for m in voting if not model.ended(m)):
-        return Wait(Reason(Code.OUTSIDERS_VOTE, members=outside, arguments=" ".join(outside)))
+    if external := tuple(m.name for m in voting if not model.ended(m)):
+        return Wait(Reason(Code.OUTSIDERS_VOTE, members=external, arguments=" ".join(external)))
     if not reachable_members(model):
         names = " ".join(m.name for m in model.record.members if m.tasks and not model.ended(m))
         return Wait(Reason(Code.NO_SURVIVOR, arguments=names))
@@ -81,11 +84,11 @@ def may_reseed_for_operator(model: Model, now: float) -> Verdict:
 
 
 def may_reseed(model: Model, now: float) -> Verdict:
-    """Whether to begin a reseed automatically."""
+    """Decide whether to begin a reseed automatically."""
     settings, watch = model.settings, model.quorum_watch
-    if watch is not None and (back := members_awaited(model, now)):
+    if watch is not None and (awaited := members_awaited(model, now)):
         # Their own data has every acknowledged write; a seed's may not.
-        return Wait(*wait_for(model, back, now))
+        return Wait(*wait_for(model, awaited, now))
     if isinstance(possible := may_reseed_for_operator(model, now), Wait):
         return possible
     if watch is None:
@@ -97,56 +100,60 @@ def may_reseed(model: Model, now: float) -> Verdict:
     search = change_log.failed_search(model)
     newer = unreadable_copy(model, search)
     # A member with newer data may have returned since the last attempt.
-    shown = max(copies.of_member(model, member).revision for member in reachable_members(model))
-    if newer is not None and newer.about["has"] > shown:
+    reachable_revision = max(
+        copies.of_member(model, member).revision for member in reachable_members(model)
+    )
+    if newer is not None and newer.about["has"] > reachable_revision:
         return Wait(newer)
     may_be_newer = search or (backups_unreadable(model) and not change_log.followed(model))
     if may_be_newer and settings.reseed_policy is not ReseedPolicy.TIMEOUT:
         return Wait(Reason(Code.BACKUPS_UNREADABLE, said=search.failure if search else ""))
-    setback = model.record.reseed_setback
+    last_failure = model.record.reseed_setback
     if learners := only_learners(model):
         names = tuple(m.name for m in learners)
-        return Wait(Reason(Code.LEARNERS_NEED_CONSENT, members=names, said=setback))
+        return Wait(Reason(Code.LEARNERS_NEED_CONSENT, members=names, said=last_failure))
     if all(member.corrupt for member in reachable_members(model)):
         return Wait(
             Reason(Code.ONLY_CORRUPT_LEFT, members=tuple(m.name for m in reachable_members(model)))
         )
     failures = model.record.reseed_failures
-    again = watch.since + doubling(settings.reseed_again, settings.reseed_again_most, failures)
-    if now < again:
-        return Wait(Reason(Code.RESEED_BACKOFF, said=setback, left=again - now), again)
+    retry_at = watch.since + doubling(settings.reseed_again, settings.reseed_again_most, failures)
+    if now < retry_at:
+        return Wait(Reason(Code.RESEED_BACKOFF, said=last_failure, left=retry_at - now), retry_at)
     verdict = _waited_long_enough(model, watch.waiting_since, now)
     if isinstance(verdict, Wait):
         return verdict
     # Each copy is waited for, and members that have just returned get time to elect a leader.
-    ends = [model.lost_at[m.name] + settings.reseed_timeout for m in recently_lost(model, now)]
+    deadlines = [model.lost_at[m.name] + settings.reseed_timeout for m in recently_lost(model, now)]
     if watch.majority_since is not None:
-        ends.append(watch.majority_since + min(ELECTION_SECONDS, settings.reseed_timeout))
-    until = max(ends, default=now)
+        deadlines.append(watch.majority_since + min(ELECTION_SECONDS, settings.reseed_timeout))
+    until = max(deadlines, default=now)
     return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until) if now < until else verdict
 
 
 def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
-    """-reseed-policy and -reseed-timeout, for voters that are neither dead nor reachable."""
+    """Apply -reseed-policy and -reseed-timeout to voters that are neither dead nor reachable."""
     settings = model.settings
     unproven = settings.reseed_policy is ReseedPolicy.TIMEOUT
     possible, ended = configurations(model.record), dead_names(model)
     if quorum_impossible(possible, ended, frozenset()):
         return Granted(Reason(Code.TOO_MANY_DEAD), unproven)
-    reach = frozenset(member.name for member in reachable_members(model))
+    reachable = frozenset(member.name for member in reachable_members(model))
     others = (
-        () if quorum_impossible(possible, ended, reach) else may_still_serve(possible, ended, reach)
+        ()
+        if quorum_impossible(possible, ended, reachable)
+        else may_still_serve(possible, ended, reachable)
     )
     if others and not unproven:
         return Wait(Reason(Code.SECOND_CLUSTER_POSSIBLE, members=others))
-    if vouched := _not_declared_unreachable(model, others):
-        return Wait(Reason(Code.MESOS_STILL_VOUCHES, members=vouched))
+    if in_contact := _not_declared_unreachable(model, others):
+        return Wait(Reason(Code.MESOS_STILL_VOUCHES, members=in_contact))
     # A reseed would stop members that are reading their data, and read the same data again.
     loaders = [member for member in model.record.members if is_loading(model, member)]
-    patience = settings.reseed_timeout
+    timeout = settings.reseed_timeout
     if _complete_a_quorum(model, loaders, possible):
-        patience += max(model.restarted_intact.get(m.name, settings.load_limit) for m in loaders)
-    if now < (at := since + patience):
+        timeout += max(model.restarted_intact.get(m.name, settings.load_limit) for m in loaders)
+    if now < (at := since + timeout):
         return Wait(Reason(Code.RESEED_TIMEOUT, members=others, left=at - now), at)
     outage = float(round(now - writes_stopped_at(model, now)))
     return Granted(Reason(Code.RESEED_TIMEOUT_OVER, seconds=outage), unproven)
@@ -155,18 +162,19 @@ def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
 def _complete_a_quorum(
     model: Model, members: Iterable[Member], possible: Iterable[Configuration]
 ) -> bool:
-    """Whether some of `members` are silent, and there is a quorum as soon as they answer."""
-    silence = frozenset(m.name for m in model.record.members if is_silent(model, m))
-    back = frozenset(member.name for member in members) & silence
-    return bool(back) and any(
-        has_quorum(len((one - silence) | (one & back)), len(one)) for one in possible
+    """Return whether some of `members` are silent, and their return would give a quorum."""
+    silent = frozenset(m.name for m in model.record.members if is_silent(model, m))
+    returning = frozenset(member.name for member in members) & silent
+    return bool(returning) and any(
+        has_quorum(len((config - silent) | (config & returning)), len(config))
+        for config in possible
     )
 
 
 def _intact_data_blocker(model: Model, now: float, command: str) -> Reason | None:
-    """That voters have their data on reachable agents, and only lack what is needed to start."""
-    if (lacking := restart_blocker(model, now)) is not None:
-        return lacking
+    """Return a blocker if voters have their data on reachable agents but cannot start, or None."""
+    if (blocker := restart_blocker(model, now)) is not None:
+        return blocker
     if names := tuple(m.name for m in voters(model.record) if lacks_capacity(model, m)):
         return Reason(Code.DATA_NEEDS_ROOM, members=names, command=command)
     if blocked := [m for m in voters(model.record) if now < start_blocked_until(model, m)]:
@@ -176,36 +184,46 @@ def _intact_data_blocker(model: Model, now: float, command: str) -> Reason | Non
 
 
 def _down_with_data(model: Model) -> Reason | None:
-    """That the quorum returns as soon as etcd can run again where executors keep its data."""
-    possible, reach = configurations(model.record), reachable_members(model)
-    full = [member for member in reach if down_reason(model, member) is Down.DISK_FULL]
+    """Return a blocker if only full disks or etcd's crashes prevent a quorum, or None."""
+    possible, reachable = configurations(model.record), reachable_members(model)
+    full = [member for member in reachable if down_reason(model, member) is Down.DISK_FULL]
     if _complete_a_quorum(model, full, possible):
         hosts = tuple(dict.fromkeys(member.hostname for member in full))
         return Reason(Code.DISKS_FULL, members=tuple(m.name for m in full), hosts=hosts)
-    crashing = [m for m in reach if down_reason(model, m) is Down.CRASHING and _readable(model, m)]
+    crashing = [
+        m for m in reachable if down_reason(model, m) is Down.CRASHING and _readable(model, m)
+    ]
     if _complete_a_quorum(model, (*full, *crashing), possible):
         return Reason(Code.ETCD_CRASHES, members=tuple(member.name for member in crashing))
     return None
 
 
 def _readable(model: Model, member: Member) -> bool:
-    """Unless its executor cannot read the cluster ID or the revision from the data."""
+    """Return False if the executor reports that the data has no readable cluster ID or revision."""
     report = copies.copy_report(model, member)
     return report is None or bool(report.cluster_id and report.revision)
 
 
 def _not_declared_unreachable(model: Model, names: Iterable[str]) -> tuple[str, ...]:
-    """Those of `names` that Mesos has not given up.  It never knew members added by others."""
+    """Return the members in `names` that Mesos has not declared unreachable.
+
+    That includes members that the scheduler did not add, because Mesos never knew them.
+    """
     members = ((name, model.record.member(name)) for name in names)
-    return tuple(name for name, one in members if one is None or not is_unreachable(model, one))
+    return tuple(
+        name for name, member in members if member is None or not is_unreachable(model, member)
+    )
 
 
 # The seed
 
 
 def may_stop_old_cluster(model: Model) -> Verdict:
-    """If this is granted without `unproven`, no second cluster can serve.  A failed seed counts as
-    a second cluster until it has confirmed that it is stopped."""
+    """Decide whether the old cluster counts as stopped, so that a seed may start.
+
+    A grant without `unproven` means that no second cluster can serve.  A failed seed counts as a
+    second cluster until it has confirmed that it is stopped.
+    """
     reseed = model.record.reseed
     assert reseed is not None
     if not (reseed.by_operator or reseed.living) and (intact := _majority_to_restart(model)):
@@ -217,14 +235,13 @@ def may_stop_old_cluster(model: Model) -> Verdict:
         return Granted(Reason(Code.NO_SECOND_CLUSTER))
     if not reseed.unproven:
         return Wait(Reason(Code.MEMBERS_MAY_SERVE, members=others))
-    if vouched := _not_declared_unreachable(model, others):
-        return Wait(Reason(Code.WAITING_FOR_END, members=vouched))
+    if in_contact := _not_declared_unreachable(model, others):
+        return Wait(Reason(Code.WAITING_FOR_END, members=in_contact))
     return Granted(Reason(Code.MEMBERS_MAY_SERVE, members=others), unproven=True)
 
 
 def _majority_to_restart(model: Model) -> tuple[str, ...]:
-    """The held voters that can run on their data, if they are a quorum, and restarting them has
-    not been tried."""
+    """Return the held voters with usable data, if they are a quorum and not all were restarted."""
     intact = frozenset(
         member.name
         for member in voters(model.record)
@@ -232,7 +249,9 @@ def _majority_to_restart(model: Model) -> tuple[str, ...]:
         and report.commit_index
         and not down_reason(model, member)
     )
-    quorum = any(has_quorum(len(one & intact), len(one)) for one in configurations(model.record))
+    quorum = any(
+        has_quorum(len(config & intact), len(config)) for config in configurations(model.record)
+    )
     return tuple(sorted(intact)) if quorum and intact.difference(model.restarted_intact) else ()
 
 
@@ -242,7 +261,10 @@ def _stopped(model: Model, name: str) -> bool:
 
 
 def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
-    """A seed serves clients as soon as it has started, before this scheduler has verified it."""
+    """Decide whether to abandon a seed, which may already have accepted writes.
+
+    A seed serves clients as soon as it starts, before this scheduler has verified it.
+    """
     seed, record = act.seed, model.record
     if command_failure(report_of(model, seed), Seed) or (
         model.ended(seed) and not has_data(model, seed)
@@ -257,8 +279,12 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
             return Wait(doubt)
         return by_policy(model, doubt, act.since, now)
     view, report = model.view(seed.name), copies.copy_report(model, seed)
-    shown = [one for one in (view.latest, report) if one and one.cluster_id != record.cluster_id]
-    if any(one.revision > _first_revision(model) for one in shown):
+    answers = [
+        answer
+        for answer in (view.latest, report)
+        if answer and answer.cluster_id != record.cluster_id
+    ]
+    if any(answer.revision > _first_revision(model) for answer in answers):
         return Wait(Reason(Code.SEED_HAS_WRITES, member=seed.name))
     # Its executor may see it serve although this scheduler's probes do not get through.
     unseen = view.latest is None or view.failing_since is not None
@@ -268,7 +294,7 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
 
 
 def _first_revision(model: Model) -> int:
-    """The revision at which the seed starts."""
+    """Return the revision at which the seed starts."""
     reseed, restore = model.record.reseed, model.record.restore
     if reseed is not None and reseed.chosen is not None:
         return reseed.chosen.revision + reseed.chosen.bump
@@ -281,7 +307,7 @@ def _first_revision(model: Model) -> int:
 
 
 def may_restore_lost(model: Model, now: float) -> Verdict:
-    """Whether to restore a lost cluster automatically."""
+    """Decide whether to restore a lost cluster automatically."""
     settings, record = model.settings, model.record
     if not settings.restore.automatic:
         return Wait(Reason(Code.RESTORE_NOT_AUTOMATIC))
@@ -290,8 +316,8 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
     if record.restores:
         # The saved time may be from a clock that was ahead; it can't be later than the loss.
         restored_at = min(record.restores[-1].at - settings.wall_clock, model.phase_since)
-        if now < (again := restored_at + settings.restore.not_again):
-            return Wait(Reason(Code.LOST_AGAIN), again)
+        if now < (retry_at := restored_at + settings.restore.not_again):
+            return Wait(Reason(Code.LOST_AGAIN), retry_at)
     reason = restore_blocker(model) or _intact_data_blocker(model, now, "restore")
     if reason is None and (strays := model.strays()):
         # Each is stopped, unless it has the newest copy.
@@ -303,14 +329,16 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
 
 
 def may_restore_over_living(model: Model, now: float) -> Verdict:
-    """No other operation uses a member, and a backup that was begun since then undoes it."""
+    """Grant a rollback if no other operation uses a member, and a new backup can undo it."""
     if (other := operation_blocker(model, Operation.PREPARE_RESTORE, now)) is not None:
         return Wait(other)
     if busy := budget(model, now).busy:
         return Wait(Reason(Code.DEFRAGMENTING, member=busy[0]))
-    order, view = model.restore_prepared(), model.backups
-    asked = order.saving_since if order is not None else None
-    recent = asked is not None and view.last_begun is not None and view.last_begun >= asked
+    rollback, view = model.restore_prepared(), model.backups
+    requested_at = rollback.saving_since if rollback is not None else None
+    recent = (
+        requested_at is not None and view.last_begun is not None and view.last_begun >= requested_at
+    )
     if recent and view.last is not None and view.last.cluster_id == model.record.cluster_id:
         return Granted()
     return Wait(Reason(Code.BACKING_UP_FIRST))

@@ -1,7 +1,7 @@
-"""The gate's rule for the seed of a reseed: no copy is newer.
+"""The gate accepts the seed of a reseed only if no other copy is newer.
 
-A copy that is known to be newer is waited for until the operator names another.  -reseed-policy
-applies only to copies that may be newer.
+The gate waits for a copy that is known to be newer until the operator names another copy.
+-reseed-policy applies only to copies that may be newer.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ _THE_LOG = "the change log"
 
 
 def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
-    """No reachable copy is newer than the snapshot, unless the operator has named the source."""
+    """Grant the seed if no reachable copy is newer, or the operator has named the source."""
     reseed = _reseed(model)
     if reseed.living:
         return Granted()
     if act.member.corrupt and not reseed.member and reseed.point is None:
         return Wait(Reason(Code.ONLY_CORRUPT_LEFT, members=(act.member.name,)))
-    if isinstance(logged := _no_newer_log(model, act, now), Wait) or reseed.member:
-        return logged
+    if isinstance(log_verdict := _no_newer_log(model, act, now), Wait) or reseed.member:
+        return log_verdict
     backup = newer_backup(model, act.member, act.snapshot)
-    beyond = 0 if backup is None else revision_beyond(model, backup, act.snapshot)
-    if isinstance(verdict := _none_newer(model, act, beyond), Wait):
+    backup_revision = 0 if backup is None else revision_beyond(model, backup, act.snapshot)
+    if isinstance(verdict := _none_newer(model, act, backup_revision), Wait):
         return verdict
     lost = tuple(m.name for m in recently_lost(model, now) if not _measured_below(model, m, act))
     if lost and not reseed.by_operator:
@@ -50,26 +50,26 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
         promised = max(backup.revision, change_log.last_revision(model))
         code = Code.BACKUP_NEWER if promised == backup.revision else Code.BACKUP_WITH_LOG
         doubt = Reason(code, backup=backup.name, revision=promised)
-        if beyond:
+        if backup_revision:
             return Wait(unreadable_copy(model, None) or doubt)
     return Granted() if doubt is None else by_policy(model, doubt, model.reseeding.since, now)
 
 
 def _possibly_newer_copy(model: Model, act: ChooseSeed) -> Reason | None:
-    """That a copy may be newer, unless the operator has asked to go on without it."""
-    asked = _reseed(model).by_operator
+    """Return a blocker if a copy may be newer and the operator has not waived it, or None."""
+    requested = _reseed(model).by_operator
     if _backups_unknown(model, act.snapshot.committed):
-        return None if asked and backups_unreadable(model) else Reason(Code.BACKUPS_NOT_READ)
+        return None if requested and backups_unreadable(model) else Reason(Code.BACKUPS_NOT_READ)
     ahead = tuple(
         other.member.name for other in _candidates_ahead(model, act) if other.snapshot is None
     )
-    if asked or not ahead:
+    if requested or not ahead:
         return None
     return Reason(Code.COPY_MAY_BE_NEWER, members=ahead, seed=act.member.name)
 
 
 def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
-    """The snapshot has all that the change log can add to it, or adding it has failed."""
+    """Grant the seed if its snapshot has all that the change log can add, or adding it failed."""
     reseed, name, revision = _reseed(model), act.member.name, act.snapshot.committed
     if not change_log.applies(model, act.member):
         return Granted()
@@ -89,7 +89,7 @@ def _no_newer_log(model: Model, act: ChooseSeed, now: float) -> Verdict:
 
 
 def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
-    """That a backup, or the stored log of `search`, is known to be newer and cannot be read."""
+    """Return a blocker if a backup or the stored log is known to be newer and is unreadable."""
     if (unread := model.unread_backup) is not None:
         return Reason(
             Code.NEWER_COPY_UNREADABLE,
@@ -112,7 +112,7 @@ def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
 
 
 def _backups_unknown(model: Model, revision: int) -> bool:
-    """Whether the backup target may have a backup above `revision` that was never listed."""
+    """Return whether the backup target may have an unlisted backup above `revision`."""
     unlisted = model.settings.backups is not None and model.backups.catalogue is None
     return unlisted and not (
         change_log.followed(model) and revision >= change_log.last_revision(model)
@@ -120,8 +120,7 @@ def _backups_unknown(model: Model, revision: int) -> bool:
 
 
 def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manifest | None:
-    """The backup that the reseed in progress should use, with its change log, instead of that
-    member's snapshot."""
+    """Return the backup that the reseed should use instead of the member's snapshot, or None."""
     reseed = _reseed(model)
     backup = copies.newest_backup(model, damaged=reseed.failures)
     if backup is None or reseed.point is not None or reseed.member:
@@ -135,7 +134,7 @@ def newer_backup(model: Model, member: Member, snapshot: SavedSnapshot) -> Manif
 
 
 def revision_beyond(model: Model, backup: Manifest, snapshot: SavedSnapshot) -> int:
-    """The revision of `backup` with the change log; 0 unless that is newer than `snapshot`."""
+    """Return the revision of `backup` with the change log if it exceeds `snapshot`, or 0."""
     revision = max(backup.revision, change_log.last_revision(model))
     return revision if revision > snapshot.committed else 0
 
@@ -144,18 +143,18 @@ def _shared_revision(snapshot: SavedSnapshot, term: int) -> int:
     return shared_revision(snapshot.revision, snapshot.tail, term)
 
 
-def _none_newer(model: Model, act: ChooseSeed, of_backup: int) -> Verdict:
-    """No reachable copy is known to be newer than both the snapshot and revision `of_backup`."""
-    newer = [found for found in _newer_copies(model, act) if found[0] > of_backup]
+def _none_newer(model: Model, act: ChooseSeed, backup_revision: int) -> Verdict:
+    """Grant the seed unless a reachable copy is newer than its snapshot and `backup_revision`."""
+    newer = [copy for copy in _newer_copies(model, act) if copy[0] > backup_revision]
     if not newer:
         return Granted()
-    has, holder = max(newer)
-    kept = of_backup or act.snapshot.committed
-    return Wait(Reason(Code.COPY_NEWER, holder=holder, has=has, kept=kept))
+    revision, holder = max(newer)
+    kept = backup_revision or act.snapshot.committed
+    return Wait(Reason(Code.COPY_NEWER, holder=holder, has=revision, kept=kept))
 
 
 def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
-    """The revision and the holder of each reachable copy with writes that the snapshot lacks."""
+    """Yield (revision, holder) for each reachable copy with writes that the snapshot lacks."""
     members = (copies.of_member(model, m) for m in reachable_members(model) if m != act.member)
     for copy in (*members, *copies.of_strays(model)):
         if copy.revision > act.snapshot.revision:
@@ -175,27 +174,27 @@ def _newer_copies(model: Model, act: ChooseSeed) -> Iterator[tuple[int, str]]:
 
 
 def _candidates_ahead(model: Model, act: ChooseSeed) -> Iterator[Candidate]:
-    """The reachable members whose logs are more up to date than the seed's."""
+    """Return the reachable members whose raft logs are more up to date than the seed's log."""
     others = filter(None, (candidate_of(model, member) for member in reachable_members(model)))
     return (other for other in others if other.position.ahead_of(act.position))
 
 
 def _measured_below(model: Model, member: Member, act: ChooseSeed) -> bool:
-    """Whether `member` was stopped, and then reported no more than the seed has."""
+    """Return whether `member` was stopped, and then reported no data that the seed lacks."""
     report = last_report(model, member)
     if report is None or report.standing not in STOPPED or not report.commit_index:
         return member.name in _reseed(model).failed_seeds
     if copies.of_member(model, member).revision > act.snapshot.revision:
         return False
-    taken = report.complete_snapshot
-    included = taken is not None and taken.revision <= _shared_revision(
+    snapshot = report.complete_snapshot
+    included = snapshot is not None and snapshot.revision <= _shared_revision(
         act.snapshot, report.last_term
     )
     return included or not report.position.ahead_of(act.position)
 
 
 def by_policy(model: Model, doubt: Reason, since: float, now: float) -> Verdict:
-    """For a copy that may be newer and can't be read: -reseed-policy decides how long to wait."""
+    """Apply -reseed-policy to the wait for an unreadable copy that may be newer."""
     if model.settings.reseed_policy is not ReseedPolicy.TIMEOUT:
         return Wait(doubt)
     until = since + model.settings.reseed_timeout
@@ -203,19 +202,18 @@ def by_policy(model: Model, doubt: Reason, since: float, now: float) -> Verdict:
 
 
 def backups_unreadable(model: Model) -> bool:
-    """Whether the backup target, which may have the newest copy, has failed to list its backups."""
+    """Return whether the target, which may have the newest copy, failed to list its backups."""
     view = model.backups
     return model.settings.backups is not None and view.catalogue is None and view.failures > 0
 
 
 def recently_lost(model: Model, now: float) -> list[Member]:
-    """The voters whose data may still exist, and has been unreachable for less than
-    -reseed-timeout."""
-    reach, since = reachable_members(model), now - model.settings.reseed_timeout
+    """Return the voters that may still have data and became unreachable within -reseed-timeout."""
+    reachable, since = reachable_members(model), now - model.settings.reseed_timeout
     return [
         member
         for member in voters(model.record)
-        if member not in reach
+        if member not in reachable
         and model.lost_at.get(member.name, since) > since
         and (has_data(model, member) or not model.ended(member))
     ]

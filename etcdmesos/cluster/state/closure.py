@@ -1,4 +1,4 @@
-"""What the record contains about a cluster that is closed."""
+"""The record stores these values about a closed cluster."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from attrs import frozen
 
 
 class ClosureStage(enum.Enum):
-    """`statecharts/closure.yaml` describes these."""
+    """A closure passes through these stages, which `statecharts/closure.yaml` describes."""
 
     STOPPING = "stopping"
     STORING = "storing"
@@ -23,13 +23,13 @@ class Closure:
 
     stage: ClosureStage
     began: float
-    """Unix time."""
+    """The closure began at this Unix time."""
     revision: int = 0
-    """The cluster's last revision; 0 until writes have stopped."""
+    """The cluster stopped at this revision.  The value is 0 until writes have stopped."""
 
     @property
     def closed_at(self) -> int:
-        """The revision at which the change log is to be marked as closed; 0 for no mark."""
+        """Return the revision at which to mark the change log as closed, or 0 for no mark."""
         return self.revision if self.stage in (ClosureStage.STORING, ClosureStage.CLOSED) else 0
 
     @property

@@ -1,8 +1,8 @@
-"""Placement constraints, as in Marathon: on which agents members may run.
+"""Placement constraints limit the agents on which members may run, as in Marathon.
 
-The rules are those of Marathon's documentation ("Constraints") and its `Constraints.scala`; the
-short form `field:OPERATOR:value,…` is that of DC/OS commons' "Marathon-style" constraints.
-`selection.py` selects agents within these rules.
+The rules follow Marathon's documentation ("Constraints") and its `Constraints.scala`.  The short
+form `field:OPERATOR:value,…` follows the "Marathon-style" constraints of DC/OS commons.
+`placement/selection.py` selects agents within these rules.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from etcdmesos.mesos.json_text import legible
 
 
 class Operator(enum.Enum):
-    """The condition on a field's value."""
+    """An operator is the condition that a constraint puts on a field's value."""
 
     UNIQUE = "UNIQUE"
     """No two members have the same value."""
@@ -38,8 +38,7 @@ class Operator(enum.Enum):
 
 
 class Agent(Protocol):
-    """What constraints are about: an agent, as described by its offer, a place on it, or the record
-    of a member that runs there."""
+    """Constraints read these properties of an agent from an offer, a place or a member."""
 
     @property
     def hostname(self) -> str: ...
@@ -63,17 +62,19 @@ _MATCHING = (Operator.LIKE, Operator.UNLIKE)
 
 @frozen
 class Constraint:
-    """One constraint.  `field` is hostname, @hostname, @region, @zone or an attribute's name.
+    """A constraint restricts `field`: hostname, @hostname, @region, @zone or an attribute.
 
-    Raises ValueError for what Marathon would refuse.
+    The constructor raises ValueError for a constraint that Marathon would reject.
     """
 
     field: str
     operator: Operator
     value: str = ""
     number: int = attrs.field(init=False, repr=False, eq=False)
-    """For UNIQUE and MAX_PER: how many members may share a value (1 or more).  For GROUP_BY: the
-    least number of values (0 or more)."""
+    """UNIQUE and MAX_PER let this many members share a value (1 or more).
+
+    GROUP_BY requires at least this many values (0 or more).
+    """
     pattern: re.Pattern[str] | None = attrs.field(init=False, repr=False, eq=False)
 
     @number.default
@@ -94,22 +95,24 @@ class Constraint:
             raise ValueError(f"{self}: is not a regular expression: {reason}") from None
 
     def __str__(self) -> str:
-        shown = f"{self.field}:{self.operator.value}" + (f":{self.value}" if self.value else "")
-        return " ".join(shown.split())
+        text = f"{self.field}:{self.operator.value}" + (f":{self.value}" if self.value else "")
+        return " ".join(text.split())
 
     def value_of(self, agent: Agent) -> str | None:
-        """The value of the field there; None when the agent has none."""
+        """Return the field's value on `agent`, or None if the agent has no such value."""
         read = _PROPERTIES.get(self.field)
         return agent.attributes.get(self.field) if read is None else read(agent) or None
 
     @property
     def lasting(self) -> bool:
-        """Whether an agent that is refused now stays refused when more members are added."""
+        """Return whether a rejected agent stays rejected when more members are added."""
         return self.operator is not Operator.GROUP_BY
 
     def admits(self, value: str | None, placed: Sequence[str | None]) -> bool:
-        """Whether another member may run where the field is `value`, given its values for the
-        present members (`placed`), in the order in which they were placed."""
+        """Return whether another member may run on an agent whose field has `value`.
+
+        `placed` has the field's values for the current members, in the order of their placement.
+        """
         if value is None:
             return self.operator is Operator.UNLIKE
         return _ADMITS[self.operator](self, value, placed)
@@ -174,42 +177,42 @@ def first_violated(
     *,
     more_to_come: bool = False,
 ) -> Constraint | None:
-    """The first of `constraints` that forbids another member on `agent`, given those `placed`.
+    """Return the first constraint that forbids a member on `agent` beside `placed`, or None.
 
-    With `more_to_come`, only one that would still forbid it after others were placed.
+    With `more_to_come`, a constraint counts only if further members cannot satisfy it.
     """
     for constraint in constraints:
         if more_to_come and not constraint.lasting:
             placed_values: Sequence[str | None] = ()
         else:
-            placed_values = [constraint.value_of(one) for one in placed]
+            placed_values = [constraint.value_of(member) for member in placed]
         if not constraint.admits(constraint.value_of(agent), placed_values):
             return constraint
     return None
 
 
 def tally(by_agent: Mapping[str, str]) -> str:
-    """How many agents each constraint excludes, in words, given each agent's; "" for none."""
+    """Describe how many agents each constraint excludes, given the constraint for each agent."""
     counts = sorted(Counter(by_agent.values()).items())
-    said = [f"{count} by {constraint}" for constraint, count in counts]
-    if said:
+    parts = [f"{count} by {constraint}" for constraint, count in counts]
+    if parts:
         noun = "agent" if counts[0][1] == 1 else "agents"
-        said[0] = said[0].replace(" by ", f" {noun} excluded by ", 1)
-    return ", ".join(said)
+        parts[0] = parts[0].replace(" by ", f" {noun} excluded by ", 1)
+    return ", ".join(parts)
 
 
 def parse(text: str) -> tuple[Constraint, ...]:
-    """The constraints of `text`, in one of two forms.
+    """Parse `text` as constraints, or raise ValueError with a one-line message.
 
-    Marathon's JSON, `[["hostname", "UNIQUE"], ["@zone", "GROUP_BY", "3"]]` (one alone needs no
-    outer brackets), or the short one, `hostname:UNIQUE,@zone:GROUP_BY:3`, where a backslash before
-    a comma or a colon makes it part of the value.  Raises ValueError, in one line.
+    One form is Marathon's JSON, `[["hostname", "UNIQUE"], ["@zone", "GROUP_BY", "3"]]`, where a
+    single constraint needs no outer brackets.  The short form is
+    `hostname:UNIQUE,@zone:GROUP_BY:3`, where a backslash escapes a comma or a colon.
     """
     text = text.strip()
     if not text:
         return ()
     rows = _json_rows(text) if text.startswith("[") else _short_rows(text)
-    # An agent's attribute that is no UTF-8 is met by the same bytes here.
+    # Escape invalid UTF-8 as in agents' attributes, so that equal bytes match.
     return tuple(_constraint(row) for row in legible(rows))
 
 
@@ -233,13 +236,13 @@ def _short_rows(text: str) -> list[list[str]]:
     return [_split(row, ":", 2) for row in _split(text, ",")]
 
 
-def _split(text: str, separator: str, most: int = -1) -> list[str]:
-    """`text` split at each `separator`, or the first `most`, that no backslash stands before."""
+def _split(text: str, separator: str, max_splits: int = -1) -> list[str]:
+    """Split `text` at each unescaped `separator`, at most `max_splits` times."""
     parts, begin = [""], 0
     for match in re.finditer(rf"\\?{separator}", text):
         parts[-1] += text[begin : match.start()]
         begin = match.end()
-        if match[0] == separator and most != len(parts) - 1:
+        if match[0] == separator and max_splits != len(parts) - 1:
             parts.append("")
         else:
             parts[-1] += separator
@@ -248,15 +251,15 @@ def _split(text: str, separator: str, most: int = -1) -> list[str]:
 
 
 def _constraint(row: Sequence[str]) -> Constraint:
-    said = " ".join(":".join(row).split())
+    text = " ".join(":".join(row).split())
     if not 2 <= len(row) <= 3:
         raise ValueError(
-            f"'{said}': must be FIELD:OPERATOR or FIELD:OPERATOR:VALUE, where a comma in a value "
+            f"'{text}': must be FIELD:OPERATOR or FIELD:OPERATOR:VALUE, where a comma in a value "
             r"is written \,"
         )
     try:
         operator = Operator(row[1])
     except ValueError:
         known = ", ".join(operator.value for operator in Operator)
-        raise ValueError(f"'{said}': {row[1]!r} must be one of {known}") from None
+        raise ValueError(f"'{text}': {row[1]!r} must be one of {known}") from None
     return Constraint(row[0], operator, row[2] if len(row) == 3 else "")

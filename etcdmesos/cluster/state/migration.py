@@ -1,6 +1,6 @@
-"""What the record contains about members outside, and about the cluster's way in or out.
+"""The record stores these values about external members, and about a move into or out of Mesos.
 
-Values only.  Times are Unix times.
+All times are Unix times.
 """
 
 from __future__ import annotations
@@ -12,27 +12,27 @@ from attrs import frozen
 
 @frozen(kw_only=True)
 class Outside:
-    """Where a member serves that is no task of ours."""
+    """An external member has these addresses instead of a task."""
 
     peer_urls: tuple[str, ...]
     client_url: str = ""
-    """Where this scheduler asks it; "" until it has started."""
+    """The scheduler probes the member at this URL, which is "" until the member has started."""
 
 
 class MoveStage(enum.Enum):
-    """The stages of a move; `statecharts/move.yaml` says what leads from one to the next."""
+    """A move passes through these stages, which `statecharts/move.yaml` describes."""
 
     IN = "in"
-    """Outsiders are replaced one by one; the last one stays until the operator says so."""
+    """External members are replaced one by one.  The last stays until the operator confirms."""
     FINISHING = "finishing"
-    """The last one is replaced, too."""
+    """The last external member is being replaced."""
     OUT = "out"
-    """Members here leave, one for each outsider that has caught up."""
+    """One member on Mesos leaves for each external member that has caught up."""
 
 
 @frozen(kw_only=True)
 class Invitation:
-    """The operator will start this member outside, as soon as it is on etcd's list."""
+    """The operator will start this external member as soon as it is in etcd's member list."""
 
     name: str
     peer_url: str
@@ -40,7 +40,7 @@ class Invitation:
 
 @frozen(kw_only=True)
 class LeftOutside:
-    """An outsider that is no member any more, so that it may be stopped."""
+    """This external member was removed from the cluster, so the operator may stop it."""
 
     name: str
     client_url: str
@@ -49,7 +49,7 @@ class LeftOutside:
 
 @frozen(kw_only=True)
 class Move:
-    """The cluster is on its way in or out."""
+    """The cluster is moving into or out of Mesos."""
 
     stage: MoveStage
     began: float

@@ -1,4 +1,7 @@
-"""The model stores these values about the placement of members on agents."""
+"""The model holds these values about the placement of members on agents.
+
+They are kept only in memory, so another scheduler starts without the history of failures.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from etcdmesos.statemachine.asking import doubling
 
 @frozen(kw_only=True)
 class Place:
-    """Room for one member on one agent, cut out of that agent's offers."""
+    """A place holds the resources for one member, taken from one agent's offers."""
 
     offer_ids: tuple[str, ...]
     agent_id: str
@@ -26,70 +29,62 @@ class Place:
     peer_port: int
     client_port: int
     metrics_port: int = 0
-    """0 for none."""
+    """The port is 0 if the member has no separate port for metrics."""
     resources: tuple[Resource, ...]
     executor_resources: tuple[Resource, ...]
     volume: Resource | None = None
-    """The member's volume, or the disk on which to create it; None if the data is in the
-    sandbox."""
+    """This is the member's volume or the disk to create it on, or None for data in the sandbox."""
 
 
 NO_VOLUME = "its volume is missing"
-
-
-# How long failures are held against agents, and how long the next member waits after several.
-#
-# Kept only in memory: another scheduler starts without this knowledge.
+"""An agent's shortage contains this text if its offers lack the member's volume."""
 
 
 class Failure(enum.Enum):
-    """What failed on an agent."""
+    """A failure on an agent has one of these kinds."""
 
     ADDITION = "addition"
-    """etcd did not add a member there, which so never had a task: the agent is not at fault."""
+    """etcd did not add the member, so no task was launched.  The agent is not at fault."""
     LAUNCH = "launch"
-    """A member was launched there, and never served."""
+    """A member was launched on the agent, and never served."""
     MEMBER = "member"
-    """A member that had served ended."""
+    """A member exited after it had served."""
 
 
 @frozen(kw_only=True)
 class AgentFailures:
-    """An agent on which something failed."""
+    """These recent failures make an agent less preferred for new members."""
 
     failures: int
-    """How many launches and members failed in a row, each soon after the last."""
+    """This many launches and members failed in a row, each soon after the previous failure."""
     until: float
     last: Failure
     ports: frozenset[int] = frozenset()
-    """The ports of the members that failed.  Another program may use them, so others are better."""
+    """The failed members had these ports.  Another program may use them, so they are avoided."""
 
     @property
     def avoided(self) -> bool:
-        """Whether nothing seems to work there, so that any other agent is better.
+        """Return whether the agent seems broken, so that any other agent is better.
 
-        That a member served and then ended says little about its agent: the next one may run there
-        again, so that it is in the right zone.
+        One member that served and then exited says little about its agent.  Its replacement may run
+        there again, which keeps it in the right zone.
         """
         return self.last is Failure.LAUNCH or self.failures > 1
 
 
-# How long to wait before the next member is added, after several have failed in a row.
-
-
 @frozen(kw_only=True)
 class Attempts:
-    """Failed attempts to add a member, on any agent."""
+    """Failed attempts to add a member, on any agent, delay the next attempt."""
 
     failures: int = 0
-    """Failures in a row: each came soon after the wait for the previous one was over."""
+    """This many attempts failed in a row, each soon after the previous delay was over."""
     until: float = 0.0
     """No member is added before this time."""
 
     def failing(self, settings: Settings, now: float) -> Attempts:
-        """The attempts after another failure at `now`.
+        """Return the attempts after another failure at `now`.
 
-        One failure says little, so the next attempt follows at once; after that, the pauses grow.
+        The first failure is retried at once.  After that, the delay doubles.
         """
         failures = self.failures + 1 if now < self.until + settings.retry_most else 1
         wait = doubling(settings.retry_first, settings.retry_most, failures - 1)
