@@ -10,11 +10,14 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 import pytest
+from attrs import evolve
 
+from etcdmesos.cluster.queries import health, quorum
 from etcdmesos.simulation import schedule
 from etcdmesos.simulation.invariants import Violation
-from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.options import Cores, real_cores
 from etcdmesos.simulation.planted import PlantedBug, registered
+from etcdmesos.simulation.planted.registry import replacing
 from etcdmesos.simulation.schedule import Outcome, settle
 from etcdmesos.simulation.world import World
 from tests.simulation import corruption_moments, data_losses, log_moments, plain_moments
@@ -275,6 +278,18 @@ def test_there_are_enough() -> None:
     assert len(registered()) >= 25
     for bug in registered().values():
         assert bug.story.endswith((".", ")", ").")), f"{bug.name} has no story"
+
+
+def test_a_replaced_function_reaches_the_modules_that_import_it() -> None:
+    def answers(*_: object) -> tuple[bool, bool]:
+        return quorum.has_quorum(1, 3), health.has_quorum(1, 3)
+
+    cores = evolve(real_cores(), step=answers)
+    everywhere = replacing(cores, quorum, has_quorum=lambda *_: True)
+    one_caller = replacing(cores, health, has_quorum=lambda *_: True)
+    assert everywhere.step(None, None, 0.0) == (True, True)
+    assert one_caller.step(None, None, 0.0) == (False, True)
+    assert answers() == (False, False)
 
 
 SLOW = {

@@ -7,7 +7,8 @@ then, since what is to be proven is that the oracles find it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import sys
+from collections.abc import Callable, Iterator, Mapping
 from types import ModuleType
 from typing import Any
 
@@ -118,17 +119,39 @@ def gate_with(rules: Mapping[type[Act], Rule], **actions: Action) -> Cores:
 
 
 def replacing(cores: Cores, module: ModuleType, **names: object) -> Cores:
-    """`cores`, but names in a module have these values while the scheduler takes a step."""
-    real = {name: getattr(module, name) for name in names}
+    """Return `cores` with these names of `module` replaced during each step of the scheduler.
+
+    A function that `module` defines is also replaced wherever `cluster/` has imported it, so moving
+    a caller does not disable the bug.  Any other name is replaced only in `module`.
+    """
+    patches = [
+        (namespace, alias, namespace[alias], replacement)
+        for name, replacement in names.items()
+        for namespace, alias in _bindings(module, name)
+    ]
 
     def step(model: Model, event: Event, now: float) -> Step[Model, Record]:
-        vars(module).update(names)
+        for namespace, alias, _, replacement in patches:
+            namespace[alias] = replacement
         try:
             return cores.step(model, event, now)
         finally:
-            vars(module).update(real)
+            for namespace, alias, original, _ in patches:
+                namespace[alias] = original
 
     return evolve(cores, step=step)
+
+
+def _bindings(module: ModuleType, name: str) -> Iterator[tuple[dict[str, Any], str]]:
+    """Yield each global variable that `replacing` has to set, as (namespace, name)."""
+    original = vars(module)[name]
+    yield vars(module), name
+    if getattr(original, "__module__", None) != module.__name__:
+        return
+    for path, importer in tuple(sys.modules.items()):
+        if path.startswith("etcdmesos.cluster.") and importer is not module:
+            namespace = vars(importer)
+            yield from ((namespace, alias) for alias in namespace if namespace[alias] is original)
 
 
 def executor_with(
