@@ -12,7 +12,7 @@ from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.mesos.tasks import TaskState
 
 LEARNS_WITHIN = 10.0
-"""Seconds; a learner that takes longer has much to copy, and can wait for half a second more."""
+"""A learner is probed most often for this many seconds.  A slower learner has much to copy."""
 
 
 def plan_probes(context: Context) -> Context:
@@ -24,25 +24,27 @@ def plan_probes(context: Context) -> Context:
 
 
 def _worth_probing(model: Model, member: Member) -> bool:
-    """Whether `member` may answer: it was launched, and is not known to have ended.
+    """Return whether `member` may answer: it was launched, and is not known to have exited.
 
     A voter is probed even before Mesos has reported on its task, which can take minutes after a
-    restart of the master.  A standby probes nobody, as Mesos reports nothing to it.
+    restart of the master.  A standby sends no probes, because Mesos reports nothing to it.
     """
     if member.outside is not None:
         return bool(member.client_url) and not member.tasks and model.in_charge
-    heard = statuses(model, member)
-    if not all(status.dead for status in heard):
+    task_statuses = statuses(model, member)
+    if not all(status.dead for status in task_statuses):
         return True
-    unheard = not heard or any(task.id in model.mesos.unaccounted for task in member.tasks)
-    return unheard and member.step is Step.VOTER and model.in_charge
+    unreported = not task_statuses or any(
+        task.id in model.mesos.unaccounted for task in member.tasks
+    )
+    return unreported and member.step is Step.VOTER and model.in_charge
 
 
 def _plan_member_probe(context: Context, member: Member) -> Context:
     view = context.model.view(member.name)
     due = view.probe_at
-    if (hurry := _between_leaders(context.model, view, context.now)) is not None:
-        due = min(due, view.latest_at + hurry)
+    if (interval := _between_leaders(context.model, view, context.now)) is not None:
+        due = min(due, view.latest_at + interval)
     if context.now < due:
         return context.wake_by(due)
     with_fsyncs = context.now >= view.disk.read_at
@@ -50,8 +52,10 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
 
 
 def _between_leaders(model: Model, view: MemberView, now: float) -> float | None:
-    """Seconds between two probes of a member that will soon have another leader, or none: it knows
-    none, names one that has ended, or names one that has lost its quorum.  None for all others."""
+    """Return the shorter probe interval of a member whose leader is about to change, or None.
+
+    Such a member has no leader, or names a leader that has exited or lost its quorum.
+    """
     latest, settings = view.latest, model.settings
     if latest is None or view.failing_since is not None or view.refusal:
         return None  # it gives no newer answer, however often it is asked
@@ -78,18 +82,20 @@ def _plan_progress_probe(context: Context) -> Context:
     model, progress = context.model, context.model.progress
     if model.under_way(ProbeProgress):
         return context
-    asked = [m for m in voters(model.record) if _may_show_progress(model, m)]
-    if not asked:
+    eligible = [m for m in voters(model.record) if _may_show_progress(model, m)]
+    if not eligible:
         return context
     if context.now < progress.probe_at:
         return context.wake_by(progress.probe_at)
-    member = asked[progress.tries % len(asked)]
+    member = eligible[progress.tries % len(eligible)]
     return context.ask(ProbeProgress(member=member.name, **member.reached))
 
 
 def _may_show_progress(model: Model, member: Member) -> bool:
-    """Whether a write through `member` may succeed; it would only time out at one that is dead or
-    silent, or that follows a dead leader."""
+    """Return whether a write through `member` may succeed.
+
+    The write would time out if the member is dead or silent, or follows a dead leader.
+    """
     view = model.view(member.name)
     latest = view.latest
     return (
@@ -105,10 +111,10 @@ def _may_show_progress(model: Model, member: Member) -> bool:
 def next_probe_at(
     model: Model, member: str, now: float, failing_since: float | None = None
 ) -> float:
-    """When to probe `member` (or, for "", to try a write) again, after a probe that ended `now`.
+    """Return when to probe `member` again, or when to try the next write if `member` is "".
 
-    Probes with the same interval happen at the same moments: their results can be compared, and the
-    scheduler wakes up once for all of them.
+    Probes with the same interval run at the same moments.  Their results can then be compared, and
+    the scheduler wakes up once for all of them.
     """
     interval = _probe_interval(model, member, now)
     if failing_since is not None and now - failing_since > model.settings.probe_patience:
@@ -117,7 +123,7 @@ def next_probe_at(
 
 
 def next_moment(now: float, interval: float) -> float:
-    """The next multiple of `interval` (seconds) after `now`."""
+    """Return the next multiple of `interval` seconds after `now`."""
     at = (now // interval + 1) * interval
     return at if at > now else at + interval
 
@@ -139,6 +145,6 @@ def _probe_interval(model: Model, member: str, now: float) -> float:
 
 
 def missed_anew(context: Context, name: str) -> Context:
-    """That member may answer from now on: for how long it did not is forgotten."""
+    """Reset the absence timer of the member `name`, which may answer from now on."""
     since = context.model.apart_since
     return context.update(apart_since=without(since, name)) if name in since else context

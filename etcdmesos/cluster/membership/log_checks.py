@@ -23,25 +23,26 @@ _CHECKED_BY_EXECUTORS = (Code.ETCD_V2_KEYS, Code.ETCD_LOG_OLD, Code.ETCD_LOG_UNK
 
 
 def plan_log_checks(context: Context) -> Context:
-    """Ask those that have not said yes, now and then.
+    """Ask again, at intervals, each executor that has not confirmed that its log is readable.
 
-    For 3.7, not while an etcd of before 3.6 runs: what it writes would come after the answer.
+    The check for 3.7 waits until no etcd older than 3.6 runs, because that etcd could write old
+    entries after the check.
     """
     model = context.model
-    given = model if model.flags is None else changed(model, {"settings": model.flags})
-    objection = version_blocker(given)
-    if objection is None or objection.code not in _CHECKED_BY_EXECUTORS:
+    configured = model if model.flags is None else changed(model, {"settings": model.flags})
+    blocker = version_blocker(configured)
+    if blocker is None or blocker.code not in _CHECKED_BY_EXECUTORS:
         return context
-    runs, asked = running_versions(model), {}
+    versions, check_at = running_versions(model), {}
     for member in reachable_members(model):
-        if raft_log_blocker(given, member, runs.get(member.name)) is None:
+        if raft_log_blocker(configured, member, versions.get(member.name)) is None:
             continue
         task_id = member.tasks[-1].id
-        asked[task_id] = model.check_log_at.get(task_id, 0.0)
-        if context.now >= asked[task_id]:
-            asked[task_id] = context.now + model.settings.check_log_again
-            check = CheckV2Store if runs[member.name][:2] < NO_V2_STORE else CheckLog
-            order = check(task_id=task_id, epoch=model.record.epoch)
-            context = context.emit(message(member, order))
-        context = context.wake_by(asked[task_id])
-    return context.update(check_log_at=asked)
+        check_at[task_id] = model.check_log_at.get(task_id, 0.0)
+        if context.now >= check_at[task_id]:
+            check_at[task_id] = context.now + model.settings.check_log_again
+            check = CheckV2Store if versions[member.name][:2] < NO_V2_STORE else CheckLog
+            command = check(task_id=task_id, epoch=model.record.epoch)
+            context = context.emit(message(member, command))
+        context = context.wake_by(check_at[task_id])
+    return context.update(check_log_at=check_at)

@@ -33,15 +33,15 @@ from etcdmesos.mesos.offers import Offer
 
 @memoised
 def to_restart(model: Model, now: float) -> tuple[Member, ...]:
-    """The members to be restarted on their data, as soon as there is room.
+    """Return the members to restart with their data as soon as their agents have capacity.
 
-    While no quorum serves, these are all that left data, however long ago: agents may be away for
+    Without a quorum this includes every member that left data, because an agent may be away for
     days.
     """
     if (seed := seed_of(model.record)) is not None:
         watched = model.phase in ("reseeding", "restoring")
-        left = has_data(model, seed) or _replaced(model, seed, now)
-        return (seed,) if watched and left and artifacts_without_quorum(model, seed) else ()
+        data_left = has_data(model, seed) or _replaced(model, seed, now)
+        return (seed,) if watched and data_left and artifacts_without_quorum(model, seed) else ()
     if not _may_restart(model, now):
         return ()
     missing = quorum_missing(model, now)
@@ -58,8 +58,11 @@ def to_restart(model: Model, now: float) -> tuple[Member, ...]:
 
 
 def _may_restart(model: Model, now: float) -> bool:
-    """Whether members may be restarted in this phase.  That includes recovering: a new master says
-    nothing for ten minutes about agents that have not registered again."""
+    """Return whether members may be restarted in the current phase.
+
+    That includes recovering, because a new master reports nothing for ten minutes about agents that
+    have not registered again.
+    """
     if awaiting_launch_config(model) and model.under_way(ReadMasterState):
         return False  # they go on with what they had, which is about to be known
     if model.phase == "reseeding":
@@ -76,16 +79,19 @@ def _may_restart(model: Model, now: float) -> bool:
 
 
 def _replaced(model: Model, member: Member, now: float) -> bool:
-    """Whether the agent of `member` may have come back under another id: Mesos no longer knows the
-    task, and the member does not answer.  If it still runs after all, the new executor notices."""
-    unheard = model.mesos.unaccounted
-    unseen = [t for t in member.tasks if t.id in model.out_of_reach or t.id in unheard]
+    """Return whether the agent of `member` may have returned with another ID.
+
+    Mesos then no longer knows the task, and the member does not answer.  If the member still runs,
+    the new executor detects that.
+    """
+    unreported = model.mesos.unaccounted
+    unseen = [t for t in member.tasks if t.id in model.out_of_reach or t.id in unreported]
     silent = silent_for(model, member, now) > model.settings.probe_patience
     return bool(unseen) and silent and has_usable_data(model, member)
 
 
 def _programs(model: Model, member: Member, now: float) -> Artifacts | None:
-    """The programs to restart `member` with; None if this scheduler has none that fit its data."""
+    """Return the programs for restarting `member`, or None if none fit its data."""
     return (
         artifacts_without_quorum(model, member)
         if quorum_missing(model, now)
@@ -94,29 +100,29 @@ def _programs(model: Model, member: Member, now: float) -> Artifacts | None:
 
 
 def due(model: Model, now: float) -> Iterator[Member]:
-    """Those of `to_restart` whose pause after the last try is over."""
+    """Yield the members to restart whose delay after the last attempt is over."""
     for member in to_restart(model, now):
-        known = model.restarts.get(member.name)
-        if known is None or now >= known.again_at:
+        restart = model.restarts.get(member.name)
+        if restart is None or now >= restart.again_at:
             yield member
 
 
 @frozen
 class Restartable:
-    """A member that can be restarted now: with its place, and the programs to run."""
+    """This member can be restarted now, in this place and with these programs."""
 
     member: Member
     place: Place
     programs: Artifacts
     amounts: Settings
-    """With the resources that its place has."""
+    """These settings have the resource amounts of the place."""
 
 
 def next_restart(model: Model, now: float) -> Restartable | None:
-    """The next member to restart on its data; None while there is no room for any.
+    """Return the next member to restart with its data, or None if no offer fits.
 
-    Without a quorum nobody can be added to etcd's list, so restarts take the room that is held for
-    members to be added.
+    Without a quorum no member can be added, so restarts may use the offers reserved for new
+    members.
     """
     missing = quorum_missing(model, now)
     reserved = frozenset[str]() if missing else model.reserved_offers()
@@ -133,13 +139,16 @@ def next_restart(model: Model, now: float) -> Restartable | None:
     return None
 
 
-def _fit(offers: Iterable[Offer], model: Model, member: Member, missing: bool) -> list[Offer]:
-    """The offers of agents that run no other member, and no task of this one, on machines that are
-    not known as another member's; `missing`: there is no quorum."""
+def _fit(offers: Iterable[Offer], model: Model, member: Member, no_quorum: bool) -> list[Offer]:
+    """Return the offers on which `member` may restart.
+
+    The agent must run no other member and no task of this member.  Its hostname must not belong to
+    another member.
+    """
     elsewhere = (other for other in model.record.members if other.host != member.host)
     names = {other.hostname for other in elsewhere} - {member.hostname}
-    barred = {task.agent_id for task in member.tasks if not model.known_dead(task.id)}
+    excluded = {task.agent_id for task in member.tasks if not model.known_dead(task.id)}
     if model.settings.single_instance_per_agent:
         others = (other for other in model.record.members if other.name != member.name)
-        barred |= {other.agent_id for other in others if other.tasks or not missing}
-    return [o for o in offers if o.agent_id not in barred and o.hostname not in names]
+        excluded |= {other.agent_id for other in others if other.tasks or not no_quorum}
+    return [o for o in offers if o.agent_id not in excluded and o.hostname not in names]

@@ -11,9 +11,10 @@ from etcdmesos.cluster.state.model import Context, QuorumWatch
 
 
 def watch(context: Context) -> Context:
-    """Measure for how long quorum has been lost without a break.
+    """Measure how long quorum has been lost without interruption.
 
-    After a time in which this process did not look, because it was stopped, say, that begins anew.
+    The measurement starts again after a gap in observation, for example if this process was
+    suspended.
     """
     model, now = context.model, context.now
     if not quorum_gone(model, now):
@@ -37,7 +38,7 @@ def watch(context: Context) -> Context:
 
 
 def quorum_is_back(context: Context) -> Context:
-    """Take a loss of quorum off the record."""
+    """Clear the loss of quorum from the record."""
     record = context.model.record
     if not record.quorum_lost_at and not record.reseed_failures:
         return context

@@ -603,6 +603,6 @@ def ended_on_record(record: Record) -> dict[str, TaskStatus]:
 
 
 def with_leftovers(context: Context, *leftovers: Leftover) -> Context:
-    """With these leftovers added to the record, or replaced in it."""
+    """Add these leftovers to the record, or replace them in it."""
     record = context.model.record.with_leftovers(*leftovers)
     return context if record is context.model.record else context.update(record=record)
