@@ -6,6 +6,7 @@ it as a file that is in memory alone, and reads that and the certificates anew f
 
 from __future__ import annotations
 
+import os
 import ssl
 from collections.abc import Sequence
 from pathlib import Path
@@ -20,6 +21,9 @@ from etcdmesos.memory_file import memory_file
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
+
+_KEY_TIMEOUT = 2.0
+"""Seconds to wait for a key that is being generated."""
 
 
 class NoIdentity(EtcdMesosError):
@@ -56,6 +60,14 @@ class MemberIdentity(Port):
     def inherited(self) -> Sequence[int]:
         """What etcd must inherit to find the key at the path that KeyMade says."""
         return () if self._descriptor is None else (self._descriptor,)
+
+    def forget_key(self) -> None:
+        """Close this port and the key's file.  Call this when no further etcd can start."""
+        self.close()
+        self._worker.join(_KEY_TIMEOUT)
+        if self._descriptor is not None:
+            os.close(self._descriptor)
+            self._descriptor = None
 
     def _carry_out(self, command: Command) -> Event:
         if isinstance(command, InstallCertificate):

@@ -315,7 +315,11 @@ LOCK_FILE = "executor.lock"
 def hold(sandbox: Path) -> BufferedWriter:
     """Lock the sandbox until the file that is returned is closed, or we end.  Raises OSError."""
     file = open(sandbox / LOCK_FILE, "wb")  # noqa: SIM115 (it is the caller's)
-    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError:
+        file.close()
+        raise
     return file
 
 

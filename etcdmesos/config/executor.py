@@ -1,0 +1,54 @@
+"""The executor's settings: its flags, and the variables that its Mesos agent sets."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from attrs import frozen
+
+from etcdmesos import units
+from etcdmesos.errors import BadUsage
+from etcdmesos.executor.settings import Settings
+from etcdmesos.protocol.orders import TOOL_VARIABLE, Tool
+
+_IDENTITY = ("MESOS_FRAMEWORK_ID", "MESOS_EXECUTOR_ID", "MESOS_DIRECTORY")
+_REQUIRED = ("MESOS_AGENT_ENDPOINT", *_IDENTITY)
+_DURATIONS = {
+    "recovery_timeout": "MESOS_RECOVERY_TIMEOUT",
+    "backoff_max": "MESOS_SUBSCRIPTION_BACKOFF_MAX",
+    "shutdown_grace": "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD",
+}
+
+
+@frozen(kw_only=True)
+class ExecutorConfig:
+    """The flags of etcd-mesos-executor."""
+
+    etcd_bin: str = "./etcd"
+    serve_when_drained: bool = False
+    tls: bool = False
+    volume: str = ""
+
+
+def read_settings(config: ExecutorConfig, environment: Mapping[str, str]) -> Settings:
+    """Return the controller's settings.  Raises BadUsage if a variable is missing or invalid."""
+    if missing := ", ".join(name for name in _REQUIRED if not environment.get(name)):
+        raise BadUsage(f"not started by a Mesos agent: {missing} missing in the environment")
+    try:
+        durations: dict[str, Any] = {
+            field: units.seconds(environment[variable])
+            for field, variable in _DURATIONS.items()
+            if environment.get(variable)
+        }
+    except ValueError as error:
+        raise BadUsage(f"invalid value in the agent's environment: {error}") from None
+    return Settings(
+        identity="/".join(environment[name] for name in _IDENTITY),
+        sandbox=environment["MESOS_DIRECTORY"],
+        etcd_binary=config.etcd_bin,
+        checkpoint=environment.get("MESOS_CHECKPOINT") == "1",
+        serve_when_drained=config.serve_when_drained,
+        tool=Tool.of(environment.get(TOOL_VARIABLE, "")),
+        **durations,
+    )
