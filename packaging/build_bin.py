@@ -92,7 +92,7 @@ NOT_NEEDED = {
 LEFT_OUT = ("botocore/data/", "ecdsa/test_")
 
 # Distributions that have compiled modules, and do without.
-PURE_IF_NEED_BE = {"protobuf", "pyyaml"}
+PURE_IF_NEED_BE = {"pyyaml"}
 
 OLD_NAMES = "etcdmesos.released_names"
 
@@ -146,10 +146,10 @@ def build(name: str, executable: Executable, folder: Path) -> None:
     for distribution in distributions.values():
         content |= content_of(distribution)
         native |= compiled_modules(distribution)
-    content |= {f"native/{module}.so": path.read_bytes() for module, path in native.items()}
+    content |= {native_path(module): path.read_bytes() for module, path in native.items()}
     content["executable_start.py"] = (ROOT / "packaging" / "executable_start.py").read_bytes()
     content["__main__.py"] = main_module(executable.entry, native)
-    archive = packed(executable.entry, content, native.values())
+    archive = packed(executable, content, native.values())
     folder.mkdir(parents=True, exist_ok=True)
     target = folder / name
     with tempfile.NamedTemporaryFile(dir=folder, prefix=".partial-", delete=False) as partial:
@@ -354,13 +354,20 @@ def compiled_modules(distribution: Distribution) -> dict[str, Path]:
 # --- the archive
 
 
+def native_path(module: str) -> str:
+    """Return a compiled module's name in the archive.  It lies in the folder of its package, which
+    may have no other file."""
+    return f"{module.replace('.', '/')}.so"
+
+
 def main_module(entry: str, native: Iterable[str]) -> bytes:
-    places = {module: f"native/{module}.so" for module in sorted(native)}
+    places = {module: native_path(module) for module in sorted(native)}
     return f"from executable_start import start\n\nstart({entry!r}, {places!r})\n".encode()
 
 
-def packed(entry: str, content: Mapping[str, bytes], compiled: Iterable[Path]) -> bytes:
+def packed(executable: Executable, content: Mapping[str, bytes], compiled: Iterable[Path]) -> bytes:
     """The executable: how it starts, its Python, and the zip of `content`."""
+    entry = executable.entry
     at_the_start = byte_code.imported_by(entry)
     prepared = byte_code.prepared(at_the_start, content)
     library = own_python.Library.needed_by(content, at_the_start)
@@ -382,7 +389,7 @@ def packed(entry: str, content: Mapping[str, bytes], compiled: Iterable[Path]) -
     # The importer of the zip finds a package without __init__.py (google) only by its folder.
     folders = {f"{parent}/" for name in members for parent in PurePosixPath(name).parents} - {"./"}
     out = io.BytesIO()
-    out.write(own_python.before_the_zip(library, compiled))
+    out.write(own_python.before_the_zip(library, compiled, for_agents=executable.for_agents))
     # Not "a", which looks for a zip near the end, and may find that of the standard library.
     with zipfile.ZipFile(out, "w", zipfile.ZIP_DEFLATED, compresslevel=9) as archive:
         for name in sorted([*members, *folders]):

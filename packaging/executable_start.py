@@ -16,6 +16,7 @@ INTERRUPTED = 130
 TYPE_CHECKING = False
 if TYPE_CHECKING:  # typing is imported by what follows, not by this
     from importlib.machinery import ModuleSpec
+    from threading import Thread
     from types import CodeType, ModuleType
     from typing import IO, Any
     from zipimport import zipimporter
@@ -48,11 +49,12 @@ def start(entry: str, native: "dict[str, str]") -> None:
         use(archive, own_python)
         if native:
             sys.meta_path.insert(0, NativeModules(native))
-        if entry in LASTING:
-            read_from_a_copy(archive.archive)
+        copying = read_from_a_copy(archive.archive) if entry in LASTING else None
         import importlib
 
         main = importlib.import_module(entry).main
+        if copying is not None:
+            copying.join()
     except KeyboardInterrupt:
         # Nothing was begun, and where the imports stood is of no interest.
         sys.exit(INTERRUPTED)
@@ -61,30 +63,35 @@ def start(entry: str, native: "dict[str, str]") -> None:
     sys.exit(main())
 
 
-def read_from_a_copy(path: str) -> None:
-    """Have whatever is still wanted of the archive at `path` read as it is now: while this runs, an
-    upgrade puts another file in its place, or writes over it."""
-    import shutil
+def read_from_a_copy(path: str) -> "Thread":
+    """Serve all later reads of the archive at `path` from a copy, because an upgrade may replace or
+    overwrite the file.  Return the thread that makes the copy."""
     import tempfile
+    import threading
     import zipimport
 
-    kept: IO[bytes] = open(path, "rb")  # noqa: SIM115 - it is read until the end
-    try:
-        copy = tempfile.TemporaryFile()  # noqa: SIM115 - so is this
-        shutil.copyfileobj(kept, copy, 1024 * 1024)
-        copy.flush()
-        kept = copy
-    except OSError:
-        pass  # without room for a copy, the file that was opened outlives its name at least
+    # Without room for a copy, the open file still survives if it is replaced.
+    files: list[IO[bytes]] = [open(path, "rb")]  # noqa: SIM115 - it is read until the end
     read = zipimport._get_data  # type: ignore[attr-defined]
 
-    def read_kept(archive: str, entry: "tuple[Any, ...]") -> bytes:
-        content: bytes = read(
-            f"/proc/self/fd/{kept.fileno()}" if archive == path else archive, entry
-        )
+    def read_latest(archive: str, entry: "tuple[Any, ...]") -> bytes:
+        source = f"/proc/self/fd/{files[-1].fileno()}" if archive == path else archive
+        content: bytes = read(source, entry)
         return content
 
-    zipimport._get_data = read_kept  # type: ignore[attr-defined]
+    def make_copy() -> None:
+        try:
+            copy = tempfile.TemporaryFile()  # noqa: SIM115 - it is read until the end
+            while os.sendfile(copy.fileno(), files[0].fileno(), None, 1 << 30):
+                pass
+        except OSError:
+            return
+        files.append(copy)
+
+    zipimport._get_data = read_latest  # type: ignore[attr-defined]
+    thread = threading.Thread(target=make_copy, daemon=True)
+    thread.start()
+    return thread
 
 
 def settle_own_python() -> None:

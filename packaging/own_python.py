@@ -91,6 +91,8 @@ if [ "$found" != {checksum} ]; then
   [ "$machine" = {machine} ] ||
     fail 126 "is for {machine}, and this machine is $machine: build it on such a machine"
   new=$own.$$
+  # An executor has its new sandbox to itself, so no other program can see half of the files.
+  if {for_agents} && [ -n "$MESOS_SANDBOX" ] && [ ! -e "$own" ]; then new=$own; fi
   abandon() {{ rm -rf "$new"; fail "$1" "$2 $folder$elsewhere"; }}
   mkdir -p "$new" && {{
     while read -r line && [ "$line" != "# tar" ]; do :; done
@@ -98,15 +100,17 @@ if [ "$found" != {checksum} ]; then
   }} <"$0" || abandon 1 "cannot unpack its Python into"
   "$new/lib/{loader}" --version >/dev/null 2>&1 ||
     abandon 126 "no program can run here: this must not be mounted noexec:"
-  unpacked "$new" "$own" || abandon 1 "cannot unpack its Python into"
-  rm -rf "$new"
+  if [ "$new" != "$own" ]; then
+    unpacked "$new" "$own" || abandon 1 "cannot unpack its Python into"
+    rm -rf "$new"
+  fi
 fi
 exec "$own/lib/{loader}" --library-path "$own/lib" "$own/bin/{python}" -X utf8 -IS "$0" "$@"
 # tar
 """
 
 
-def before_the_zip(library: "Library", compiled: Iterable[Path]) -> bytes:
+def before_the_zip(library: "Library", compiled: Iterable[Path], *, for_agents: bool) -> bytes:
     """The beginning of an executable that needs this much of the standard library, and has modules
     of others that are `compiled`."""
     loader = loader_of(INTERPRETER)
@@ -114,6 +118,7 @@ def before_the_zip(library: "Library", compiled: Iterable[Path]) -> bytes:
     archive = packed(files)
     start = START.format(
         python=NAME,
+        for_agents="true" if for_agents else "false",
         hash=hashlib.sha256(archive).hexdigest()[:12],
         machine=platform.machine(),
         loader=loader.name,

@@ -22,7 +22,7 @@ def main(target: str = "") -> None:
     with open(f"{here}/{NAMES}") as listing:
         names = listing.read().splitlines()
     if target:
-        # Mesos starts no task in an old sandbox, so a member need not wait for the disk.
+        # Mesos starts no task in an old sandbox, so a program there need not wait for the disk.
         install(here, names, target, durably=not os.environ.get("MESOS_SANDBOX"))
     else:
         print(checksum(here, names))

@@ -364,7 +364,9 @@ def test_outside_of_mesos_it_says_so() -> None:
 
 def test_it_stays_small() -> None:
     """None of what makes other daemons large is imported."""
-    large = "{'grpc','etcd3','kazoo','starlette','uvicorn','asyncio','cattrs','hypothesis'}"
+    large = (
+        "{'grpc','etcd3','kazoo','starlette','uvicorn','asyncio','cattrs','hypothesis','sqlite3'}"
+    )
     code = f"import etcdmesos.cli.executor, sys; print({large} & set(sys.modules))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True)
     assert done.stdout.strip() == b"set()"

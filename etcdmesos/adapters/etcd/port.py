@@ -8,6 +8,7 @@ failed, and nothing is tried twice.
 from __future__ import annotations
 
 import logging
+import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from functools import partial
@@ -55,6 +56,9 @@ from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import Job, OrderedWorker, Port, Worker, WorkerClosed
 
 log = logging.getLogger(__name__)
+
+_IMPORT_DELAY = 5.0
+"""Seconds after which gRPC is imported in any case, so that a standby is ready to take over."""
 
 
 class _ToMembers(Port):
@@ -125,7 +129,29 @@ class EtcdAdapter(_ToMembers):
         self._change_timeout = change_timeout
         # Probes end by their time-outs; changes of the membership are not waited for.
         self.close_seconds = max(probe_timeout, progress_timeout) + 0.5
-        self._worker.do(_import_progress_probe)
+        self._import_due = threading.Event()
+        self._worker.do(self._import_progress_probe)
+
+    def submit(self, command: Command, /) -> None:
+        """Begin `command`.  Returns at once."""
+        self._import_due.set()
+        super().submit(command)
+
+    def _break_off(self) -> None:
+        self._import_due.set()
+
+    def _import_progress_probe(self) -> None:
+        """Import gRPC once there is a member to probe, while a new cluster elects its leader.
+
+        Any earlier, the import would hold Python's global lock while agents download programs.
+        """
+        self._import_due.wait(_IMPORT_DELAY)
+        if self._closed:
+            return
+        try:
+            _progress_probe()
+        except Exception:
+            log.exception("python-etcd3 or gRPC cannot be imported: writes cannot be checked")
 
     def _patience(self, command: Command, /) -> float:
         match command:
@@ -232,14 +258,6 @@ def _progress_probe() -> Callable[[str, float, str, IdentityProvider | None], No
     from etcdmesos.adapters.etcd.client import prove_progress
 
     return prove_progress
-
-
-def _import_progress_probe() -> None:
-    """Before anything is launched, beside the subscription and the wait for offers."""
-    try:
-        _progress_probe()
-    except Exception:
-        log.exception("python-etcd3 or gRPC cannot be imported: writes cannot be checked")
 
 
 class EtcdMaintenance(_ToMembers):

@@ -34,7 +34,6 @@ from etcdmesos.adapters.sandbox.data_copy import (
     save_snapshot,
     snapshot_of_copy,
 )
-from etcdmesos.adapters.sandbox.extension import bytes_needed, write_extended
 from etcdmesos.adapters.sandbox.files import (
     SPARE_BYTES,
     NotInSandbox,
@@ -357,6 +356,9 @@ class Reseed(Port):
         return SnapshotSaved(generation=command.generation, of_copy=True, snapshot=saved)
 
     def _extend(self, command: WriteExtended) -> Event:
+        # Imported here because it loads SQLite, which would slow down every member's start.
+        from etcdmesos.adapters.sandbox.extension import bytes_needed, write_extended
+
         if not self._room.fits(bytes_needed(command), command.room):
             largest = max(command.order.largest, command.quota)
             command = evolve(command, order=evolve(command.order, largest=largest))
