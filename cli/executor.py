@@ -5,8 +5,7 @@ from __future__ import annotations
 import os
 import resource
 
-from etcdmesos.config.executor import ExecutorConfig
-from etcdmesos.daemons.executor import Executor
+from etcdmesos.daemons.executor import Executor, ExecutorConfig
 from etcdmesos.errors import DaemonFailed, Unavailable
 
 from .daemon import exit_after, stop_on_signals

@@ -8,9 +8,9 @@ import signal
 from contextlib import suppress
 
 from etcdmesos.config.master import password_warnings
-from etcdmesos.config.proxy import FRONTS, ProxyConfig
-from etcdmesos.daemons.proxy import Proxy
+from etcdmesos.daemons.proxy import Proxy, ProxyConfig
 from etcdmesos.daemons.proxy.step_log import log
+from etcdmesos.proxy.model import FrontKind
 
 from . import flags as f
 from . import master_flags, tls_flags
@@ -38,7 +38,7 @@ FLAGS = (
     *f.group(
         "Client endpoint",
         flag("listen-client-urls", f.address, "address to listen on"),
-        flag("front", f.OneOf(FRONTS),
+        flag("front", f.OneOf(tuple(kind.value for kind in FrontKind)),
              "what clients connect to: tcp (recommended) passes bytes through, and the others "
              "run one of etcd's proxies",
              unset="tcp without an etcd binary; otherwise grpc-proxy, or gateway if etcd uses "

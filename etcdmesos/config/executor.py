@@ -8,6 +8,7 @@ from typing import Any
 from attrs import frozen
 
 from etcdmesos import units
+from etcdmesos.config.field_types import check_types
 from etcdmesos.errors import BadUsage
 from etcdmesos.executor.settings import Settings
 from etcdmesos.protocol.orders import TOOL_VARIABLE, Tool
@@ -23,12 +24,15 @@ _DURATIONS = {
 
 @frozen(kw_only=True)
 class ExecutorConfig:
-    """The flags of etcd-mesos-executor."""
+    """The flags of etcd-mesos-executor.  Raises BadUsage for an invalid value."""
 
     etcd_bin: str = "./etcd"
     serve_when_drained: bool = False
     tls: bool = False
     volume: str = ""
+
+    def __attrs_post_init__(self) -> None:
+        check_types(self)
 
 
 def read_settings(config: ExecutorConfig, environment: Mapping[str, str]) -> Settings:

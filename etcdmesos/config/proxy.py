@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Literal
 from urllib.parse import urlsplit
 
 from attrs import frozen
@@ -16,8 +17,6 @@ from etcdmesos.config.secrets import permission_warnings
 from etcdmesos.errors import BadUsage
 from etcdmesos.proxy.model import FrontKind
 
-FRONTS = tuple(kind.value for kind in FrontKind)
-
 
 @frozen(kw_only=True, slots=False)
 class ProxyConfig(MasterConfig):
@@ -25,7 +24,7 @@ class ProxyConfig(MasterConfig):
 
     admin_urls: tuple[str, ...] = ()
     listen_client_urls: str = "http://127.0.0.1:2379"
-    front: str = ""
+    front: Literal["", "tcp", "grpc-proxy", "gateway", "v2-proxy"] = ""
     max_connections: int = 4096
     connect_timeout: float = 10.0
     etcd_bin: str = ""
@@ -38,8 +37,6 @@ class ProxyConfig(MasterConfig):
         super().__attrs_post_init__()
         _listen_address(self.listen_client_urls)
         _check_admin_urls(self.admin_urls)
-        if self.front and self.front not in FRONTS:
-            raise BadUsage(f"-front: {self.front!r:.80} is not one of {', '.join(FRONTS)}")
         if self.max_connections < 1:
             raise BadUsage("-max-connections must be at least 1")
         if self.connect_timeout < 1:
@@ -73,8 +70,6 @@ def _listen_address(urls: str) -> tuple[str, int]:
 
 
 def _check_admin_urls(urls: Sequence[str]) -> None:
-    if isinstance(urls, str):  # each of its letters would pass as a host name
-        raise BadUsage("-admin-urls: must be a tuple of URLs, not a string")
     for url in urls:
         try:
             admin_address(url)

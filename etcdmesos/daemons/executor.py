@@ -6,7 +6,6 @@ import logging
 import os
 import time
 from contextlib import ExitStack
-from functools import partial
 from pathlib import Path
 from signal import Signals
 
@@ -18,15 +17,16 @@ from etcdmesos.adapters.sandbox.files import SandboxRecord
 from etcdmesos.adapters.sandbox.own_data import hold, move_in
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.config.executor import ExecutorConfig, read_settings
+from etcdmesos.daemons.adapter import Adapter, attach
 from etcdmesos.daemons.daemon import Daemon
-from etcdmesos.daemons.port_factory import PortFactory, attach
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.controller import Controller
 from etcdmesos.executor.events import CommandFailed, ShutdownAsked
 from etcdmesos.executor.model import ExecutorRecord, Model
-from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Event, Exit, Step
+
+__all__ = ["Executor", "ExecutorConfig"]
 
 log = logging.getLogger("etcdmesos.executor")
 
@@ -38,14 +38,14 @@ class Executor(Daemon):
         self,
         config: ExecutorConfig,
         *,
-        mesos: PortFactory | None = None,
-        etcd: PortFactory | None = None,
-        backups: PortFactory | None = None,
+        mesos: Adapter | None = None,
+        etcd: Adapter | None = None,
+        backups: Adapter | None = None,
     ) -> None:
         """Read the agent's MESOS_* variables.  Raises BadUsage.
 
-        `mesos` replaces MesosExecutor, `etcd` replaces EtcdProcess and MemberProbe, and `backups`
-        replaces BackupUpload.
+        The adapter `mesos` talks to the agent, `etcd` runs and probes etcd, and `backups` uploads
+        snapshots.
         """
         super().__init__()
         self._config = config
@@ -58,8 +58,7 @@ class Executor(Daemon):
 
     def _start(self, resources: ExitStack) -> Runtime[Model, ExecutorRecord]:
         self._lock_sandbox(resources)
-        sandbox = self.sandbox
-        controller, store = Controller(), SandboxRecord(sandbox)
+        controller, store = Controller(), SandboxRecord(self.sandbox)
         runtime: Runtime[Model, ExecutorRecord] = Runtime(
             step=controller.step,
             model=controller.start(self._settings, time.monotonic(), store.load()),
@@ -68,15 +67,24 @@ class Executor(Daemon):
             on_step=log_step,
         )
         resources.callback(runtime.close)
-        member = MemberIdentity(runtime.post, sandbox=sandbox, at_once=self._config.tls)
+        self._attach_ports(runtime, resources)
+        return runtime
+
+    def _attach_ports(self, runtime: Runtime[Model, ExecutorRecord], resources: ExitStack) -> None:
+        post, sandbox, binary = runtime.post, self.sandbox, self._config.etcd_bin
+        member = MemberIdentity(post, sandbox=sandbox, at_once=self._config.tls)
         resources.callback(member.forget_key)
         runtime.attach(member)
-        upload = partial(BackupUpload, sandbox=sandbox, tls_identity=member.tls_identity)
-        attach(runtime, self._etcd or partial(self._etcd_ports, member))
-        attach(runtime, self._mesos or MesosExecutor)
-        attach(runtime, partial(self._reseed_port, member))
-        attach(runtime, self._backups or upload)
-        return runtime
+        identity, inherited = member.tls_identity, member.inherited
+        etcd = EtcdProcess(
+            post, sandbox=sandbox, binary=binary, tls_identity=identity, inherited=inherited
+        )
+        attach(runtime, self._etcd, etcd, MemberProbe(post, identity))
+        attach(runtime, self._mesos, MesosExecutor(post))
+        runtime.attach(
+            Reseed(post, sandbox=sandbox, binary=binary, tls_identity=identity, inherited=inherited)
+        )
+        attach(runtime, self._backups, BackupUpload(post, sandbox=sandbox, tls_identity=identity))
 
     def _stop_event(self, signal: int) -> Event:
         return ShutdownAsked(by=Signals(signal).name)
@@ -93,27 +101,6 @@ class Executor(Daemon):
                 resources.enter_context(move_in(self.sandbox, self.sandbox / self._config.volume))
         except OSError as error:
             raise EtcdMesosError(f"the sandbox cannot be locked: {error.strerror}") from error
-
-    def _etcd_ports(
-        self, member: MemberIdentity, post: Post[Event]
-    ) -> tuple[EtcdProcess, MemberProbe]:
-        process = EtcdProcess(
-            post,
-            sandbox=self.sandbox,
-            binary=self._config.etcd_bin,
-            inherited=member.inherited,
-            tls_identity=member.tls_identity,
-        )
-        return process, MemberProbe(post, member.tls_identity)
-
-    def _reseed_port(self, member: MemberIdentity, post: Post[Event]) -> Reseed:
-        return Reseed(
-            post,
-            sandbox=self.sandbox,
-            binary=self._config.etcd_bin,
-            inherited=member.inherited,
-            tls_identity=member.tls_identity,
-        )
 
 
 def log_step(event: Event, before: Model, step: Step[Model, ExecutorRecord]) -> None:

@@ -80,7 +80,7 @@ def test_what_is_refused(flag: str, says: str) -> None:
 
 @pytest.mark.parametrize(
     ("settings", "says"),
-    [({"front": "nginx"}, "is not one of tcp"), ({"admin_urls": "host"}, "must be a tuple")],
+    [({"front": "nginx"}, "front must be one of"), ({"admin_urls": "host"}, "must be a tuple")],
 )
 def test_a_config_rejects_what_no_flag_can_contain(settings: dict[str, str], says: str) -> None:
     with pytest.raises(BadUsage, match=says):

@@ -5,8 +5,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from etcdmesos.config.executor import ExecutorConfig
-from etcdmesos.daemons.executor import Executor
+from etcdmesos.daemons.executor import Executor, ExecutorConfig
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import Prepare
 from etcdmesos.statemachine.step import CommandFailed
@@ -63,7 +62,7 @@ def test_a_custom_adapter_replaces_etcd(host):
         return CommandFailed(command=command, reason="the image is missing")
 
     with Executor(
-        ExecutorConfig(), etcd=lambda post: Functions(post, {Prepare: prepare})
+        ExecutorConfig(), etcd=lambda post, _: Functions(post, {Prepare: prepare})
     ) as executor:
         launch(host)
         assert "the image is missing" in host.agent.next_update(state="TASK_FAILED")["message"]

@@ -5,8 +5,7 @@ from contextlib import closing, suppress
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.config.proxy import ProxyConfig
-from etcdmesos.daemons.proxy import Proxy
+from etcdmesos.daemons.proxy import Proxy, ProxyConfig
 from etcdmesos.discovery import Cluster
 from etcdmesos.errors import BadUsage
 from etcdmesos.proxy.model import CheckMember, ClusterFound, FindCluster, MemberChecked
@@ -62,17 +61,17 @@ def test_custom_adapters_find_and_check_the_members(etcd):
 
     with Proxy(
         settings,
-        locator=lambda post: Functions(
+        locator=lambda post, _: Functions(
             post, {FindCluster: lambda _: ClusterFound(cluster=cluster)}
         ),
-        checks=lambda post: [Functions(post, {CheckMember: check})],
+        checks=lambda post, _: Functions(post, {CheckMember: check}),
     ):
         until(lambda: serves(settings, etcd), "the proxy serves")
     assert checked == {url_of(etcd)}
 
 
 def test_a_failed_start_closes_the_front():
-    def locator(post):
+    def locator(post, default):
         raise LookupError("no registry")
 
     proxy = Proxy(config(), locator=locator)

@@ -11,8 +11,8 @@ from etcdmesos.adapters.processes.front import LOG_FILE
 from etcdmesos.adapters.proxy.member_checks import MemberChecks
 from etcdmesos.config.master import MasterAccess
 from etcdmesos.config.proxy import ProxyConfig, read_tls_identity, warnings
+from etcdmesos.daemons.adapter import Adapter, attach
 from etcdmesos.daemons.daemon import Daemon
-from etcdmesos.daemons.port_factory import PortFactory, attach
 from etcdmesos.daemons.proxy import fronts
 from etcdmesos.daemons.proxy.step_log import log, log_step
 from etcdmesos.proxy.controller import Controller
@@ -20,6 +20,8 @@ from etcdmesos.proxy.model import Model, Settings, StopAsked
 from etcdmesos.statemachine.ports import NoRecord, Post
 from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Event
+
+__all__ = ["Proxy", "ProxyConfig"]
 
 
 class Proxy(Daemon):
@@ -29,12 +31,12 @@ class Proxy(Daemon):
         self,
         config: ProxyConfig,
         *,
-        locator: PortFactory | None = None,
-        checks: PortFactory | None = None,
+        locator: Adapter | None = None,
+        checks: Adapter | None = None,
     ) -> None:
         """Read the files that `config` names.  Raises BadUsage and Unavailable.
 
-        `locator` replaces the adapter for FindCluster, and `checks` the adapter for CheckMember.
+        `locator` is the adapter for FindCluster, and `checks` is the adapter for CheckMember.
         """
         super().__init__()
         self._config = config
@@ -76,8 +78,8 @@ class Proxy(Daemon):
             folder = resources.enter_context(fronts.working_folder(config.data_dir))
             runtime.attach(fronts.etcd_front(runtime.post, config, self._etcd, folder))
             details["front_log"] = str(folder / LOG_FILE)
-        attach(runtime, self._checks or (lambda post: MemberChecks(post, identity)))
-        attach(runtime, self._locator or (lambda post: self._mesos_locator(post, resources)))
+        attach(runtime, self._checks, MemberChecks(runtime.post, identity))
+        attach(runtime, self._locator, self._mesos_locator(runtime.post, resources))
         log.info("started", extra=details)
         return runtime
 
