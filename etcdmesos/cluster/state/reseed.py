@@ -1,6 +1,6 @@
-"""What the record contains about reseeding: the attempt under way, and the successful ones.
+"""The record stores these values about the current reseed attempt and about successful reseeds.
 
-Values only; `reseed/` decides what follows from them.  Times are Unix times.
+All times are Unix times.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from etcdmesos.etcd.raft_log import LogPosition, Tail
 
 
 class ReseedStage(enum.Enum):
-    """The stages of an attempt; each is recorded before its orders are sent."""
+    """An attempt passes through these stages.  Each is saved before its commands are sent."""
 
     MEASURING = "measuring"
     """Survivors that answer save a snapshot; nothing is changed."""
     HOLDING = "holding"
-    """Every member in reach stops its etcd and keeps its data."""
+    """Every reachable member stops its etcd and keeps its data."""
     COPYING = "copying"
     """The best candidate has no snapshot yet: one is made from a copy of its data, or it fetches
     the backup."""
@@ -29,24 +29,24 @@ class ReseedStage(enum.Enum):
     SEEDING = "seeding"
     """The seed's snapshot is restored as a new cluster, which is watched until it serves."""
     RELEASING = "releasing"
-    """The attempt was given up: members start on their own data again."""
+    """The attempt was abandoned, and the members restart with their own data."""
 
 
 @frozen(kw_only=True)
 class Chosen:
-    """The snapshot that the new cluster is made from."""
+    """The new cluster starts from this snapshot."""
 
     sha256: str
     revision: int
     commit_index: int
-    """raft's commit index: the snapshot has everything up to here."""
+    """The snapshot has every entry up to this raft commit index."""
     bump: int
-    """By how much revisions are raised when it is restored."""
+    """The restore raises the revision by this amount."""
     last_index: int = 0
     last_term: int = 0
-    """Of the last entry in the member's log."""
+    """The last entry of the member's raft log has this index and term."""
     tail: Tail | None = None
-    """None if all of its revisions are known to be committed."""
+    """The tail is None if all of the snapshot's revisions are known to be committed."""
 
     @property
     def position(self) -> LogPosition:
@@ -57,85 +57,91 @@ class Chosen:
 
 @frozen(kw_only=True)
 class Reseed:
-    """An attempt to start a new cluster from one survivor."""
+    """A reseed is an attempt to start a new cluster from one survivor."""
 
     generation: int
-    """Higher than any before; goes up by one with each further seed that is tried, and when the
-    attempt is given up."""
+    """The generation is higher than any before.
+
+    It increases with each further seed that is tried, and when the attempt is abandoned.
+    """
     stage: ReseedStage
     began: float
     why: str
-    """Why it was begun, in words."""
+    """This text tells the operator why the attempt began."""
     by_operator: bool = False
     unproven: bool = False
-    """Whether a seed may start although members out of reach could still serve."""
+    """A seed may start although unreachable members could still serve."""
     member: str = ""
-    """The member that the operator wants as the seed; "" for the best one."""
+    """The operator wants this member as the seed.  With "", the scheduler chooses."""
     failures: Mapping[str, str] = {}
-    """By member or backup: why it can't be the seed."""
+    """Each entry says why the named member or backup cannot be the seed."""
     disobedient: tuple[str, ...] = ()
-    """Members whose executors did not confirm that etcd is stopped, and which are killed; or that
-    did not confirm their release, and are left alone."""
+    """The executors of these members did not confirm a command.
+
+    After an unconfirmed hold, the member is killed.  After an unconfirmed release, it is ignored.
+    """
     failed_seeds: tuple[str, ...] = ()
-    """Members that may still run as a failed seed, until they are held again or dead."""
+    """These members may still run as failed seeds, until they are held again or dead."""
     seed: str = ""
-    """The member that is copied or restored."""
+    """This member is being copied or restored."""
     chosen: Chosen | None = None
     proven: bool = False
     """When the seed was chosen, no second cluster could serve."""
     point: RestorePoint | None = None
-    """The backup that the seed restores instead of its own data: the one that a living cluster is
-    set back to, or one that is newer than every survivor."""
+    """The seed restores this backup instead of its own data.
+
+    The backup is the target of a rollback, or is newer than every survivor.
+    """
     before: str = ""
-    """The backup of the living cluster that undoes this; "" after a loss of quorum."""
+    """This backup undoes the rollback.  The name is "" after a loss of quorum."""
     restarted: bool = False
     """The seed's task ended, and another one was launched on its data."""
     survivor_revision: int = 0
     log_fault: str = ""
-    """As in `Reseeded`."""
+    """`Reseeded` describes these two fields."""
     details: RestoreDetails = NO_DETAILS
     """The details of a rollback, until it succeeds or is abandoned."""
 
     @property
     def living(self) -> bool:
-        """Whether the cluster served when this began."""
+        """Return whether the cluster was serving when the attempt began."""
         return bool(self.before)
 
     @property
     def is_rollback(self) -> bool:
-        """Whether a living cluster is being set back, and that was not given up."""
+        """Return whether the attempt rolls a running cluster back, and was not abandoned."""
         return self.living and self.stage is not ReseedStage.RELEASING
 
 
 @frozen(kw_only=True)
 class Reseeded:
-    """A successful reseed, with what an operator has to know about it."""
+    """The record keeps these facts about a successful reseed for the operator."""
 
     generation: int
     at: float
     why: str
     member: str
-    """The seed."""
+    """This member was the seed."""
     revision: int
-    """The seed's last committed revision.  Acknowledged writes after it may be missing."""
+    """The seed had committed this revision.  Later acknowledged writes may be missing."""
     bump: int
     highest_revision: int
-    """The highest revision ever seen before."""
+    """No higher revision was seen before the reseed."""
     proven: bool
     """No second cluster could serve."""
     by_operator: bool
     past: tuple[str, ...]
-    """The other members: where each was, and where its data is until Mesos deletes it."""
+    """Each entry says where another member ran, and where its data is until Mesos deletes it."""
     backup: str = ""
-    """The backup that the seed restored, as it was newer than every survivor; "" for none."""
+    """If set, the seed restored this backup because it was newer than every survivor."""
     survivor_revision: int = 0
-    """The revision of the best survivor's own data if the change log has added to it; else 0."""
+    """The best survivor had this revision before the change log added to it (0: nothing added)."""
     log_fault: str = ""
-    """Why the change log, or a part of it, could not be used."""
+    """This text says why all or part of the change log could not be used."""
     unacknowledged: bool = False
-    """It may have lost writes, and no operator has acknowledged that yet."""
+    """The reseed may have lost writes, and no operator has acknowledged that yet."""
 
     @property
     def recovered(self) -> int:
-        """How many revisions that no survivor had were recovered with the change log."""
+        """Return how many revisions the change log recovered that no survivor had."""
         return self.revision - self.survivor_revision if self.survivor_revision else 0

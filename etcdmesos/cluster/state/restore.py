@@ -1,7 +1,6 @@
-"""What the record contains about restoring: the restore under way or given up, and the successful
-ones.
+"""The record stores these values about the current or abandoned restore, and successful ones.
 
-Values only.  Times are Unix times.
+All times are Unix times.
 """
 
 from __future__ import annotations
@@ -16,74 +15,73 @@ from etcdmesos.backups.source import Source
 
 
 class RestoreStage(enum.Enum):
-    """The stages of a restore; each is recorded before any of its commands are sent."""
+    """A restore passes through these stages.  Each is saved before its commands are sent."""
 
     CHOOSING = "choosing"
-    """The backup is looked for and checked; nothing is launched."""
+    """The scheduler finds and checks the backup, and launches nothing."""
     LAUNCHING = "launching"
-    """The backup is sound; the scheduler waits for an offer with room for a member."""
+    """The backup is intact, and the scheduler waits for an offer that fits a member."""
     FETCHING = "fetching"
-    """One member is launched without data, and fetches it."""
+    """One member is launched without data, and fetches the backup."""
     SEEDING = "seeding"
-    """That member restores it as a new cluster, which is watched until it serves."""
+    """The member restores the backup as a new cluster, which is probed until it serves."""
     ENDING = "ending"
     """The attempt failed, and its member is being killed."""
     FAILED = "failed"
-    """Given up until the operator tries again."""
+    """The restore is abandoned until the operator retries it."""
 
 
 @frozen(kw_only=True)
 class RestorePoint:
-    """The snapshot that is restored."""
+    """A restore point describes the snapshot that is restored."""
 
     name: str
-    """The backup's name, or the path that it was made from."""
+    """The name is that of the backup, or the path that the snapshot was made from."""
     revision: int
-    """The newest revision that it certainly contains."""
+    """The snapshot contains at least this revision."""
     taken_at: float
     size: int
-    """In bytes."""
+    """The size is in bytes."""
     sha256: str
     path: str = ""
-    """Its path on the scheduler's host, if it is not a backup at the target."""
+    """A snapshot that is not a backup at the target has this path on the scheduler's host."""
     etcd_version: str = ""
-    """The version of the etcd that it was taken from; "" if that is not known."""
+    """This version of etcd took the snapshot.  The version is "" if it is unknown."""
     moment: Moment | None = None
-    """The revision and time that the change log has moved the backup to; None if it has not.  The
-    other fields describe the result."""
+    """If set, the change log moved the backup to this moment.  Other fields describe the result."""
     closed: bool = False
-    """The cluster was stopped for good at this revision, so no write is missing."""
+    """The cluster was closed at this revision, so no write is missing."""
     caveat: str = ""
-    """How it differs from the cluster at that moment; "" if it does not."""
+    """If set, this text says how the snapshot differs from the cluster at that moment."""
     without_leased: bool = False
-    """Its leases and their keys were removed.  The size and the hash describe the result."""
+    """The leases and their keys were removed.  The size and the hash describe the result."""
     without_alarms: bool = False
-    """The same for its alarms."""
+    """The alarms were removed.  The size and the hash describe the result."""
 
 
 @frozen(kw_only=True)
 class Restore:
-    """A cluster is to be made from a backup."""
+    """A restore creates a cluster from a backup."""
 
     source: Source
     stage: RestoreStage
     began: float
     why: str
-    """Why it was begun, in words."""
+    """This text tells the operator why the restore began."""
     by_operator: bool = False
     older: bool = False
-    """Whether an older backup may be used if the newest is damaged."""
+    """An older backup may be used if the newest is damaged."""
     point: RestorePoint | None = None
     bump: int = 0
-    """By how much revisions are raised."""
+    """The restore raises the revision by this amount."""
     generation: int = 0
-    """The generation of the last attempt, higher than any before; 0 before the first attempt."""
+    """Each attempt gets a higher generation than any before.  It is 0 before the first attempt."""
     attempts: int = 0
-    """How many attempts have failed."""
+    """This many attempts have failed."""
     failure: str = ""
-    """Why the last one failed."""
+    """This text says why the last attempt failed."""
     refused: Mapping[str, str] = {}
-    """By backup: why it can't be restored."""
+    """Each entry says why the named backup cannot be restored."""
 
 
 @frozen(kw_only=True)
@@ -122,29 +120,32 @@ NO_DETAILS = RestoreDetails()
 
 @frozen(kw_only=True)
 class Restored:
-    """A successful restore, with what an operator has to know about it."""
+    """The record keeps these facts about a successful restore for the operator."""
 
     generation: int
     at: float
     source: str
-    """The backup's name, or the path."""
+    """The source is a backup's name or a path."""
     taken_at: float
     revision: int
     """Writes after this revision are missing."""
     bump: int
     highest_revision: int
-    """The highest revision ever seen in the cluster before; 0 if there was none."""
+    """No higher revision was seen before the restore.  The value is 0 without a former cluster."""
     why: str
     by_operator: bool
     member: str
     past: tuple[str, ...]
-    """The members of the former cluster, and where their data is until Mesos deletes it."""
+    """Each entry names a former member, and says where its data is until Mesos deletes it."""
     before: str = ""
-    """The backup of the former cluster that leads back, if that was alive; else ""."""
+    """This backup undoes the restore.  The name is "" unless the former cluster was running."""
     former: str = ""
-    """CLOSED or NOT_CLOSED; "" if the cluster was this scheduler's own, or there is no log."""
+    """The former cluster was CLOSED or NOT_CLOSED.
+
+    The value is "" if that cluster was this scheduler's own, or had no change log.
+    """
     unacknowledged: bool = False
-    """It may have lost writes, and no operator has acknowledged that yet."""
+    """The restore may have lost writes, and no operator has acknowledged that yet."""
     details: RestoreDetails = NO_DETAILS
 
 
