@@ -1,5 +1,6 @@
 """docs/library.md names what is there."""
 
+import ast
 import importlib
 import re
 import tomllib
@@ -10,13 +11,31 @@ import etcdmesos
 ROOT = Path(__file__).parents[2]
 
 
-def test_every_public_name_is_there():
+def public_names():
+    """(module, name) for each name in the page's tables."""
     page = (ROOT / "docs" / "library.md").read_text()
     rows = re.findall(r"^\| `(etcdmesos[\w.]+)` \| (.*?) \|", page, re.MULTILINE)
     assert len(rows) > 10
-    for module, names in rows:
-        for name in re.findall(r"`(\w+)`", names):
-            assert hasattr(importlib.import_module(module), name), f"{module}.{name}"
+    return {(module, name) for module, names in rows for name in re.findall(r"`(\w+)`", names)}
+
+
+def test_every_public_name_is_there():
+    for module, name in public_names():
+        assert hasattr(importlib.import_module(module), name), f"{module}.{name}"
+
+
+def test_the_examples_import_only_public_names():
+    """All of etcdmesos.errors is public."""
+    imported = {
+        (getattr(node, "module", alias.name), alias.name)
+        for path in (ROOT / "examples").rglob("*.py")
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.Import | ast.ImportFrom)
+        for alias in node.names
+    }
+    ours = {pair for pair in imported if re.match(r"etcdmesos\.(?!errors$)", pair[0])}
+    assert ("etcdmesos.daemons.scheduler", "Scheduler") in ours
+    assert ours - public_names() == set()
 
 
 def test_the_package_has_its_version():

@@ -2,8 +2,7 @@
 
 from etcdmesos.adapters.zookeeper.election import Contender
 from etcdmesos.config.scheduler import SchedulerConfig
-from etcdmesos.daemons.adapter import Adapter
 from etcdmesos.daemons.scheduler.scheduler import Scheduler
 from etcdmesos.daemons.scheduler.storage import Election
 
-__all__ = ["Adapter", "Contender", "Election", "Scheduler", "SchedulerConfig"]
+__all__ = ["Contender", "Election", "Scheduler", "SchedulerConfig"]

@@ -1,0 +1,162 @@
+"""The scheduler as an object, without a Mesos.  end_to_end/test_embedding.py has real clusters."""
+
+import json
+import math
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from attrs import evolve, fields_dict
+
+from etcdmesos.adapters.stores.memory import MemoryStore
+from etcdmesos.cli import flags, scheduler_flags
+from etcdmesos.cluster.state.commands import Subscribe
+from etcdmesos.cluster.state.events import FrameworkRefused
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
+from etcdmesos.errors import BadUsage, DaemonFailed, StoreUnavailable
+from examples.lock_election import LockElection
+from tests.end_to_end.stand import get
+from tests.free_ports import free_port
+from tests.pages import blocks
+from tests.process_state import leaves_no_trace
+from tests.real_etcd import VERSIONS, binary
+from tests.waiting import LIMIT, until
+
+pytestmark = pytest.mark.real
+
+RECORD = Record(cluster_name="default", framework_name="etcd-default", target_size=3)
+
+
+@pytest.fixture
+def config():
+    """Nothing listens at its master's address."""
+    return SchedulerConfig(
+        master=f"127.0.0.1:{free_port()}",
+        etcd_bin=str(binary(VERSIONS[-1])),
+        executor_bin="/bin/true",
+        admin_port=0,
+        artifact_port=0,
+    )
+
+
+def stats(scheduler):
+    return json.loads(get(scheduler.admin_url.removeprefix("http://"), "/stats")[1])
+
+
+def test_the_config_has_the_flags_and_their_defaults():
+    keys = {flag.key for flag in scheduler_flags.FLAGS if not flag.without_effect}
+    assert keys ^ set(fields_dict(SchedulerConfig)) == {"log_dir", "log_format", "adopt_dry_run"}
+    values = scheduler_flags.parse(["-master=m:1"], {})
+    assert flags.to_config(SchedulerConfig, values) == SchedulerConfig(master="m:1")
+
+
+@pytest.mark.parametrize(
+    ("setting", "message"),
+    [
+        ({"auto_reseed": "false"}, "auto_reseed must be of type bool"),
+        ({"cluster_size": "3"}, "cluster_size must be of type int"),
+        ({"reseed_timeout": "5m"}, "reseed_timeout must be a finite number"),
+        ({"reseed_timeout": math.nan}, "reseed_timeout must be a finite number"),
+        ({"restore_policy": "automatic"}, "restore_policy must be one of 'auto', 'manual'"),
+        ({"constraints": "hostname:UNIQUE"}, "constraints must be a tuple of strings"),
+        ({"constraints": ("rack",)}, "-constraints: 'rack': must be FIELD:OPERATOR"),
+        ({"backup_keep": "many"}, "-backup-keep: "),
+        ({"mesos_role": "a b"}, "-mesos-role: "),
+    ],
+)
+def test_the_config_rejects_what_the_flag_parser_would(setting, message):
+    with pytest.raises(BadUsage, match=message):
+        SchedulerConfig(master="m:1", **setting)
+
+
+def test_the_first_example_of_the_page_creates_a_scheduler():
+    names = {}
+    exec(blocks("embedding.md")[0].partition("with ")[0], names)  # noqa: S102
+    assert names["Scheduler"](names["config"]).admin_url == ""
+
+
+def test_it_runs_in_any_thread_until_it_is_stopped_and_only_once(config):
+    scheduler = Scheduler(config)
+    with leaves_no_trace(), ThreadPoolExecutor() as pool:
+        running = pool.submit(scheduler.run)
+        try:
+            until(lambda: scheduler.admin_url and stats(scheduler), "the admin port answers")
+            with pytest.raises(TimeoutError):
+                scheduler.wait(0)
+        finally:
+            scheduler.stop()
+        assert running.result(LIMIT) == ""
+    with pytest.raises(RuntimeError, match="already started"):
+        scheduler.run()
+
+
+def test_a_stop_before_the_start_is_not_lost(config):
+    scheduler = Scheduler(config)
+    scheduler.stop()
+    with scheduler:
+        assert scheduler.wait(LIMIT) == ""
+
+
+def test_a_failed_start_releases_its_ports_and_its_lock(config, tmp_path):
+    config = evolve(
+        config,
+        admin_port=free_port(),
+        artifact_port=free_port(),
+        zk_framework_persist=tmp_path.as_uri(),
+    )
+    with leaves_no_trace(), socket.create_server(("127.0.0.1", config.admin_port)):
+        with pytest.raises(BadUsage, match="is in use"), Scheduler(config):
+            pytest.fail("the block was entered")
+    with Scheduler(config) as scheduler:
+        assert scheduler.admin_url == f"http://127.0.0.1:{config.admin_port}"
+
+
+def test_a_failed_start_closes_the_store(config, tmp_path):
+    store = MemoryStore()
+    with pytest.raises(BadUsage, match="-etcd-bin: file not found"):
+        Scheduler(evolve(config, etcd_bin=str(tmp_path / "etcd")), store=store).run()
+    with pytest.raises(StoreUnavailable, match="closed"):
+        store.load()
+
+
+def test_the_record_of_another_cluster_is_bad_usage(config):
+    store = MemoryStore()
+    store.save(evolve(RECORD, cluster_name="other"))
+    with pytest.raises(BadUsage, match="other"):
+        Scheduler(config, store=store).run()
+
+
+def test_an_adapter_replaces_mesos_and_the_block_raises_the_failure(config):
+    closed = []
+
+    class RefusingMesos:
+        carries_out = (Subscribe,)
+
+        def __init__(self, post, default):
+            self.post = post
+
+        def submit(self, command):
+            self.post(FrameworkRefused(message="not today"))
+
+        def close(self):
+            closed.append(self)
+
+    store = MemoryStore()
+    store.save(evolve(RECORD, framework_id="registered"))
+    scheduler = Scheduler(config, store=store, mesos=RefusingMesos)
+    with pytest.raises(DaemonFailed, match="not today"), scheduler:
+        until(lambda: closed, "the scheduler stops")
+    assert len(closed) == 1
+
+
+def test_a_standby_in_the_same_process_waits_for_the_election(config, tmp_path):
+    config, lock = evolve(config, zk_framework_persist=tmp_path.as_uri()), tmp_path / "lock"
+    with Scheduler(config, election=LockElection(lock)) as first:
+        until(lambda: stats(first)["role"] == "leader", "the first is active")
+        with Scheduler(config, election=LockElection(lock)) as second:
+            address = first.admin_url.removeprefix("http://")
+            until(lambda: address in stats(second)["holder"], "the second names the first")
+            assert stats(second)["role"] == "standby"
+            first.stop()
+            until(lambda: stats(second)["role"] == "leader", "the second is active")

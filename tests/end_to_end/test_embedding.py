@@ -1,0 +1,114 @@
+"""Python programs run real clusters with their own adapters, as docs/embedding.md says."""
+
+import sys
+from pathlib import Path
+
+from attrs import evolve
+
+from etcdmesos.adapters.backups.directory import DirectoryTarget
+from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
+from examples.sqlite_store import SqliteStore
+from tests.end_to_end import schedulers
+from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.credentials import token_flag
+from tests.end_to_end.schedulers import VERSION, stand
+from tests.end_to_end.stand import BIN, Daemon, until
+from tests.end_to_end.writer import lost_revisions
+from tests.pages import blocks
+from tests.real_etcd import binary
+
+EXAMPLE = Path(__file__).parents[2] / "examples" / "embedded_scheduler.py"
+EXECUTOR = BIN / "etcd-mesos-executor"
+
+
+def start_example(mesos):
+    process = Daemon(
+        str(EXAMPLE),
+        mesos.master,
+        str(mesos.folder / "example"),
+        f"--etcd-bin={binary(VERSION)}",
+        f"--executor-bin={EXECUTOR}",
+        prefix=(sys.executable,),
+    )
+    mesos.started.append(instance := schedulers.Scheduler(process, ""))
+    instance.admin = process.wait_for("dashboard: http://")
+    return instance
+
+
+def test_the_example_starts_loses_a_member_and_is_taken_over(tmp_path):
+    with stand(tmp_path) as mesos:
+        cluster = Cluster(mesos, name="embedded")
+        cluster.scheduler = first = start_example(mesos)
+        cluster_id = cluster.healthy()["cluster_id"]
+        second = start_example(mesos)
+        until(lambda: first.admin in second.stats()["holder"], "the standby names the first")
+
+        with cluster.writing() as writer:
+            cluster.destroy("etcd-1")
+            cluster.healthy(without=["etcd-1"])
+            processes = cluster.etcds()
+
+            first.kill()
+            cluster.scheduler = second
+            until(lambda: second.stats()["role"] == "leader", "the standby takes over")
+            cluster.healthy()
+            assert cluster.etcds() == processes
+
+            cluster.destroy("etcd-2")
+            healed = cluster.healthy(without=["etcd-2"])
+            writer.wait_for(3)
+        assert (healed["cluster_id"], len(healed["members"])) == (cluster_id, 3)
+        assert len(mesos.frameworks()) == 1
+        assert second.daemon.end() == 0
+        for url in cluster.urls.values():
+            assert lost_revisions([writer], url) == []
+
+
+def cluster_of(mesos, scheduler):
+    """Wait until the cluster of a scheduler in this process is healthy."""
+    cluster, address = Cluster(mesos), scheduler.admin_url.removeprefix("http://")
+    cluster.scheduler = schedulers.Scheduler(None, address, str(mesos.folder / "token"))
+    cluster.healthy()
+    return cluster
+
+
+def test_two_schedulers_in_one_process_use_custom_adapters(tmp_path, caplog):
+    """Neither has a URL for its record or its backups."""
+    page = {}
+    exec(blocks("embedding.md")[1], page)  # noqa: S102
+
+    def first_scheduler(config):
+        return Scheduler(
+            config,
+            store=SqliteStore(tmp_path / "first.db"),
+            backups=lambda: DirectoryTarget(tmp_path / "backups"),
+        )
+
+    with stand(tmp_path, "-agents=3") as mesos:
+        config = SchedulerConfig(
+            master=mesos.master,
+            cluster_name="first",
+            cluster_size=1,
+            etcd_bin=str(binary(VERSION)),
+            executor_bin=str(EXECUTOR),
+            admin_token_file=token_flag(tmp_path).partition("=")[2],
+            admin_port=0,
+            artifact_port=0,
+            probe_interval_seconds=1,
+            mesos_offer_refuse_seconds=1,
+        )
+        other = evolve(config, cluster_name="second", cluster_size=2)
+        with Scheduler(other, etcd=page["AuditedEtcd"]) as audited:
+            with first_scheduler(config) as scheduler:
+                first, second = cluster_of(mesos, scheduler), cluster_of(mesos, audited)
+                first.etcdctl("put", "owner", "first")
+                second.etcdctl("put", "owner", "second")
+                first.back_up()
+            assert "uninstalled" in first_scheduler(evolve(config, uninstall="first")).run()
+
+            second.ctl("resize", "1", "-wait")
+            with first_scheduler(evolve(config, restore_from="latest")) as scheduler:
+                assert cluster_of(mesos, scheduler).value("owner") == "first"
+            [removed] = second.urls.keys() - cluster_of(mesos, audited).urls.keys()
+            assert f"removing {removed}" in caplog.messages
+            assert cluster_of(mesos, audited).value("owner") == "second"
