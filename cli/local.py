@@ -46,9 +46,10 @@ from etcdmesos.config.scheduler_warnings import warnings
 from etcdmesos.config.target import TargetConfig, target_access
 from etcdmesos.embedded import EmbeddedMesos
 from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.units import without_seconds
 
 from . import flags as f
-from .logs import complain, log_to, say, without_seconds
+from .logs import complain, log_to, say
 
 PROGRAM = "etcd-mesos-local"
 MARKER = ".etcd-mesos-local"

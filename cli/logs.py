@@ -7,7 +7,6 @@ import logging
 import logging.handlers
 import math
 import os
-import re
 import sys
 import time
 from collections.abc import Callable, Mapping
@@ -38,11 +37,6 @@ def say(line: str, colour: str = "") -> None:
 def complain(line: str) -> None:
     """The same on stderr."""
     print(printable(line), file=sys.stderr, flush=True)
-
-
-def without_seconds(text: str) -> str:
-    """`text` without counts of seconds, for comparing it with an earlier line."""
-    return re.sub(r"\d+ s\b", "", text)
 
 
 # A daemon's log: on stderr and in a rotated file under -log_dir, in one of three formats.

@@ -118,3 +118,8 @@ def iso_ms(unix_time: float) -> str:
     """Like `iso`, but with milliseconds unless they are zero: 2026-11-22T21:00:00.250Z."""
     seconds, milliseconds = divmod(round(unix_time * 1e6) // 1000, 1000)
     return f"{iso(seconds)[:-1]}.{milliseconds:03}Z" if milliseconds else iso(seconds)
+
+
+def without_seconds(text: str) -> str:
+    """Return `text` without counts of seconds, for comparing it with an earlier line."""
+    return re.sub(r"\d+ s\b", "", text)

@@ -1,7 +1,7 @@
 """etcd-mesos-ctl: shows the state of a cluster, and passes the operator's requests to its
 scheduler.
 
-A thin client of the admin interface, without any policy.  A new command is a new row in TASKS.
+Commands parse their flags, call `etcdmesos.client`, and print.  A new one is a new row in TASKS.
 
 Imports take most of the time of a command.  So this module imports only what it needs to parse the
 arguments, and each command imports the rest.
@@ -37,10 +37,9 @@ Exit status: 0 success; 1 failed, rejected, cancelled or no response;
 
 def _where(text: str) -> str:
     """Addresses of schedulers, or a place in ZooKeeper.  Raises ValueError."""
-    from .client import addresses
+    from etcdmesos.client.connection import admin_address
 
-    found = f.address(text)
-    return found if found.startswith("zk://") else addresses(text)
+    return admin_address(text)
 
 
 FLAGS = (
@@ -327,8 +326,9 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     from .connection import admin_client
     from .output import Output
 
-    with admin_client(values, environment) as client:
-        command.function()(client, values, Output(values["output"], environment))
+    output = Output(values["output"], environment)
+    with admin_client(values, environment, output) as client:
+        command.function()(client, values, output)
 
 
 def _unknown(arguments: Sequence[str]) -> str:

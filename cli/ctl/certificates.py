@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 from etcdmesos.certificates.contents import CLOCKS_APART, DAY, of_application, serving
 from etcdmesos.cli import flags as f
+from etcdmesos.client.admin import Client
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import iso
 
-from .client import AdminClient
 from .output import Line, Output
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ def _valid_for(values: Values) -> float:
     return seconds
 
 
-def ca(_client: AdminClient, values: Values, output: Output) -> None:
+def ca(_client: Client, values: Values, output: Output) -> None:
     """Make a certificate authority."""
     if values["action"] != INIT:
         raise BadUsage(f"ca {values['action']}: must be {INIT}")
@@ -75,7 +75,7 @@ def ca(_client: AdminClient, values: Values, output: Output) -> None:
     output.show(told, lines)
 
 
-def client_cert(_client: AdminClient, values: Values, output: Output) -> None:
+def client_cert(_client: Client, values: Values, output: Output) -> None:
     """Make a key and a certificate with which an application can connect to etcd."""
     from etcdmesos.adapters.certificates.authority import Authority  # takes a while
 

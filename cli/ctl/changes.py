@@ -5,25 +5,21 @@ from __future__ import annotations
 import base64
 import os
 import shlex
-import time
-from collections.abc import Sequence
 from typing import Any
 
 from etcdmesos.adapters import moments
-from etcdmesos.adapters.etcd.database import entry_in
-from etcdmesos.backups.browsing import Excerpt, Gap, Period, Start, browse, excerpts
-from etcdmesos.backups.changes import Revision
-from etcdmesos.backups.keys import Entry, shown
-from etcdmesos.backups.manifest import origin_in
-from etcdmesos.backups.moment import END
-from etcdmesos.backups.plan import latest_origin
+from etcdmesos.backups.browsing import Gap, Period, Start
+from etcdmesos.backups.keys import shown
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import BOLD, YELLOW
+from etcdmesos.client.admin import Client
+from etcdmesos.client.changes import Change, History, open_history
+from etcdmesos.client.location import RepositoryConfig
+from etcdmesos.client.repository import report_moment
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import iso_ms
 
 from . import PROGRAM, target
-from .client import AdminClient
 from .output import Line, Output, Values
 
 FLAGS = (
@@ -39,79 +35,53 @@ FLAGS = (
 _ROW = "{:<26}{:<12}{:<8}{}"
 
 
-def changes(client: AdminClient, values: Values, output: Output) -> None:
+def changes(client: Client, values: Values, output: Output) -> None:
     """List them, oldest first.  Raises EtcdMesosError."""
     if values["limit"] < 0:
         raise BadUsage("-limit must not be negative")
-    period = _period(values, output)
-    future = period.until is None or period.until.time > time.time()  # noqa: TID251
-    folder = target.open_folder(client, values, output, END if future else period.until)
-    found = excerpts(folder.view, latest_origin(folder.view, folder.request), period)
-    if not found:
-        raise target.NoBackup(
-            "these backups have no change log: it needs a scheduler of this version, with a "
-            "-change-log-interval above 0"
+    period = _period(client, values)
+    history = open_history(client.connection, f.to_config(RepositoryConfig, values), period)
+    count, last = 0, None
+    for item in history.changes(os.fsencode(values["prefix"])):
+        if not isinstance(item, Change):
+            body, text = _of_a_gap(item) if isinstance(item, Gap) else _of_a_start(item)
+            output.follow(body, [Line(text, YELLOW)])
+        elif 0 < values["limit"] <= count:
+            output.note(f"stopped at -limit={values['limit']}: there are more changes")
+            break
+        else:
+            _print(item, output, with_value=values["values"], first=not count)
+            count, last = count + 1, item
+    else:
+        end = history.excerpts[-1].end
+        output.note(
+            f"changes: {count}; the change log ends at revision {end.revision}, as of "
+            f"{iso_ms(end.at)}"
         )
-    listing = _Listing(values, output)
-    for excerpt in found:
-        for item in browse(excerpt, period, first=excerpt is found[0]):
-            if not listing.add(item, excerpt):
-                output.note(f"stopped at -limit={values['limit']}: there are more changes")
-                output.note(_how_to_restore(listing, found, values), whole=True)
-                return
-    end = found[-1].end
-    output.note(
-        f"changes: {listing.count}; the change log ends at revision {end.revision}, as of "
-        f"{iso_ms(end.at)}"
-    )
-    if listing.count:
-        output.note(_how_to_restore(listing, found, values), whole=True)
+    if last is not None:
+        output.note(_how_to_restore(history, last, values), whole=True)
 
 
-def _period(values: Values, output: Output) -> Period:
-    since, until = (target.at_of(values, output, flag) for flag in ("since", "until"))
+def _period(client: Client, values: Values) -> Period:
+    reporter = client.connection.reporter
+    since, until = (report_moment(reporter, values[flag]) for flag in ("since", "until"))
     if since and until and (0 < until.time < since.time or 0 < until.revision < since.revision):
         raise BadUsage(f"-until ({until}) is before -since ({since})")
     return Period(since=since, until=until)
 
 
-class _Listing:
-    """Prints the changes that the flags choose."""
-
-    def __init__(self, values: Values, output: Output) -> None:
-        self._output = output
-        self._prefix = os.fsencode(values["prefix"])
-        self._with_values, self._limit = values["values"], values["limit"]
-        self.count = 0
-        self.last: tuple[int, Excerpt] | None = None
-        """The revision of the last change that was printed."""
-
-    def add(self, item: Revision | Gap | Start, excerpt: Excerpt) -> bool:
-        """False if a change was left out because of the limit."""
-        if not isinstance(item, Revision):
-            told, text = _of_a_gap(item) if isinstance(item, Gap) else _of_a_start(item)
-            self._output.follow(told, [Line(text, YELLOW)])
-            return True
-        for deleted, stored in item.changes:
-            # Searching the bytes is much faster than decoding them.
-            if self._prefix in stored and (entry := entry_in(stored)).key.startswith(self._prefix):
-                if 0 < self._limit <= self.count:
-                    return False
-                self._print(item, "delete" if deleted else "put", entry)
-                self.count, self.last = self.count + 1, (item.number, excerpt)
-        return True
-
-    def _print(self, revision: Revision, kind: str, entry: Entry) -> None:
-        at, text = iso_ms(revision.at), shown(entry.key)
-        told = {"type": kind, "time": at, "revision": revision.number, **_bytes("key", entry.key)}
-        if entry.lease:
-            told["lease"] = f"{entry.lease % 2**64:016x}"
-        if self._with_values and kind == "put":
-            told |= _bytes("value", entry.value)
-            text += f" = {told['value']}"
-        head = [] if self.count else [Line(_ROW.format("TIME", "REVISION", "TYPE", "KEY"), BOLD)]
-        row = Line(_ROW.format(at, f"{revision.number} ", kind, text), whole=True)
-        self._output.follow(told, [*head, row])
+def _print(change: Change, output: Output, *, with_value: bool, first: bool) -> None:
+    revision, entry, kind = change.revision, change.entry, "delete" if change.deleted else "put"
+    at, text = iso_ms(revision.at), shown(entry.key)
+    body = {"type": kind, "time": at, "revision": revision.number, **_bytes("key", entry.key)}
+    if entry.lease:
+        body["lease"] = f"{entry.lease % 2**64:016x}"
+    if with_value and kind == "put":
+        body |= _bytes("value", entry.value)
+        text += f" = {body['value']}"
+    head = [Line(_ROW.format("TIME", "REVISION", "TYPE", "KEY"), BOLD)] if first else []
+    row = Line(_ROW.format(at, f"{revision.number} ", kind, text), whole=True)
+    output.follow(body, [*head, row])
 
 
 def _bytes(name: str, content: bytes) -> dict[str, str]:
@@ -123,7 +93,7 @@ def _bytes(name: str, content: bytes) -> dict[str, str]:
 
 
 def _of_a_gap(gap: Gap) -> tuple[dict[str, Any], str]:
-    told = {
+    body = {
         "type": "gap",
         "first_revision": gap.after.revision + 1,
         "last_revision": gap.last.revision,
@@ -133,29 +103,23 @@ def _of_a_gap(gap: Gap) -> tuple[dict[str, Any], str]:
     }
     text = "gap: the change log lacks revisions {first_revision} to {last_revision}, between "
     text += "{since} and {until}" + (": {damage}" if gap.damage else "")
-    return told, text.format_map(told)
+    return body, text.format_map(body)
 
 
 def _of_a_start(start: Start) -> tuple[dict[str, Any], str]:
     at, revision = iso_ms(start.mark.at), start.mark.revision
-    told = {"type": "start" if start.first else "new_cluster", "time": at, "revision": revision}
+    body = {"type": "start" if start.first else "new_cluster", "time": at, "revision": revision}
     if start.first:
-        return told, f"the change log begins at {at}, after revision {revision}"
-    return told, (
+        return body, f"the change log begins at {at}, after revision {revision}"
+    return body, (
         f"a reseed or restore: the new cluster's log begins at {at}, after revision {revision}; "
         "that cluster may lack earlier changes"
     )
 
 
-def _how_to_restore(listing: _Listing, found: Sequence[Excerpt], values: Values) -> str:
-    assert listing.last is not None
-    number, excerpt = listing.last
-    before = number - 1
-    # Without raised revisions, a number may occur in several clusters.
-    having = sum(one.start.revision <= before <= one.end.revision for one in found)
-    name = excerpt.log.backups[0].name
-    ours = origin_in(name) == origin_in(found[-1].log.backups[0].name)
-    source = [] if having == 1 and ours else [name]
+def _how_to_restore(history: History, change: Change, values: Values) -> str:
+    name, before = history.before(change)
+    source = [name] if name else []
     what = f"-prefix={values['prefix']}" if values["prefix"] else "-over-living"
     command = shlex.join([PROGRAM, "restore", *source, f"-at={before}", what, "-dry-run"])
     return (

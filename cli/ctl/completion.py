@@ -11,10 +11,10 @@ from collections.abc import Iterable, Sequence
 
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.ctl import COMMANDS, FLAGS, PROGRAM
-from etcdmesos.cli.ctl.client import AdminClient
 from etcdmesos.cli.ctl.definition import Command
 from etcdmesos.cli.ctl.output import Output, Values
 from etcdmesos.cli.logs import say
+from etcdmesos.client.admin import Client
 from etcdmesos.errors import BadUsage
 
 SHELLS = ("bash", "zsh", "fish")
@@ -25,7 +25,7 @@ ADMIN = "-admin(-ca-file)?[= ]+[^ ]+"
 """What a line says of the scheduler; the rest is in the environment."""
 
 
-def completion(_client: AdminClient, values: Values, _output: Output) -> None:
+def completion(_client: Client, values: Values, _output: Output) -> None:
     """Print the script for a shell."""
     for line in script(values["shell"], PROGRAM, FLAGS, COMMANDS).splitlines():
         say(line)

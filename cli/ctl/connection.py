@@ -2,50 +2,51 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+import logging
+import sys
+from collections.abc import Mapping
 
-from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
-from etcdmesos.adapters.secret_file import checked_token, read_token
+from etcdmesos.adapters.secret_file import checked_token
 from etcdmesos.cli import flags as f
-from etcdmesos.config.tls import tls_files
+from etcdmesos.cli.logs import complain
+from etcdmesos.client.admin import Client, ClientConfig, token_from_file
+from etcdmesos.client.connection import Token
+from etcdmesos.client.reporter import Reporter
 from etcdmesos.errors import BadUsage
 
 from . import TOKEN_VARIABLE
-from .client import NO_TOKEN, AdminClient, Token
-from .output import Values
+from .output import Output, Values
+
+NO_TOKEN = Token(missing=f"this command needs the token: set -token-file=FILE or {TOKEN_VARIABLE}")
 
 
-@contextmanager
-def admin_client(values: Values, environment: Mapping[str, str]) -> Iterator[AdminClient]:
-    """The client for the schedulers at -admin.  Raises BadUsage."""
-    with _schedulers(values) as schedulers:
-        token = _token(values, f.variables(environment))
-        yield AdminClient(schedulers, token, _tls_identity(values["admin_ca_file"]))
+def admin_client(values: Values, environment: Mapping[str, str], output: Output) -> Client:
+    """Return the client for the schedulers at -admin.  Raises BadUsage."""
+    if values["admin"].startswith("zk://"):
+        for name in ("kazoo", "etcdmesos.adapters.zookeeper"):
+            logging.getLogger(name).addHandler(logging.NullHandler())
+    token = _token(values, f.variables(environment))
+    return Client(f.to_config(ClientConfig, {**values, "token": token}), reporter=_Printer(output))
 
 
-@contextmanager
-def _schedulers(values: Values) -> Iterator[str | Callable[[], Sequence[str]]]:
-    """What an AdminClient takes.  Raises BadUsage."""
-    where = values["admin"]
-    if not where.startswith("zk://"):
-        yield where
-        return
-    # Only now: the client for ZooKeeper is slow to import.
-    from .clusters import ZooKeeperSchedulers
+class _Printer(Reporter):
+    """Prints the client's progress and warnings."""
 
-    files = tls_files("zk", values["zk_ca_file"], values["zk_cert_file"], values["zk_key_file"])
-    with closing(ZooKeeperSchedulers(where, files)) as schedulers:
-        yield schedulers
+    def __init__(self, output: Output) -> None:
+        self._output = output
 
+    def info(self, text: str) -> None:
+        self._output.note(text)
 
-def _tls_identity(authorities: str) -> IdentityProvider | None:
-    """A client that trusts `authorities` and has no certificate; None without any.  Raises
-    BadUsage."""
-    try:
-        return of_files(authorities, "", "") if authorities else None
-    except BadUsage as error:
-        raise BadUsage(f"-admin-ca-file={error}") from None
+    def warning(self, text: str) -> None:
+        complain(text)
+
+    def caveat(self, text: str) -> None:
+        self._output.note(f"warning: {text}")
+
+    def busy(self, text: str) -> None:
+        if sys.stderr.isatty():
+            complain(text)
 
 
 def _token(values: Values, variables: Mapping[str, str]) -> Token:
@@ -53,10 +54,10 @@ def _token(values: Values, variables: Mapping[str, str]) -> Token:
     environment's is for all commands, and those that only read need no token."""
     path = values["token_file"]
     if not path:
-        told = variables.get(TOKEN_VARIABLE, "")
-        return Token(checked_token(told, TOKEN_VARIABLE), TOKEN_VARIABLE) if told else NO_TOKEN
+        text = variables.get(TOKEN_VARIABLE, "")
+        return Token(checked_token(text, TOKEN_VARIABLE), TOKEN_VARIABLE) if text else NO_TOKEN
     try:
-        return Token(read_token("token-file", path), f"-token-file={path}")
+        return token_from_file(path)
     except BadUsage as error:
         if path != variables.get(f.variable("token-file")):
             raise

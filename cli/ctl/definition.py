@@ -12,7 +12,8 @@ from attrs import field, frozen
 from etcdmesos.cli import flags as f
 
 if TYPE_CHECKING:
-    from .client import AdminClient
+    from etcdmesos.client.admin import Client
+
     from .output import Output, Values
 
 
@@ -54,7 +55,7 @@ class Command:
         """The possible first words that are known without asking a scheduler."""
         return self.offers(self._imported()) if self.offers else ()
 
-    def function(self) -> Callable[[AdminClient, Values, Output], None]:
+    def function(self) -> Callable[[Client, Values, Output], None]:
         """The function that runs the command and prints the answer.  It raises EtcdMesosError."""
         return getattr(self._imported(), self.name.replace("-", "_"))  # type: ignore[no-any-return]
 

@@ -18,12 +18,12 @@ from typing import Any
 from attrs import asdict, frozen
 
 from etcdmesos import docs
+from etcdmesos.client.admin import Client
 from etcdmesos.cluster.reason import Code, pattern
 from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine import definition
 from etcdmesos.statemachine.strict_yaml import load
 
-from .client import AdminClient
 from .output import Line, Output
 from .overview import summary
 
@@ -114,7 +114,7 @@ class Entry:
     """The same in full, where `do` names a section of the manual alone."""
 
 
-def explain(client: AdminClient, values: Mapping[str, Any], output: Output) -> None:
+def explain(client: Client, values: Mapping[str, Any], output: Output) -> None:
     """The word that was given, or the present status."""
     known = _known()
     if ".md" in values["word"]:

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from etcdmesos.client.admin import Client
 from etcdmesos.errors import BadUsage
 
-from .client import AdminClient
 from .output import Line, Output
 from .status import event_line
 
 LATEST = "latest"
 
 
-def incidents(client: AdminClient, values: Mapping[str, Any], output: Output) -> None:
+def incidents(client: Client, values: Mapping[str, Any], output: Output) -> None:
     """Each incident in Markdown; with an ID, that incident and its events."""
     found = client.get("incidents")["incidents"]
     if not values["id"]:

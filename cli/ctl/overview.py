@@ -12,10 +12,10 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from etcdmesos.cli.logs import BOLD, GREEN, RED, YELLOW
+from etcdmesos.client.status import LEADER
 from etcdmesos.cluster.status.entry import step_in_words
 from etcdmesos.units import duration
 
-from .client import LEADER
 from .output import Line, age, for_pasting, table, wrapped
 
 Status = Mapping[str, Any]

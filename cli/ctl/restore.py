@@ -1,37 +1,32 @@
-"""etcd-mesos-ctl restore: asks the scheduler to, or puts some keys back while the cluster serves.
-
-For some keys it reads the backup and writes to the members itself, as etcdctl would.
-"""
+"""etcd-mesos-ctl restore: restores the whole cluster, or some keys while the cluster serves."""
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
 
-from attrs import evolve
+from attrs import asdict
 
 from etcdmesos.adapters import moments
-from etcdmesos.adapters.etcd.database import Database, NotReadable
-from etcdmesos.adapters.etcd.http import GatewayError
-from etcdmesos.adapters.etcd.keys import Keys, put_back
-from etcdmesos.backups.keys import Kind, Progress, Wanted, names_of, shown
-from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, is_name
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cli import backup_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import complain
+from etcdmesos.client import restore as cluster_restore
+from etcdmesos.client.admin import Client
+from etcdmesos.client.dry_runs import DryRun
+from etcdmesos.client.errors import Refused
+from etcdmesos.client.key_restore import RestoredKeys, plan_key_restore
+from etcdmesos.client.keys import KeysConfig
+from etcdmesos.client.repository import report_moment
+from etcdmesos.client.restore import Restore, RestoreRequest
 from etcdmesos.errors import BadUsage
 
-from . import operations
-from .client import AdminClient, Refused
 from .confirmation import confirm, must_confirm
-from .key_restore import KeyRestore
-from .keys import ACCESS_FLAGS, NotPutBack, Teller, gateways, named_keys, snapshot_file
-from .output import Line, Output
-from .restore_at import restore_at
-
-Values = Mapping[str, Any]
+from .keys import ACCESS_FLAGS, ProgressPrinter, keys_json, named_keys
+from .operations import show_dry_run, show_operation
+from .output import Line, Output, Values
+from .target import with_advice
 
 SOURCES = (LATEST,)
 """What the shell offers as the first word."""
@@ -57,11 +52,35 @@ FLAGS = (
 )  # fmt: skip
 
 
-def restore(client: AdminClient, values: Values, output: Output) -> None:
+def restore(client: Client, values: Values, output: Output) -> None:
     """Restore the cluster, or the keys of -prefix or -key.  Raises EtcdMesosError."""
-    if values["prefix"] or values["key"] is not None:
-        _put_back(client, values, output)
+    values = {**values, "source": values["source"] or LATEST}
+    some_keys = values["prefix"] or values["key"] is not None
+    with with_advice(values):
+        (_restore_keys if some_keys else _restore_cluster)(client, values, output)
+
+
+# The whole cluster
+
+
+def _restore_cluster(client: Client, values: Values, output: Output) -> None:
+    _check_cluster_flags(values)
+    connection, request = client.connection, f.to_config(RestoreRequest, values)
+    waits = values["wait"] and not values["dry_run"]
+    if waits and (running := cluster_restore.in_progress(connection, request)):
+        show_operation(running, output, wait=True)
         return
+    cluster_restore.require_support(connection, request)
+    report_moment(connection.reporter, request.at)
+    if values["dry_run"]:
+        _dry_run(client, request, values, output)
+        return
+    _confirm(client, request, values)
+    operation = client.restore(**asdict(request, recurse=False))
+    (_show_with_choice if request.at else show_operation)(operation, output, wait=waits)
+
+
+def _check_cluster_flags(values: Values) -> None:
     for name in ("delete_newer", "overwrite_leased", "skip_leased", "without_backup"):
         if values[name]:
             raise BadUsage(f"-{name.replace('_', '-')} requires -prefix or -key")
@@ -73,149 +92,121 @@ def restore(client: AdminClient, values: Values, output: Output) -> None:
             "-backup-private-key-file has no effect without -prefix: the scheduler restores a "
             "whole cluster with its own keys"
         )
-    if values["wait"] and not values["dry_run"]:
-        status = client.get("status")
-        if operations.restore_in_progress(status):
-            _follow(client, values, output, status)
-            return
-    told = {"source": values["source"] or LATEST, "older": values["older"]}
-    if values["over_living"]:
-        told["over_living"] = True  # schedulers of earlier versions do not know the field
-    if values["without_leased"]:
-        if not operations.accepts(client, "restore", "without_leased"):
-            raise Refused("this scheduler is too old for -without-leased: upgrade it")
-        told["without_leased"] = True
-    (restore_at if values["at"] else operations.restore)(client, values, output, told)
 
 
-def _follow(client: AdminClient, values: Values, output: Output, status: operations.Status) -> None:
-    """Wait for the restore in progress.  Raises Refused if the command names a different one."""
-    running = status["restore"]
-    if not _matches(values, running):
-        raise Refused(
-            f"a restore from {running['source']} is already in progress: to follow it, run "
-            "etcd-mesos-ctl restore -wait"
-        )
-    output.note(f"following the restore from {running['source']}, which is already in progress")
-    said = operations.await_outcome(client, output, operations.restored(status), operations.doing)
-    output.show({"text": said}, [Line(said)])
+def _dry_run(client: Client, request: RestoreRequest, values: Values, output: Output) -> None:
+    preview = client.dry_run.restore(**asdict(request, recurse=False))
+    if request.at is None:
+        show_dry_run(preview, output)
+        return
+    config, at = f.to_config(KeysConfig, values), request.at.moment
+    document = cluster_restore.with_revision(
+        client.connection, config, preview.document, request.source, at
+    )
+    show_dry_run(DryRun(document), output)
+    if preview.refused:
+        raise Refused(f"{at} would not be restored")
 
 
-def _matches(values: Values, running: Mapping[str, Any]) -> bool:
-    """Whether the restore in progress does everything that the command specifies."""
-    if values["without_leased"] and not running.get("without_leased"):
-        return False
-    source = running["source"]
-    if values["at"]:
-        at = values["at"].moment
-        chosen = (f"revision {running.get('revision')}", running.get("as_of"))
-        if not source.endswith(f" at {at}") and str(at) not in chosen:
-            return False
-        source = source.removesuffix(f" at {at}")
-    names = ("", LATEST, source, running.get("backup", ""))
-    return _short(values["source"]) in map(_short, names)
+def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
+    """Ask before a whole cluster is restored.  Without a question, still warn of a repeat."""
+    client.connection.require_token()
+    if not must_confirm(values):
+        if request.over_living and (
+            warning := cluster_restore.repeat_warning(client.connection, request)
+        ):
+            complain(warning)
+        return
+    preview = client.dry_run.restore(**asdict(request, recurse=False))
+    # A restore reads the target again and honours -older, so it may find a backup after all.
+    if preview.refused and preview.document["backup"] is not None:
+        raise Refused(preview.refused)
+    loss = "This replaces all data: the cluster loses every write after the restored revision."
+    confirm(loss, [f"warning: {preview.refused}"] if preview.refused else preview.lines)
 
 
-def _short(source: str) -> str:
-    """The same text for the different ways to name one backup or file."""
-    name = source.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")[2]
-    return name if is_name(name) else source.removeprefix("file://")
+def _show_with_choice(operation: Restore, output: Output, *, wait: bool = False) -> None:
+    """Print the revision for -at.  Even without `wait`, wait until the scheduler has chosen it."""
+    text = operation.message
+    output.note(text)
+    choice = operation.await_choice()
+    lines = [str(choice), *([f"warning: {choice.caveat}"] if choice.caveat else [])]
+    if wait:
+        for line in lines:
+            output.note(line)
+        text = operation.wait()
+        lines = [text]
+    output.show({"text": text, **asdict(choice)}, map(Line, lines))
 
 
-def _wanted(values: Values) -> Wanted:
-    """The keys that the flags choose.  Raises BadUsage."""
-    key = values["key"]
-    if key and values["prefix"]:
-        raise BadUsage("set only one of -key and -prefix")
-    if key == "":
-        raise BadUsage("-key is empty: name the key to restore")
-    flag = "-key" if key else "-prefix"
+# Some keys
+
+
+def _restore_keys(client: Client, values: Values, output: Output) -> None:
+    flag = "-prefix" if values["key"] is None else "-key"
     if values["over_living"] or values["older"]:
         raise BadUsage(f"{flag} cannot be used with -over-living or -older")
     if values["without_leased"]:
         raise BadUsage(f"-without-leased is for a whole cluster: with {flag}, use -skip-leased")
-    if values["skip_leased"] and values["overwrite_leased"]:
-        raise BadUsage("set only one of -skip-leased and -overwrite-leased")
-    return Wanted(
-        prefix=os.fsencode(key or values["prefix"]),
-        exact=bool(key),
+    with plan_key_restore(
+        client,
+        values["source"],
+        prefix=values["prefix"],
+        key=values["key"],
+        at=values["at"],
         delete_newer=values["delete_newer"],
         overwrite_leased=values["overwrite_leased"],
         skip_leased=values["skip_leased"],
-        dry_run=values["dry_run"],
-    )
+        config=f.to_config(KeysConfig, values),
+    ) as plan:
+        if must_confirm(values):
+            loss = "Keys that are overwritten or deleted lose their current values."
+            confirm(loss, (line.text for line in _lines(plan.dry_run(), values, dry_run=True)))
+        printer = ProgressPrinter(output)
+        if values["dry_run"]:
+            result = plan.dry_run(on_progress=printer)
+        else:
+            result = plan.apply(without_backup=values["without_backup"], on_progress=printer)
+    output.show(_document(result), _lines(result, values, dry_run=values["dry_run"]))
 
 
-def _put_back(client: AdminClient, values: Values, output: Output) -> None:
-    asked = _wanted(values)
-    keys = Keys(gateways(client, values))
-    with snapshot_file(client, values, output) as path:
-        try:
-            with (
-                Database(path) as database,
-                KeyRestore(client, values, output, asked, database.facts.revision) as restoring,
-            ):
-                if must_confirm(values):
-                    _confirm_keys(database, keys, evolve(asked, dry_run=True))
-                backup = database.newest(asked.prefix)
-                outcome = put_back(backup, keys, asked, Teller(output), restoring.begin)
-                if asked.exact and not outcome.seen:
-                    raise NotPutBack(
-                        f"{shown(asked.prefix)} is in neither the backup nor the cluster: check "
-                        "the key, or choose another moment with -at"
-                    )
-                restoring.finish(outcome)
-        except NotReadable as error:
-            raise NotPutBack(f"{path}: {error}") from None
-        except GatewayError as error:
-            raise NotPutBack(f"etcd: {error}; repeat the command for the remaining keys") from None
-    output.show({**_told(outcome), "backup_before": restoring.backup}, _lines(outcome, asked))
-
-
-def _confirm_keys(database: Database, keys: Keys, dry_run: Wanted) -> None:
-    counted = put_back(database.newest(dry_run.prefix), keys, dry_run, lambda _: None)
-    loss = "Keys that are overwritten or deleted lose their current values."
-    confirm(loss, (line.text for line in _lines(counted, dry_run)))
-
-
-# The result
-
-_VERBS = {Kind.DELETED: "create", Kind.CHANGED: "overwrite", Kind.NEW: "delete"}
-
-
-def _told(outcome: Progress) -> dict[str, Any]:
+def _document(result: RestoredKeys) -> dict[str, Any]:
+    # These fields say what had happened to the keys since the backup.
+    written = {"deleted": result.created, "changed": result.overwritten, "new": result.deleted}
     return {
-        "same": outcome.same,
-        **{kind.value: outcome.done[kind] for kind in Kind},
-        "keys": {kind.value: names_of(names) for kind, names in outcome.written.items()},
-        "newer": outcome.newer,
-        "without_lease": names_of(outcome.unleased),
-        "skipped": names_of(outcome.skipped),
-        "changed_meanwhile": names_of(outcome.left),
-        "too_large": names_of(outcome.too_large),
+        "same": result.unchanged,
+        **{kind: names.count for kind, names in written.items()},
+        "keys": {kind: keys_json(names) for kind, names in written.items()},
+        "newer": result.newer,
+        "without_lease": keys_json(result.without_lease),
+        "skipped": keys_json(result.skipped_leased),
+        "changed_meanwhile": keys_json(result.changed_meanwhile),
+        "too_large": keys_json(result.too_large),
+        "backup_before": result.backup_before,
     }
 
 
-def _lines(outcome: Progress, asked: Wanted) -> Iterator[Line]:
-    deleted, changed, new = (outcome.done[k] for k in (Kind.DELETED, Kind.CHANGED, Kind.NEW))
-    put = "would be put back" if asked.dry_run else "put back"
+def _lines(result: RestoredKeys, values: Values, *, dry_run: bool) -> Iterator[Line]:
+    deleted, changed, new = result.created.count, result.overwritten.count, result.deleted.count
+    put = "would be put back" if dry_run else "put back"
     yield Line(f"{put}: {deleted} keys that were deleted, {changed} that were changed")
     if new:
-        yield Line(f"{'would be deleted' if asked.dry_run else 'deleted'}: {new} newer keys")
-    if outcome.newer:
-        yield Line(f"newer keys that stay: {outcome.newer} (-delete-newer deletes them)")
-    yield Line(f"unchanged: {outcome.same}")
-    if asked.dry_run:
-        for kind, verb in _VERBS.items():
-            yield from named_keys(outcome.written[kind], f"keys to {verb}", colour="")
-    yield from named_keys(outcome.unleased, f"{put} without the lease that they had")
-    if outcome.unleased.count:
-        remedy = "use -skip-leased" if asked.dry_run else "delete them"
+        yield Line(f"{'would be deleted' if dry_run else 'deleted'}: {new} newer keys")
+    if result.newer:
+        yield Line(f"newer keys that stay: {result.newer} (-delete-newer deletes them)")
+    yield Line(f"unchanged: {result.unchanged}")
+    if dry_run:
+        yield from named_keys(result.created, "keys to create", colour="")
+        yield from named_keys(result.overwritten, "keys to overwrite", colour="")
+        yield from named_keys(result.deleted, "keys to delete", colour="")
+    yield from named_keys(result.without_lease, f"{put} without the lease that they had")
+    if result.without_lease.count:
+        remedy = "use -skip-leased" if dry_run else "delete them"
         yield Line(f"these keys never expire: if they are locks, {remedy}")
-    yield from named_keys(outcome.skipped, "skipped because they had or have a lease")
-    if outcome.skipped.count and not asked.skip_leased:
+    yield from named_keys(result.skipped_leased, "skipped because they had or have a lease")
+    if result.skipped_leased.count and not values["skip_leased"]:
         yield Line("they may be locks; to restore them anyway, use -overwrite-leased")
-    yield from named_keys(outcome.left, "skipped because a client changed them during the restore")
     yield from named_keys(
-        outcome.too_large, "skipped because they exceed etcd's request size limit"
+        result.changed_meanwhile, "skipped because a client changed them during the restore"
     )
+    yield from named_keys(result.too_large, "skipped because they exceed etcd's request size limit")

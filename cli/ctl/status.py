@@ -15,12 +15,14 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from etcdmesos.cli.logs import BOLD, YELLOW, complain, without_seconds
+from etcdmesos.cli.logs import BOLD, YELLOW, complain
+from etcdmesos.client.admin import Client
+from etcdmesos.client.errors import NoAnswer, Refused
 from etcdmesos.cluster.status.entry import text_with_count
-from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.errors import BadUsage
+from etcdmesos.units import without_seconds
 from etcdmesos.version import VERSION
 
-from .client import LEADER, AdminClient, NoAnswer, Refused
 from .output import Line, Output, table
 from .overview import Status, changes, member_table, overview, size
 
@@ -40,11 +42,7 @@ ADDRESSES = {
 VOLUMES = {"MEMBER": "member", "HOST": "hostname", "SIZE": "size", "STATE": "state"}
 
 
-class NotServing(EtcdMesosError):
-    """No member serves clients."""
-
-
-def status(client: AdminClient, values: Values, output: Output) -> None:
+def status(client: Client, values: Values, output: Output) -> None:
     """The overview.  With -w, a terminal gets it again and again, and a pipe gets what changes."""
 
     def lines(body: Status) -> list[Line]:
@@ -59,7 +57,7 @@ def status(client: AdminClient, values: Values, output: Output) -> None:
         _follow(client, lines, output)
 
 
-def _redraw(client: AdminClient, lines: Callable[[Status], list[Line]], output: Output) -> None:
+def _redraw(client: Client, lines: Callable[[Status], list[Line]], output: Output) -> None:
     """Countdowns run while the status stays the same, and a stale verdict must not stay on the
     screen."""
     output.redraw(lines(client.get("status")))
@@ -71,21 +69,21 @@ def _redraw(client: AdminClient, lines: Callable[[Status], list[Line]], output: 
             output.redraw([Line(f"{error}: trying again", YELLOW)])
 
 
-def _follow(client: AdminClient, lines: Callable[[Status], list[Line]], output: Output) -> None:
+def _follow(client: Client, lines: Callable[[Status], list[Line]], output: Output) -> None:
     known: set[str] = set()
-    for message in client.follow("status"):
+    for message in client.connection.follow("status"):
         if message.kind == "cut":
-            complain(f"{message.told}: trying again")
+            complain(f"{message.body}: trying again")
             continue
         now = datetime.now(UTC)
-        current = {without_seconds(line.text): line for line in changes(message.told, now)}
+        current = {without_seconds(line.text): line for line in changes(message.body, now)}
         new = (line for text, line in current.items() if text not in known)
         stamped = (Line(f"{now.isoformat(timespec='seconds')} {x.text}", x.colour) for x in new)
-        output.follow(message.told, stamped if known else [*lines(message.told), Line()])
+        output.follow(message.body, stamped if known else [*lines(message.body), Line()])
         known = set(current)
 
 
-def members(client: AdminClient, _values: Values, output: Output) -> None:
+def members(client: Client, _values: Values, output: Output) -> None:
     """The members, one line each."""
     told = client.get("status")
     output.show(
@@ -93,7 +91,7 @@ def members(client: AdminClient, _values: Values, output: Output) -> None:
     )
 
 
-def volumes(client: AdminClient, _values: Values, output: Output) -> None:
+def volumes(client: Client, _values: Values, output: Output) -> None:
     """The persistent volumes, one line each."""
     told = client.get("status").get("volumes", [])
     lines = [Line("no persistent volumes: members keep their data in their sandboxes")]
@@ -109,38 +107,24 @@ def _state(volume: Mapping[str, Any]) -> str:
     return f"{volume['state']} until {until}" if until else str(volume["state"])
 
 
-def endpoints(client: AdminClient, _values: Values, output: Output) -> None:
+def endpoints(client: Client, _values: Values, output: Output) -> None:
     """Where clients are served, for ETCDCTL_ENDPOINTS."""
-    found = serving_urls(client)
+    found = client.status().endpoints()
     output.show({"endpoints": found}, [Line(",".join(found))])
 
 
-def serving_urls(client: AdminClient) -> list[str]:
-    """The addresses for clients of the members that serve.  Raises NotServing when none does."""
-    told = client.get("status")
-    if told["role"] == LEADER:
-        found = [one["client_url"] for one in told["members"] if one["serving"]]
-    else:
-        found = [one["client_url"] for one in told["members"] if one["step"] == "voter"]
-    if not found:
-        stale = told["phase"] == "healthy"  # its probes have expired since its last step
-        why = "the scheduler is still checking them; try again" if stale else told["why"]
-        raise NotServing(f"no member of {told['cluster_name']} serves: {why}")
-    return found
-
-
-def events(client: AdminClient, values: Mapping[str, Any], output: Output) -> None:
+def events(client: Client, values: Mapping[str, Any], output: Output) -> None:
     """What happened, oldest first; with -f also what happens from now on."""
     wanted = _wanted(values)
     if not values["follow"]:
         found = [event for event in client.get("events")["events"] if wanted(event)]
         output.show({"events": found}, map(event_line, found))
         return
-    for message in client.follow("event"):
+    for message in client.connection.follow("event"):
         if message.kind == "cut":
-            complain(f"{message.told}: trying again")
-        elif wanted(message.told):
-            output.follow(message.told, [event_line(message.told)])
+            complain(f"{message.body}: trying again")
+        elif wanted(message.body):
+            output.follow(message.body, [event_line(message.body)])
 
 
 def _wanted(values: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], bool]:
@@ -173,7 +157,7 @@ AGAIN = 1.0
 """Seconds between two requests of a command that keeps running."""
 
 
-def logs(client: AdminClient, values: Mapping[str, Any], output: Output) -> None:
+def logs(client: Client, values: Mapping[str, Any], output: Output) -> None:
     """The last lines of both; with -f also what they write from now on."""
     read = {of: _Log(client, values["name"], of, values["before"]) for of in WRITERS}
     # Without its executor's there is nothing: that one says why.
@@ -205,7 +189,7 @@ def _tried(log: _Log) -> list[str]:
 
 
 class _Log:
-    def __init__(self, client: AdminClient, member: str, of: str, before: bool) -> None:
+    def __init__(self, client: Client, member: str, of: str, before: bool) -> None:
         self._client = client
         self._asked = {"member": member, "of": of, "before": str(before).lower()}
         self._task = ""
@@ -213,7 +197,7 @@ class _Log:
 
     def more(self) -> list[str]:
         """What was written since the last time.  Raises NoAnswer, and Refused."""
-        told = self._client.get_with_token(f"logs?{urlencode(self._asked)}")
+        told = self._client.get(f"logs?{urlencode(self._asked)}", with_token=True)
         if self._task not in ("", told["task"]):  # the member goes on in another one
             self._asked.pop("offset")
             self._task = ""
@@ -237,7 +221,7 @@ _SECRETS = (
 )
 
 
-def report(client: AdminClient, values: Mapping[str, Any], output: Output) -> None:
+def report(client: Client, values: Mapping[str, Any], output: Output) -> None:
     """Write it, and say what is in it.  Raises EtcdMesosError."""
     status = client.get("status")
     now = datetime.now(UTC)
@@ -261,21 +245,20 @@ def report(client: AdminClient, values: Mapping[str, Any], output: Output) -> No
     output.show({"file": str(path), "packed": list(packed), "missing": missing}, map(Line, lines))
 
 
-def _contents(
-    client: AdminClient, status: Mapping[str, Any]
-) -> Iterator[tuple[str, Callable[[], str]]]:
+def _contents(client: Client, status: Mapping[str, Any]) -> Iterator[tuple[str, Callable[[], str]]]:
     """Each file's name, and what reads it, which raises NoAnswer and Refused."""
 
     def answer(path: str) -> str:
-        return _document(client.get_with_token(path))
+        return _document(client.get(path, with_token=True))
 
     def log(member: str, of: str) -> str:
-        return str(client.get_with_token(f"logs?{urlencode({'member': member, 'of': of})}")["text"])
+        query = urlencode({"member": member, "of": of})
+        return str(client.get(f"logs?{query}", with_token=True)["text"])
 
     programs = {"etcd-mesos-ctl": VERSION, "python": platform.python_version()}
     yield "versions.json", partial(_document, {**programs, "platform": platform.platform()})
     yield "status.json", partial(_document, status)
-    yield "metrics.txt", client.metrics
+    yield "metrics.txt", client.connection.metrics
     for path in ("events", "incidents", "backups", "record", "measurements"):
         yield f"{path}.json", partial(answer, path)
     for member in status["members"]:

@@ -10,7 +10,7 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source
 from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl.client import NoAnswer
+from etcdmesos.client.errors import NoAnswer
 from etcdmesos.cluster.state.settings import RestoreSettings
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.config.target import source_access, target_access

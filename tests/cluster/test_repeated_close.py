@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdmesos.cli.ctl.closing import _closed
+from etcdmesos.client.closure import is_closed
 from etcdmesos.cluster.status.closing import closure_stats
 from tests.cluster.stage import Stage
 
@@ -14,7 +14,7 @@ def target_after_close(stage: Stage) -> str:
     assert "answer accepted" in stage.play("close")
     for _ in range(100):
         assert stage.model is not None
-        if _closed({"closure": closure_stats(stage.model, stage.now)}):
+        if is_closed({"closure": closure_stats(stage.model, stage.now)}):
             return stage.play("other-site")
         stage.play("backed-up" if stage.model.backups.run else "tick 0.25")
     pytest.fail("close did not return")

@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl import client
-from etcdmesos.cli.ctl.client import AdminClient, Message, NoAnswer, Refused
 from etcdmesos.cli.ctl.output import table
 from etcdmesos.cli.ctl.status import ADDRESSES
+from etcdmesos.client import connection as admin_connection
+from etcdmesos.client.connection import Connection, Message, addresses
+from etcdmesos.client.errors import NoAnswer, Refused
 from etcdmesos.cluster.state.events import Disconnected
 from etcdmesos.errors import BadUsage
 from tests.adapters.etcd.peers import peer
@@ -88,7 +89,7 @@ def test_addresses_are_taken_as_they_are_shown(
     """The dashboard's is a link."""
     ctl.run([f"-admin=HTTP://{leader.address}/", "status"], {})
     assert capsys.readouterr().out.startswith("c: ")
-    assert client.addresses("[::1]:1, https://[::1]:2/") == "[::1]:1,https://[::1]:2"
+    assert addresses("[::1]:1, https://[::1]:2/") == "[::1]:1,https://[::1]:2"
 
 
 def test_who_forgets_about_tls_is_told(
@@ -143,7 +144,7 @@ def test_who_follows_events_hears_the_next_scheduler_too() -> None:
         passed = []
         for message in messages:
             passed.append(message)
-            if message.kind == "event" and text in message.told["text"]:
+            if message.kind == "event" and text in message.body["text"]:
                 return passed
         raise AssertionError
 
@@ -151,7 +152,7 @@ def test_who_follows_events_hears_the_next_scheduler_too() -> None:
         second.runtime.post(Disconnected(reason="long ago"))
         until(lambda: "long ago" in second.asked("GET", "/events")[1], "it is told")
         with scheduler() as first:
-            messages = AdminClient(f"{first.address},{second.address}").follow("event")
+            messages = Connection(f"{first.address},{second.address}").follow("event")
             first.runtime.post(Disconnected(reason="the first goes"))
             told(messages, "the first goes")
         second.runtime.post(Disconnected(reason="the second goes on"))
@@ -204,7 +205,7 @@ def test_a_scheduler_that_answers_too_slowly(head: bytes, monkeypatch: pytest.Mo
             connection.sendall(b"x")
             time.sleep(0.05)
 
-    monkeypatch.setattr(client, "SECONDS", 0.5)
+    monkeypatch.setattr(admin_connection, "SECONDS", 0.5)
     with peer(dribble) as url, pytest.raises(NoAnswer, match=r"within 0\.5 s$"):
         ctl.run([f"-admin={url.removeprefix('http://')}", "status"], {})
 

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl.client import Refused
+from etcdmesos.client.errors import Refused
 from tests.cli.ctl.operating import BACKED_UP, CTL, LOST, QUESTION, cluster, on_a_terminal
 from tests.cluster.backed_up import name_at
 

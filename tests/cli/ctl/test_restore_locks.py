@@ -10,7 +10,7 @@ from etcdmesos.adapters.http.server import HttpServer, Json
 from etcdmesos.backups.keys import Entry
 from etcdmesos.backups.leases import describe, leased_changes
 from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl.client import Refused
+from etcdmesos.client.errors import Refused
 from etcdmesos.cluster.state.codec import decode, encode
 from tests.cli.ctl.operating import BACKED_UP, LOST, QUESTION, cluster, on_a_terminal
 from tests.cli.ctl.test_restore_again import FINISH

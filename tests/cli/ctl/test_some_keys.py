@@ -10,8 +10,8 @@ import pytest
 from etcdmesos.adapters.certificates.identity import of_files
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl.client import AdminClient
-from etcdmesos.cli.ctl.target import elsewhere
+from etcdmesos.client.connection import Connection
+from etcdmesos.client.location import RepositoryConfig, with_folder
 from tests.adapters.locator.servers import Server
 from tests.real_etcd import PATIENCE, EtcdProcess, etcd_cluster, etcdctl
 from tests.waiting import until
@@ -80,16 +80,16 @@ def test_warns_and_continues_if_no_backup_can_be_requested(tmp_path, capsys, cha
 def test_an_s3_address_means_the_schedulers_servers():
     """As it does to the scheduler itself, and not those of AWS; unless somebody says otherwise."""
     told = {"target": "s3://b/x", "s3_endpoint": "http://store:9000", "s3_region": "eu-west-1"}
-    given = {"backup_s3_endpoint": "", "backup_s3_region": "eu-north-1"}
+    given = RepositoryConfig(backup_s3_region="eu-north-1")
     with closing(Server({"/stats": {"role": "leader", "why": ""}, "/v1/backups": told})) as there:
-        found = elsewhere(AdminClient(there.address), given, "s3://other/etcd/prod")
-    assert found == {
-        "backup_url": "s3://other/etcd",
-        "cluster_name": "prod",
-        "backup_s3_endpoint": "http://store:9000",
-        "backup_s3_region": "eu-north-1",
-        "backup_s3_addressing": "",
-    }
+        found = with_folder(Connection(there.address), given, "s3://other/etcd/prod")
+    assert found == RepositoryConfig(
+        backup_url="s3://other/etcd",
+        cluster_name="prod",
+        backup_s3_endpoint="http://store:9000",
+        backup_s3_region="eu-north-1",
+        backup_s3_addressing="",
+    )
 
 
 def test_another_sites_address_is_read_at_the_restore_endpoint():
@@ -98,8 +98,8 @@ def test_another_sites_address_is_read_at_the_restore_endpoint():
         Server({"/stats": {"role": "leader", "why": ""}, "/v1/backups": backups})
     ) as there:
         endpoints = [
-            elsewhere(AdminClient(there.address), given, "s3://b/prod")["backup_s3_endpoint"]
-            for given in ({}, {"restore_s3_endpoint": "http://north"})
+            with_folder(Connection(there.address), given, "s3://b/prod").backup_s3_endpoint
+            for given in (RepositoryConfig(), RepositoryConfig(restore_s3_endpoint="http://north"))
         ]
     assert endpoints == ["http://east", "http://north"]
 

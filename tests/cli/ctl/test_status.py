@@ -24,10 +24,9 @@ from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl.client import AdminClient
-from etcdmesos.cli.ctl.operations import NotYet
 from etcdmesos.cli.ctl.output import table
-from etcdmesos.cli.ctl.status import NotServing
+from etcdmesos.client.connection import Connection
+from etcdmesos.client.errors import NotServing, WaitTimeout
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.errors import BadUsage
 from tests.adapters.http.test_alerts import RESEEDED
@@ -105,7 +104,7 @@ def test_a_command_can_be_pasted_from_a_terminal():
     """A line that was broken would start another etcd than the one that is meant."""
     with admin(MOVES_OUT) as address:
         shown = on_a_terminal(f"-admin={address}", "status", NO_COLOR="1", columns=60)
-        command = AdminClient(address).get("status")["outside"]["start"]
+        command = Connection(address).get("status")["outside"]["start"]
     pasted = shown.partition("start it with:\n")[2].replace("\\\n", "").partition("\n")[0]
     assert shlex.split(pasted) == shlex.split(command)
 
@@ -212,7 +211,7 @@ def test_a_pipe_gets_what_has_changed():
 def test_programs_get_what_the_api_says(capsys, command, path, form, load):
     """-o gives the bodies of /v1."""
     with admin(HEALTHY) as address:
-        client = AdminClient(address)
+        client = Connection(address)
         ctl.run([f"-admin={address}", command, "-o", form], {})
         assert load(capsys.readouterr().out) == client.get(path)
 
@@ -250,21 +249,21 @@ def test_a_repeated_event_is_one_line_with_a_count(capsys):
         events.add(kill, 0.0, now - timedelta(minutes=minutes))
     with admin(HEALTHY, events) as address:
         ctl.run([f"-admin={address}", "events", "-since=30m"], {})
-        with closing(AdminClient(address).follow("event")) as messages:
+        with closing(Connection(address).follow("event")) as messages:
             first = next(messages)
             events.add(kill, 0.0)
             repeat = next(messages)
     (line,) = capsys.readouterr().out.splitlines()
     assert line.endswith(f"{kill.text} (3 times, last at {now.isoformat(timespec='milliseconds')})")
-    assert (repeat.kind, repeat.told["id"], repeat.told["count"]) == ("repeat", first.told["id"], 4)
+    assert (repeat.kind, repeat.body["id"], repeat.body["count"]) == ("repeat", first.body["id"], 4)
 
 
 def test_scripts_wait_until_all_is_well(capsys):
     """At once if it is; a limit ends in the reason why it is not."""
     assert said(capsys, HEALTHY, "wait", "healthy") == "all 3 members are healthy\n"
-    with pytest.raises(NotYet, match="not healthy within 1s: reconfiguring, removing etcd-2"):
+    with pytest.raises(WaitTimeout, match="not healthy within 1s: reconfiguring, removing etcd-2"):
         said(capsys, ONE_DEAD, "wait", "healthy", "-timeout=1s")
-    with pytest.raises(NotYet, match="not healthy within 1s: "):
+    with pytest.raises(WaitTimeout, match="not healthy within 1s: "):
         said(capsys, "given healthy\nresize 5", "wait", "healthy", "-timeout=1s")
     with pytest.raises(BadUsage, match="must be healthy"):
         said(capsys, HEALTHY, "wait", "ready")
@@ -281,7 +280,7 @@ def test_that_time_passes_is_no_news(capsys):
         def __getitem__(self, _):
             return model, then + time.monotonic() - began
 
-    with showing(Passing()) as address, pytest.raises(NotYet):
+    with showing(Passing()) as address, pytest.raises(WaitTimeout):
         ctl.run([f"-admin={address}", "wait", "healthy", "-timeout=3s"], {})
     (line,) = capsys.readouterr().out.splitlines()
     assert "from the best survivor in 2" in line

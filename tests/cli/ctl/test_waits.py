@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.cli.ctl import operations
-from etcdmesos.cli.ctl.operations import CutShort
+from etcdmesos.client import outcomes
+from etcdmesos.client.errors import OperationFailed
 from etcdmesos.cluster.status import v1
 from tests.cluster.stage import Stage
 
@@ -24,15 +24,15 @@ def test_a_run_that_ends_as_the_last_one_did_has_ended() -> None:
     stage = Stage()
     failing = "defrag\ntick 4\noutcome failed defragment\ntick 1"
     before = status(stage, f"given healthy\n{failing}")
-    with pytest.raises(CutShort):
-        operations._defragmented(before)(status(stage, f"tick 2\n{failing}"))
+    with pytest.raises(OperationFailed):
+        outcomes.defragmented(before)(status(stage, f"tick 2\n{failing}"))
 
 
 def test_a_replacement_that_was_taken_back_is_not_waited_for() -> None:
     """Nothing would come any more."""
-    stage, replaced = Stage(), operations._replaced("etcd-2")
+    stage, replaced = Stage(), outcomes.replaced("etcd-2")
     assert replaced(status(stage, "given healthy\nreplace etcd-2")) is None
-    with pytest.raises(CutShort, match="etcd-2 stays"):
+    with pytest.raises(OperationFailed, match="etcd-2 stays"):
         replaced(status(stage, "replace etcd-2 undo"))
 
 
@@ -45,23 +45,23 @@ def test_a_replacement_is_waited_for_until_it_is_done() -> None:
         "etcd etcd-1 etcd-2 etcd-3 etcd-4\ntick 2\noutcome done promote\ntick 3",
         "outcome done remove\netcd etcd-1 etcd-3 etcd-4\ntick 3",
     ):
-        told.append(operations._replaced("etcd-2")(status(stage, story)))
+        told.append(outcomes.replaced("etcd-2")(status(stage, story)))
     assert told == [None, None, None, "etcd-2 has been replaced"]
 
 
 def test_nobody_waits_for_members_to_move_in_while_they_move_out() -> None:
     """Somebody else has thought better of it."""
     stage = Stage()
-    assert operations._inside(status(stage, "given-outside a b c\nmove-in")) is None
-    with pytest.raises(CutShort, match="move-in was cancelled"):
-        operations._inside(status(stage, "move-out"))
+    assert outcomes.moved_in(status(stage, "given-outside a b c\nmove-in")) is None
+    with pytest.raises(OperationFailed, match="move-in was cancelled"):
+        outcomes.moved_in(status(stage, "move-out"))
 
 
 def test_a_pause_that_was_ended_before_it_began_is_not_waited_for() -> None:
     """What is under way is finished first, and somebody else may need the cluster looked after."""
-    stage, paused = Stage(), operations._paused(0)
+    stage, paused = Stage(), outcomes.paused(0)
     assert paused(status(stage, "given healthy\nreplace etcd-2\noffers d\npause")) is None
-    with pytest.raises(CutShort, match="ended the pause"):
+    with pytest.raises(OperationFailed, match="ended the pause"):
         paused(status(stage, "resume"))
 
 
@@ -74,10 +74,10 @@ running etcd-1 etcd-2 etcd-3 reconciled
 tick 2"""
 
 
-@pytest.mark.parametrize("waited_for", [operations.restored, operations._reseeded])
+@pytest.mark.parametrize("waited_for", [outcomes.restored, outcomes.reseeded])
 def test_what_ended_with_its_scheduler_is_not_waited_for(waited_for: Any) -> None:
     """The next one may have taken over before anything was seen of it."""
     stage = Stage()
     outcome = waited_for(status(stage, "given healthy backups=yes\ncatalogue 1800\nset_back"))
-    with pytest.raises(CutShort):
+    with pytest.raises(OperationFailed):
         outcome(status(stage, TAKEN_OVER))

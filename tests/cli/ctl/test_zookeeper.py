@@ -1,6 +1,5 @@
 """-admin=zk://…: schedulers are found where they keep the record."""
 
-import importlib
 import uuid
 from contextlib import closing, contextmanager
 
@@ -10,7 +9,7 @@ from kazoo.security import CREATOR_ALL_ACL
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.adapters.zookeeper.election import Contender, Election
 from etcdmesos.cli import ctl
-from etcdmesos.cli.ctl.client import NoAnswer
+from etcdmesos.client.errors import NoAnswer
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from tests.admin_stand import scheduler
 from tests.real_zookeeper import shared
@@ -130,9 +129,7 @@ def test_a_record_that_is_not_for_everybody():
 
 def test_no_zookeeper_answers(monkeypatch):
     """One line that names the place; a password in it is masked."""
-    # By its attribute one would find the command of that name.
-    module = importlib.import_module("etcdmesos.cli.ctl.clusters")
-    monkeypatch.setattr(module, "CONNECT_SECONDS", 0.2)
+    monkeypatch.setattr("etcdmesos.client.zookeeper.CONNECT_SECONDS", 0.2)
     with pytest.raises(NoAnswer, match=r"zk://u:\*\*\*@127.0.0.1:1/x: no connection to ZooKeeper"):
         status("zk://u:secret@127.0.0.1:1/x")
     with pytest.raises(BadUsage, match="a path other than / is required"):

@@ -1,0 +1,259 @@
+"""`Client` reads a cluster's status, and requests operations from its scheduler."""
+
+from __future__ import annotations
+
+import math
+from contextlib import ExitStack, closing
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, Self
+
+from attrs import field, frozen
+
+from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
+from etcdmesos.adapters.secret_file import checked_token, read_token
+from etcdmesos.client import closure, outcomes
+from etcdmesos.client.connection import NO_TOKEN, Connection, Schedulers, Token, admin_address
+from etcdmesos.client.dry_runs import DryRuns
+from etcdmesos.client.operation import Operation, await_healthy, await_outcome
+from etcdmesos.client.reporter import Reporter
+from etcdmesos.client.status import Document, Status
+from etcdmesos.config.secrets import masked_repr
+from etcdmesos.config.tls import tls_files
+from etcdmesos.errors import BadUsage
+
+if TYPE_CHECKING:
+    from etcdmesos.client.repository import At
+    from etcdmesos.client.restore import Restore
+
+
+@frozen(kw_only=True)
+class ClientConfig:
+    """How to reach the schedulers of one cluster.  The fields are etcd-mesos-ctl's flags."""
+
+    admin: str = field(repr=masked_repr)
+    """Comma-separated host:port addresses, or the schedulers' -zk-framework-persist URL."""
+    token: str | Token = field(default="", repr=False)
+    """The admin token.  It takes precedence over `token_file`."""
+    token_file: str = ""
+    admin_ca_file: str = ""
+    zk_ca_file: str = ""
+    zk_cert_file: str = ""
+    zk_key_file: str = ""
+
+    def zookeeper_tls_files(self) -> tuple[str, str, str] | None:
+        """Check and return the files for ZooKeeper, if it uses TLS.  Raises BadUsage."""
+        return tls_files("zk", self.zk_ca_file, self.zk_cert_file, self.zk_key_file)
+
+
+class Client:
+    """A client for one cluster, for use by one thread.  Each request finds the active scheduler.
+
+    All requests can raise NoAnswer and Refused.  An operation needs the token, and its method
+    returns as soon as the scheduler has accepted it.
+    """
+
+    def __init__(self, config: ClientConfig, *, reporter: Reporter | None = None) -> None:
+        """Read the files of `config`, without connecting yet.  Raises BadUsage."""
+        self.config = config
+        self._resources = ExitStack()
+        self.connection = Connection(
+            self._schedulers(), _token(config), _tls_identity(config.admin_ca_file), reporter
+        )
+        self.dry_run = DryRuns(self.connection)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the client's ZooKeeper session, if it has one.  The cluster is not affected."""
+        self._resources.close()
+
+    # Reading
+
+    def status(self) -> Status:
+        """Return the active scheduler's status, or a standby's if no scheduler is active."""
+        return Status(self.get("status"))
+
+    def get(self, path: str, *, with_token: bool = False) -> Any:
+        """Return the decoded JSON of a route below /v1, such as "events"."""
+        return self.connection.get(path, with_token=with_token)
+
+    def wait_until_healthy(self, timeout: float | None = None) -> Status:
+        """Return the first healthy status, and retry failed requests.  Raises WaitTimeout."""
+        return await_healthy(self.connection, timeout)
+
+    # Maintenance
+
+    def backup(self) -> Operation:
+        """Take a backup now."""
+        return self._start("backup", {}, outcomes.backed_up(self._before()), outcomes.backup_steps)
+
+    def resize(self, size: int) -> Operation:
+        """Add or remove members, one at a time, until the cluster has `size` members."""
+        return self._start("resize", {"size": size}, outcomes.resized(size), outcomes.current_step)
+
+    def replace(self, member: str, *, undo: bool = False) -> Operation:
+        """Add a new member and then remove `member`.  With `undo`, cancel that replacement."""
+        fields = {"member": member, "undo": undo}
+        outcome = None if undo else outcomes.replaced(member)
+        return self._start("replace", fields, outcome, outcomes.current_step)
+
+    def restart(self, member: str) -> Operation:
+        """Restart a member with its data."""
+        outcome = outcomes.restarted(self._before(), member)
+        return self._start("restart", {"member": member}, outcome)
+
+    def rollout(
+        self,
+        action: Literal["start", "pause", "resume", "stop", "undo"] = "start",
+        *,
+        without_backup: bool = False,
+    ) -> Operation:
+        """Start or control an update of the members to the scheduler's flags."""
+        # Older schedulers do not know the second field.
+        fields = {"action": action, **({"without_backup": True} if without_backup else {})}
+        finished = outcomes.rolled_out(lambda: not self.dry_run.rollout().refused)
+        by_action = {"start": finished, "resume": finished, "undo": outcomes.rolled_back}
+        return self._start("rollout", fields, by_action.get(action), outcomes.rollout_steps)
+
+    def move_leader(self, member: str = "") -> Operation:
+        """Transfer etcd's leadership, by default to the member with the newest data."""
+        return self._start("move-leader", {"member": member}, outcomes.leader_moved(self._before()))
+
+    def defrag(self) -> Operation:
+        """Compact all history, and defragment the members."""
+        outcome = outcomes.defragmented(self._before())
+        return self._start("defrag", {}, outcome, outcomes.defrag_steps)
+
+    def pause(self, seconds: float = 0, *, reason: str = "") -> Operation:
+        """Stop the scheduler from changing the cluster.  0 seconds means until `resume`."""
+        seconds = math.ceil(seconds)
+        fields = {"seconds": seconds, "reason": reason}
+        return self._start("pause", fields, outcomes.paused(seconds))
+
+    def resume(self) -> Operation:
+        """End a pause, or continue a stopped adoption."""
+        return self._start("resume", {})
+
+    # Recovery
+
+    def reseed(self, member: str = "") -> Operation:
+        """Start a new cluster from a survivor, by default the one with the newest data."""
+        outcome, steps = outcomes.reseeded(self._before()), outcomes.steps_during("reseeding")
+        return self._start("reseed", {"member": member}, outcome, steps)
+
+    def restore(
+        self,
+        source: str = "latest",
+        *,
+        at: At | None = None,
+        older: bool = False,
+        over_living: bool = False,
+        without_leased: bool = False,
+    ) -> Restore:
+        """Replace all data of the cluster with a backup, or with its state at a moment."""
+        from etcdmesos.client import restore  # slow to import
+
+        request = restore.RestoreRequest(
+            source, at=at, older=older, over_living=over_living, without_leased=without_leased
+        )
+        return restore.start(self.connection, request)
+
+    def declare_dead(self, *members: str) -> Operation:
+        """Declare members dead when Mesos cannot confirm it."""
+        return self._start("declare-dead", {"members": members})
+
+    def release(self, *members: str) -> Operation:
+        """Delete the data of former members."""
+        return self._start("release", {"members": members})
+
+    def acknowledge(self) -> Operation:
+        """Clear the warning that writes may have been lost."""
+        return self._start("acknowledge", {})
+
+    # Migration and removal
+
+    def move_in(self) -> Operation:
+        """Replace all external members with members on Mesos."""
+        return self._start("move-in", {}, outcomes.moved_in, outcomes.current_step)
+
+    def move_out(self, member: str = "") -> Operation:
+        """Add the external member NAME=PEER_URL.  The result is the command that starts it."""
+        name = member.partition("=")[0]
+        outcome = outcomes.external_member_added(name) if name else None
+        return self._start("move-out", {"member": member}, outcome)
+
+    def close_cluster(self, *, retry_for: float = 30.0) -> closure.Closing:
+        """Stop all writes, and store the rest of the change log.
+
+        Waiting raises OperationFailed once a step has failed for `retry_for` seconds.
+        """
+        return closure.Closing(self.connection, self.connection.post("close", {}), retry_for)
+
+    def reopen_cluster(self, *, force: bool = False, retry_for: float = 30.0) -> Operation:
+        """Allow writes again after `close_cluster`."""
+        message = self.connection.post("reopen", {"force": force})
+        return Operation(message, partial(closure.await_reopened, self.connection, retry_for))
+
+    def uninstall(self, cluster_name: str) -> Operation:
+        """Stop all members and remove the framework.  The cluster's name is a safeguard."""
+        steps = outcomes.steps_during("uninstalling")
+        return self._start("uninstall", {"cluster": cluster_name}, outcomes.uninstalled, steps)
+
+    def forget(self, cluster_name: str) -> Operation:
+        """Archive the record of a cluster whose framework Mesos has removed."""
+        return self._start("forget", {"cluster": cluster_name})
+
+    def _before(self) -> Document:
+        """Return the status before an operation, which is needed to recognize its result."""
+        self.connection.require_token()
+        return self.status().document
+
+    def _start(
+        self,
+        operation: str,
+        fields: Document,
+        outcome: outcomes.Outcome | None = None,
+        steps: outcomes.Steps = lambda _: [],
+    ) -> Operation:
+        """Request an operation.  Without an `outcome`, it is complete once it is accepted."""
+        message = self.connection.post(operation, fields)
+        if outcome is None:
+            return Operation(message)
+        return Operation(message, partial(await_outcome, self.connection, outcome, steps))
+
+    def _schedulers(self) -> Schedulers:
+        try:
+            address = admin_address(self.config.admin)
+        except ValueError as error:
+            raise BadUsage(f"-admin: {error}") from None
+        if not address.startswith("zk://"):
+            return address
+        from etcdmesos.client.zookeeper import ZooKeeperSchedulers  # slow to import
+
+        schedulers = ZooKeeperSchedulers(address, self.config.zookeeper_tls_files())
+        return self._resources.enter_context(closing(schedulers))
+
+
+def token_from_file(path: str) -> Token:
+    """Read the admin token from a file.  Raises BadUsage."""
+    return Token(read_token("token-file", path), f"-token-file={path}")
+
+
+def _token(config: ClientConfig) -> Token:
+    if isinstance(config.token, Token):
+        return config.token
+    if config.token:
+        origin = "ClientConfig.token"
+        return Token(checked_token(config.token, origin), origin)
+    return token_from_file(config.token_file) if config.token_file else NO_TOKEN
+
+
+def _tls_identity(ca_file: str) -> IdentityProvider | None:
+    try:
+        return of_files(ca_file, "", "") if ca_file else None
+    except BadUsage as error:
+        raise BadUsage(f"-admin-ca-file={error}") from None

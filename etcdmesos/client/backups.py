@@ -1,0 +1,166 @@
+"""Lists backups, and verifies them on this machine."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from attrs import asdict, frozen
+
+from etcdmesos.adapters.backups.drill import Rehearsal, Tools, rehearse, try_snapshot
+from etcdmesos.adapters.backups.rebuild import Rebuilt
+from etcdmesos.adapters.processes import programs
+from etcdmesos.backups.drill import Drill, NotRestorable, described
+from etcdmesos.backups.manifest import Manifest
+from etcdmesos.backups.plan import Request, latest_origin
+from etcdmesos.backups.purpose import purpose
+from etcdmesos.backups.repository import RepositoryView
+from etcdmesos.backups.source import NoSuchBackup
+from etcdmesos.client.connection import Connection
+from etcdmesos.client.errors import NoBackup
+from etcdmesos.client.location import NO_TARGET, RepositoryConfig
+from etcdmesos.client.log_tail import log_of
+from etcdmesos.client.repository import Selection, backup_errors, open_repository, scratch_file
+from etcdmesos.client.status import Document
+from etcdmesos.errors import BadUsage
+from etcdmesos.units import iso
+
+
+@backup_errors()
+def list_backups(connection: Connection, config: RepositoryConfig) -> Document:
+    """Return the body of /v1/backups, with the restorable windows.
+
+    With a `backup_url`, the list comes from the target, and no scheduler is needed.
+    """
+    return _list_at_target(config) if config.backup_url else _list_of_scheduler(connection)
+
+
+def _list_of_scheduler(connection: Connection) -> dict[str, Any]:
+    listing: dict[str, Any] = connection.get("backups")
+    if listing["target"] is None:
+        raise NoBackup(NO_TARGET)
+    if listing["trouble"]:
+        if not listing["backups"]:
+            raise NoBackup(listing["trouble"])
+        connection.reporter.warning(listing["trouble"])
+    status = connection.get("status")
+    if not listing["backups"] and status["backups"]["count"] is None:
+        raise NoBackup(
+            f"the scheduler has not read {listing['target']} yet: try again, or set -backup-url"
+        )
+    log = log_of(status)
+    return {**listing, "windows": log["windows"] if log else []}
+
+
+def _list_at_target(config: RepositoryConfig) -> dict[str, Any]:
+    repository, url = open_repository(config), config.backup_url
+    catalogue = repository.catalogue()
+    if not (catalogue.backups or catalogue.unfinished or catalogue.broken):
+        raise NoBackup(
+            f"found no backups of cluster {config.cluster_name} at {url}: use the "
+            "scheduler's -backup-url and -cluster-name"
+        )
+    backups = [_entry(backup, catalogue.drills.get(backup.name)) for backup in catalogue.backups]
+    view, origin = RepositoryView(catalogue, repository.log), ""
+    timelines = {line: line.described(view.windows(line)) for line in view.timelines}
+    with suppress(NoSuchBackup):
+        origin = latest_origin(view, Request(owner=config.framework_name))
+    latest = reversed(view.of_origin(origin))
+    return {
+        "target": url,
+        "trouble": "",
+        "backups": backups,
+        "timelines": list(timelines.values()),
+        "windows": [window for line in latest for window in timelines[line]["windows"]],
+    }
+
+
+def _entry(manifest: Manifest, drill: Drill | None) -> dict[str, Any]:
+    keys = {"recipients": list(manifest.encryption.recipients)} if manifest.encryption else {}
+    return {
+        **asdict(manifest),
+        **purpose(manifest),
+        "taken_at": iso(manifest.taken_at),
+        "drill": described(drill),
+        **keys,
+    }
+
+
+# Verification.  Each function raises NoBackup if the backup is unusable.
+
+
+@frozen(kw_only=True)
+class EtcdPrograms:
+    """The programs for a test restore.  By default, they are next to etcd or on PATH."""
+
+    etcd_bin: str = ""
+    etcdctl_bin: str = ""
+    etcdutl_bin: str = ""
+
+
+@backup_errors()
+def verify_snapshot(selection: Selection) -> tuple[float, Drill | None]:
+    """Read the snapshot back.  Return the seconds that this took, and the backup's last drill."""
+    folder, manifest = selection.folder, selection.plan.base
+    drill = folder.view.catalogue.drills.get(manifest.name)
+    if drill is not None and not drill.passed:
+        raise NoBackup(f"{manifest.name} {drill.result}")
+    began = time.monotonic()
+    folder.repository.check(manifest, seconds=selection.config.seconds)
+    return round(time.monotonic() - began, 1), drill
+
+
+@backup_errors()
+def verify_restore(selection: Selection, etcd: EtcdPrograms) -> Rehearsal:
+    """Restore the snapshot, start etcd on it, and compare its hash."""
+    repository, manifest = selection.folder.repository, selection.plan.base
+    with _tools(selection, etcd) as tools:
+        result = rehearse(repository, manifest, tools, threading.Event(), selection.config.seconds)
+    if result.log_matches is False:
+        raise NoBackup(f"{manifest.name} restores, but {result.log_failure}: take a new backup")
+    return result
+
+
+@backup_errors()
+def verify_log(selection: Selection) -> int | None:
+    """Read the backup's segments.  Return their last revision, or None if they add none."""
+    manifest = selection.plan.base
+    extents = selection.folder.repository.log.extents(manifest.name)
+    last = max((extent.last for extent in extents), default=0)
+    for _ in selection.plan.log.revisions(manifest.revision, last):
+        pass
+    return last if last > manifest.revision else None
+
+
+@backup_errors()
+def verify_moment(selection: Selection, etcd: EtcdPrograms | None) -> Rebuilt:
+    """Rebuild the snapshot of the selected moment.  With `etcd`, also start etcd on it."""
+    with ExitStack() as cleanup, scratch_file(selection.config, cleanup) as path:
+        snapshot = selection.write(path)
+        if etcd is not None:
+            log = selection.folder.repository.log
+            agreed_hash = log.newest_hash(selection.plan.base.name, snapshot.revision)
+            with _tools(selection, etcd) as tools, path.open("rb") as content:
+                try_snapshot(content, snapshot.size, tools, threading.Event(), agreed_hash)
+    return snapshot
+
+
+@contextmanager
+def _tools(selection: Selection, paths: EtcdPrograms) -> Iterator[Tools]:
+    """Yield the tools for a test restore, and add the backup's name to its failure."""
+    etcd = programs.binary("etcd-bin", paths.etcd_bin, "etcd", Path())
+    version = programs.etcd_version(etcd)
+    tool = programs.restorer(
+        etcd, version, etcdutl_bin=paths.etcdutl_bin, etcdctl_bin=paths.etcdctl_bin
+    )
+    if tool is None:
+        raise BadUsage("cannot find etcdutl (etcdctl before 3.5) next to etcd or on PATH")
+    folder = Path(selection.config.work_dir) if selection.config.work_dir else None
+    try:
+        yield Tools(etcd=etcd, restorer=tool, version=version, folder=folder)
+    except NotRestorable as error:
+        raise NoBackup(f"{selection.plan.base.name} {error}") from None

@@ -1,0 +1,74 @@
+"""Reads the puts and deletes of a period from the change log at the backup target."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+
+from attrs import frozen
+
+from etcdmesos.adapters.etcd.database import entry_in
+from etcdmesos.backups.browsing import Excerpt, Gap, Period, Start, browse, excerpts
+from etcdmesos.backups.changes import Revision
+from etcdmesos.backups.keys import Entry
+from etcdmesos.backups.manifest import origin_in
+from etcdmesos.backups.moment import END
+from etcdmesos.backups.plan import latest_origin
+from etcdmesos.client.connection import Connection
+from etcdmesos.client.errors import NoBackup
+from etcdmesos.client.location import Location, RepositoryConfig
+from etcdmesos.client.repository import open_folder
+
+
+@frozen
+class Change:
+    """One put or deletion."""
+
+    revision: Revision
+    deleted: bool
+    entry: Entry
+    excerpt: Excerpt
+
+
+@frozen
+class History:
+    """The change log of a period.  Each reseed or restore begins a new excerpt."""
+
+    period: Period
+    excerpts: Sequence[Excerpt]
+
+    def changes(self, prefix: bytes) -> Iterator[Change | Gap | Start]:
+        """Yield the changes to keys with `prefix`, and the log's gaps and starts, oldest first."""
+        for excerpt in self.excerpts:
+            for item in browse(excerpt, self.period, first=excerpt is self.excerpts[0]):
+                if not isinstance(item, Revision):
+                    yield item
+                    continue
+                for deleted, stored in item.changes:
+                    # Searching the bytes is much faster than decoding them.
+                    if prefix in stored and (entry := entry_in(stored)).key.startswith(prefix):
+                        yield Change(item, deleted, entry, excerpt)
+
+    def before(self, change: Change) -> tuple[str, int]:
+        """Return the backup and the revision that restore the state just before `change`.
+
+        The backup's name is "" if the revision alone is unambiguous.
+        """
+        revision, name = change.revision.number - 1, change.excerpt.log.backups[0].name
+        # Without raised revisions, a number may occur in several clusters.
+        count = sum(part.start.revision <= revision <= part.end.revision for part in self.excerpts)
+        same_origin = origin_in(name) == origin_in(self.excerpts[-1].log.backups[0].name)
+        return "" if count == 1 and same_origin else name, revision
+
+
+def open_history(connection: Connection, config: RepositoryConfig, period: Period) -> History:
+    """Find the change log of `period`.  Raises EtcdMesosError."""
+    future = period.until is None or period.until.time > time.time()  # noqa: TID251
+    folder = open_folder(connection, Location(config), END if future else period.until)
+    parts = excerpts(folder.view, latest_origin(folder.view, folder.request), period)
+    if not parts:
+        raise NoBackup(
+            "these backups have no change log: it needs a scheduler of this version, with a "
+            "-change-log-interval above 0"
+        )
+    return History(period, parts)

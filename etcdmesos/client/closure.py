@@ -1,0 +1,117 @@
+"""Waits until a cluster is closed or reopened, and says how another site can restore it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+from attrs import frozen
+
+from etcdmesos.client.connection import Connection
+from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused
+from etcdmesos.client.operation import Operation, timed_out
+from etcdmesos.client.status import Document
+
+POLL_SECONDS = 0.25
+_S3_SETTINGS = ("endpoint", "region", "addressing")
+_REOPENING = ("unmarking", "resuming")
+
+
+@frozen(kw_only=True)
+class Handover:
+    """What another site needs to restore a closed cluster."""
+
+    revision: int
+    restore_from: str
+    restore_flags: tuple[str, ...]
+
+
+class Closing(Operation):
+    """A request to close the cluster.  It is complete when the backup target has every write."""
+
+    def __init__(self, connection: Connection, message: str, retry_for: float) -> None:
+        super().__init__(message, self._await_closed)
+        self._connection, self._retry_for = connection, retry_for
+        self._status: Document = {}
+
+    def handover(self) -> Handover:
+        """Wait until the cluster is closed, and return how to restore it elsewhere."""
+        self.wait()
+        backups, cluster = self._status["backups"], self._status["cluster_name"]
+        source = f"{backups['target'].rstrip('/')}/{cluster}/latest" if backups else ""
+        target = self._connection.get("backups") if source.startswith("s3://") else {}
+        s3 = {f"s3-{name}": target.get(f"s3_{name}") for name in _S3_SETTINGS}
+        settings = {"from": source, **s3}
+        flags = tuple(f"-restore-{name}={value}" for name, value in settings.items() if value)
+        revision = self._status["closure"]["revision"]
+        return Handover(revision=revision, restore_from=source, restore_flags=flags)
+
+    def _await_closed(self, deadline: float) -> str:
+        advice = "the cluster is not safe to move yet: run close again to keep waiting, or reopen"
+        self._status = _await(self._connection, is_closed, self._retry_for, advice, deadline)
+        return str(self._status["closure"]["text"])
+
+
+def await_reopened(connection: Connection, retry_for: float, deadline: float) -> str:
+    """Wait until the cluster accepts writes again."""
+    advice = "writes are still stopped, and the scheduler keeps trying"
+    _await(connection, _is_reopened, retry_for, advice, deadline)
+    return "the cluster is open"
+
+
+def is_closed(status: Document) -> bool:
+    """Return whether closing is complete.  Raises OperationFailed if it was cancelled."""
+    closure = status["closure"]
+    if closure is None or closure["stage"] in _REOPENING:
+        raise OperationFailed(
+            "the cluster was not closed: it was reopened, or etcd did not let the scheduler's user "
+            "raise an alarm; etcd-mesos-ctl events -type=closure shows which"
+        )
+    checking = closure.get("checking_users")  # older schedulers do not report it
+    return closure["stage"] == "closed" and not (closure["failure"] or checking)
+
+
+def _is_reopened(status: Document) -> bool:
+    closure = status["closure"]
+    if closure is not None and closure["stage"] not in _REOPENING:
+        raise OperationFailed("the cluster was closed again")
+    return closure is None
+
+
+def _await(
+    connection: Connection,
+    done: Callable[[Document], bool],
+    retry_for: float,
+    advice: str,
+    deadline: float,
+) -> Document:
+    """Return the first status that is `done`.
+
+    Raises OperationFailed once a step has failed for `retry_for` seconds.  Time without an active
+    scheduler does not count.
+    """
+    reported, failing_since = "", None
+    while True:
+        failure = ""
+        report: Callable[[str], None]
+        try:
+            status = connection.get("status")
+        except (NoAnswer, Refused) as error:
+            text, report = f"{error}: trying again", connection.reporter.warning
+        else:
+            text, report = status["why"], connection.reporter.info
+            if status["phase"] == "uninstalling":
+                raise OperationFailed("the cluster is being uninstalled")
+            if status["phase"] != "recovering":
+                if done(status):
+                    return dict(status)
+                text, failure = status["closure"]["text"], status["closure"]["failure"]
+        now = time.monotonic()
+        failing_since = (failing_since or now) if failure else None
+        if failing_since is not None and now - failing_since >= retry_for:
+            raise OperationFailed(f"{text}; {advice}")
+        if now >= deadline:
+            raise timed_out(text)
+        if text != reported:
+            report(reported := text)
+        time.sleep(POLL_SECONDS)

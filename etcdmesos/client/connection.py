@@ -1,0 +1,391 @@
+"""Sends HTTP requests to the admin API of a cluster's active scheduler.
+
+Every request except a stream ends within SECONDS, however slowly the response arrives.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import math
+import time
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any
+from urllib.parse import urlencode
+
+from attrs import field, frozen
+
+from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider
+from etcdmesos.adapters.http.client import (
+    Limits,
+    NotConnected,
+    RequestFailed,
+    connected,
+    request,
+)
+from etcdmesos.client.errors import NoAnswer, Refused
+from etcdmesos.client.reporter import Reporter
+from etcdmesos.client.status import LEADER, Document
+from etcdmesos.errors import BadUsage
+from etcdmesos.locator.holder import admin_of
+
+SECONDS = 15.0
+"""The timeout for one response.  It is a little longer than a scheduler may take for a POST."""
+SILENCE = 15.0
+"""How long a stream may be silent.  Schedulers send something every 5 seconds."""
+RETRY_SECONDS = 1.0
+"""The delay before the client looks for the leader again, after its stream has ended."""
+STANDBY_SECONDS = 5.0
+"""How long the client follows a standby before it looks for the leader again."""
+MAX_RESPONSE_BYTES = 64 * 1024 * 1024
+"""In bytes.  A list of ten thousand backups has a few million."""
+HTTPS = "https"
+LEADER_SECONDS = 3.0
+"""The timeout for the leader that a standby names, which may be unreachable from here."""
+
+Schedulers = str | Callable[[], Sequence[str]]
+"""The result of `addresses`, or a function that returns the current addresses."""
+
+
+def admin_address(text: str) -> str:
+    """Normalize a zk:// URL or a list of schedulers.  Raises ValueError."""
+    scheme, mark, rest = text.strip().partition("://")
+    return f"zk://{rest}" if mark and scheme.lower() == "zk" else addresses(text)
+
+
+def addresses(text: str) -> str:
+    """Normalize a comma-separated list to host:port or https://host:port.  Raises ValueError.
+
+    People write spaces after commas, and copy the dashboard's URL.
+    """
+    return ",".join(_address(part.strip()) for part in text.split(","))
+
+
+def _address(text: str) -> str:
+    scheme, _, rest = text.rpartition("://")
+    host, _, port = rest.rstrip("/").rpartition(":")
+    if ":" in host and not (host.startswith("[") and host.endswith("]")):
+        raise ValueError(f"'{text}' is not host:port; an IPv6 address needs brackets: [::1]:23400")
+    is_host = host.isprintable() and not set(host) & set(" /@") and host != ""
+    is_port = port.isascii() and port.isdecimal() and 0 < int(port) <= 65535
+    if not (is_host and is_port and scheme.lower() in ("", "http", "https")):
+        raise ValueError(f"'{text}' is not host:port")
+    return f"https://{host}:{port}" if scheme.lower() == HTTPS else f"{host}:{port}"
+
+
+@frozen
+class Message:
+    """One item of a stream: a status, an event, or the reason for an interruption."""
+
+    kind: str
+    """status, event, repeat (of an event) or cut."""
+    body: Any
+
+
+@frozen
+class Token:
+    """The admin token, with the texts for errors about it."""
+
+    text: str = field(default="", repr=False)
+    origin: str = ""
+    """The setting that the token came from."""
+    missing: str = "this request needs the token: set token or token_file in ClientConfig"
+    """The error for a request that needs the token and has none."""
+
+    def headers(self) -> dict[str, str]:
+        return {"Authorization": f"Bearer {self.text}"} if self.text else {}
+
+
+NO_TOKEN = Token()
+
+
+class Connection:
+    """The admin API of one cluster.  Its requests raise NoAnswer and Refused."""
+
+    def __init__(
+        self,
+        schedulers: Schedulers,
+        token: Token = NO_TOKEN,
+        tls_identity: IdentityProvider | None = None,
+        reporter: Reporter | None = None,
+    ) -> None:
+        """With `tls_identity`, the connection uses HTTPS."""
+        self.reporter = Reporter() if reporter is None else reporter
+        self._tls_identity = tls_identity
+        self._scheme = HTTPS if tls_identity else "http"
+        self._addresses = schedulers if callable(schedulers) else partial(schedulers.split, ",")
+        self._token = token
+
+    def to_cluster(self, schedulers: Schedulers) -> Connection:
+        """Return a connection to another cluster, which never receives the token."""
+        return Connection(schedulers, NO_TOKEN, self._tls_identity, self.reporter)
+
+    def dashboard(self) -> str:
+        """Return the URL of the leader's dashboard, or of a standby's."""
+        return f"{self._url(self._find_scheduler()[0])}/"
+
+    def get(self, path: str, *, with_token: bool = False, seconds: float = 0.0) -> Any:
+        """Return the decoded response to a GET below /v1, from a standby if there is no leader.
+
+        `with_token` sends the token if there is one.
+        """
+        address, path = self._find_scheduler()[0], f"/v1/{path}"
+        headers = self._token.headers() if with_token else None
+        response = self._request(address, path, headers=headers, seconds=seconds)
+        return self._decode(address, path, *response)
+
+    def dry_run(self, operation: str, fields: Document) -> Document:
+        """Return what the scheduler would do.  It ignores fields that it does not know."""
+        return dict(self.get(f"operations/{operation}/dry-run?{query(fields)}"))
+
+    def accepts(self, operation: str, field_name: str) -> bool:
+        """Return whether the scheduler knows this field of an operation."""
+        return any(
+            entry["name"] == operation and field_name in entry["parameters"]["properties"]
+            for entry in self.get("operations")["operations"]
+        )
+
+    def require_token(self) -> None:
+        """Raise BadUsage if there is no token."""
+        if not self._token.text:
+            raise BadUsage(self._token.missing)
+
+    def download(self, path: str, seconds: float) -> Iterator[bytes]:
+        """Yield the blocks of a file below /v1.  Raises BadUsage without a token."""
+        self.require_token()
+        address, headers = self._find_scheduler()[0], self._token.headers()
+        url, limits = f"{self._url(address)}/v1/{path}", Limits(total=seconds, idle=4 * SECONDS)
+        try:
+            with request(
+                "GET", url, limits=limits, headers=headers, tls_identity=self._tls_identity
+            ) as response:
+                if response.status != http.client.OK:
+                    self._decode(
+                        address, f"/v1/{path}", response.status, response.body(MAX_RESPONSE_BYTES)
+                    )
+                yield from response.blocks()
+        except RequestFailed as error:
+            raise NoAnswer(f"{address} did not send the whole file: {error}") from None
+
+    def metrics(self) -> str:
+        """Return the leader's metrics in Prometheus' text format."""
+        address = self._find_scheduler()[0]
+        status, body = self._request(address, "/metrics")
+        if status != http.client.OK:
+            raise NoAnswer(f"{address} answered {status} to /metrics")
+        return body.decode(errors="replace")
+
+    def post(self, operation: str, fields: Document) -> str:
+        """Request an operation, and return the response.  Raises BadUsage without a token."""
+        self.require_token()
+        address, stats = self._find_scheduler()
+        if stats["role"] != LEADER:
+            raise Refused(f"{address} is not the active scheduler: {stats['why']}")
+        headers = {**self._token.headers(), "Content-Type": "application/json"}
+        path = f"/v1/operations/{operation}"
+        response = self._request(address, path, fields, headers)
+        return str(self._decode(address, path, *response)["text"])
+
+    def follow(self, only: str = "", deadline: float = math.inf) -> Iterator[Message]:
+        """Yield statuses and events, or `only` one kind, until the monotonic time `deadline`.
+
+        When a scheduler exits, the stream continues with the next one.  Raises NoAnswer if no
+        scheduler responds at first.
+        """
+        scheduler: tuple[str, Document] | None = self._find_scheduler()
+        last: Mapping[str, str] = {"id": "", "time": ""}
+        while scheduler is not None:
+            address, is_leader = scheduler[0], scheduler[1]["role"] == LEADER
+            fields = {"only": only, "after": last["id"]}
+            url = f"{self._url(address)}/v1/watch?{query({k: v for k, v in fields.items() if v})}"
+            # Even at the deadline, leave time for the first message.
+            remaining = max(deadline - time.monotonic(), RETRY_SECONDS)
+            seconds = remaining if is_leader else min(remaining, STANDBY_SECONDS)
+            try:
+                for message in self._stream(url, seconds):
+                    if message.kind == "event":
+                        if _is_duplicate(message.body, last):
+                            continue
+                        last = message.body
+                    yield message
+            except RequestFailed as error:
+                if is_leader and time.monotonic() < deadline:
+                    yield Message("cut", f"{address}: {error}")
+            scheduler = yield from self._reconnect(deadline)
+
+    def _reconnect(self, deadline: float) -> Generator[Message, None, tuple[str, Document] | None]:
+        while time.monotonic() < deadline:
+            time.sleep(RETRY_SECONDS)
+            try:
+                return self._find_scheduler()
+            except NoAnswer as error:
+                yield Message("cut", str(error))
+        return None
+
+    def _stream(self, url: str, seconds: float) -> Iterator[Message]:
+        """Yield server-sent events.  Raises RequestFailed when the stream ends."""
+        with request(
+            "GET", url, limits=Limits(total=seconds, idle=SILENCE), tls_identity=self._tls_identity
+        ) as response:
+            if response.status != http.client.OK:
+                raise Refused(
+                    _detail(response.body(MAX_RESPONSE_BYTES)) or f"status {response.status}"
+                )
+            kind = ""
+            for line in _lines(response.blocks()):
+                name, _, value = line.partition(": ")
+                if name == "event":
+                    kind = value
+                elif name == "data":
+                    yield Message(kind, json.loads(value))
+        raise RequestFailed("the stream ended")
+
+    def _find_scheduler(self) -> tuple[str, dict[str, Any]]:
+        """Return the address and the /stats of the leader, or else of the first standby."""
+        standbys, failures = [], []
+        for address in self._addresses():
+            try:
+                stats = self._stats(address)
+            except (NoAnswer, Refused) as error:
+                failures.append(str(error))
+                continue
+            if stats["role"] == LEADER:
+                return address, stats
+            standbys.append((address, stats))
+        if not standbys:
+            raise NoAnswer("; ".join(failures))
+        return self._named_by(*standbys[0]) or standbys[0]
+
+    def _named_by(self, standby: str, its_stats: Document) -> tuple[str, dict[str, Any]] | None:
+        """Return the leader that a standby names, if that leader responds.
+
+        It is trusted with the token: an attacker who can fake a standby or the record could also
+        fake the leader.
+        """
+        named = admin_of(its_stats.get("holder"))
+        try:
+            leader = addresses(named) if named else ""
+            if not leader:
+                return None
+            if standby.startswith(HTTPS):
+                leader = f"{HTTPS}://{leader}"
+            stats = self._stats(leader, LEADER_SECONDS)
+        except (ValueError, NoAnswer, Refused):
+            return None
+        return (leader, stats) if stats["role"] == LEADER else None
+
+    def _stats(self, address: str, seconds: float = 0.0) -> dict[str, Any]:
+        stats = self._decode(address, "/stats", *self._request(address, "/stats", seconds=seconds))
+        if not (isinstance(stats, dict) and {"role", "why"} <= stats.keys()):
+            raise NoAnswer(f"{address} is not the admin interface of a scheduler")
+        return stats
+
+    def _url(self, address: str) -> str:
+        return address if "://" in address else f"{self._scheme}://{address}"
+
+    def _decode(self, address: str, path: str, status: int, body: bytes) -> Any:
+        if status == http.client.UNAUTHORIZED and self._token.text:
+            raise Refused(
+                f"the token is wrong: {self._token.origin} does not match the "
+                "-admin-token-file of the scheduler"
+            )
+        if detail := _detail(body):
+            # After its own timeout, the scheduler may still accept the request.
+            raise (NoAnswer if status == http.client.GATEWAY_TIMEOUT else Refused)(detail)
+        try:
+            if 200 <= status < 300:
+                return json.loads(body)
+        except ValueError:
+            pass
+        older = ": its scheduler is older than this program" if path.startswith("/v1") else ""
+        raise NoAnswer(f"{address} answered {status} to {path}, without JSON{older}")
+
+    def _request(
+        self,
+        address: str,
+        path: str,
+        fields: Document | None = None,
+        headers: Mapping[str, str] | None = None,
+        seconds: float = 0.0,
+    ) -> tuple[int, bytes]:
+        """POST `fields`, or GET if they are None.  Return the response's status and body.
+
+        The timeout is `seconds`, by default SECONDS.
+        """
+        method, sent = ("GET", b"") if fields is None else ("POST", json.dumps(fields).encode())
+        url = f"{self._url(address)}{path}"
+        try:
+            with request(
+                method,
+                url,
+                limits=Limits(total=seconds or SECONDS),
+                headers=headers,
+                body=sent,
+                tls_identity=self._tls_identity,
+            ) as response:
+                return response.status, response.body(MAX_RESPONSE_BYTES)
+        except RequestFailed as error:
+            advice = self._tls_advice(url, error)
+            raise NoAnswer(f"{address} does not answer: {error}{advice}") from None
+
+    def _tls_advice(self, url: str, error: RequestFailed) -> str:
+        """Return advice if the two sides disagree about TLS, or "" for any other failure."""
+        if url.startswith(HTTPS):
+            if "certificate is not trusted" in str(error):
+                return "; -admin-ca-file=FILE must be the scheduler's -ca-cert-file"
+            plain = "wrong version number" in str(error)
+            return ": it does not use HTTPS, so omit -admin-ca-file and https://" if plain else ""
+        if isinstance(error, NotConnected) or not _speaks_tls(url):
+            return ""
+        return ": it uses HTTPS, so set -admin-ca-file=FILE to the scheduler's -ca-cert-file"
+
+
+def _speaks_tls(url: str) -> bool:
+    """Return whether the server at the http:// `url` uses HTTPS, with any certificate."""
+    unverified = Identity(authorities=b"", local=True)
+    try:
+        with connected(
+            f"{HTTPS}{url.removeprefix('http')}",
+            limits=Limits(total=LEADER_SECONDS),
+            tls_identity=lambda: unverified,
+        ):
+            return True
+    except RequestFailed:
+        return False
+
+
+def _detail(body: bytes) -> str:
+    """Return the detail of a problem document, or "" if `body` is something else."""
+    try:
+        problem = json.loads(body)
+        return str(problem["detail"]) if {"title", "status", "detail"} <= problem.keys() else ""
+    except (ValueError, TypeError, AttributeError):
+        return ""
+
+
+def query(fields: Document) -> str:
+    """Encode `fields` as a query string of the admin API."""
+    texts = {name: str(v).lower() if isinstance(v, bool) else v for name, v in fields.items()}
+    # A file's name may contain bytes that are not UTF-8.
+    return urlencode(texts, doseq=True, errors="surrogateescape")
+
+
+def _is_duplicate(event: Mapping[str, str], last: Mapping[str, str]) -> bool:
+    """Return whether `event` is not newer than `last`.
+
+    A scheduler that does not know `last` sends all its events.
+    """
+    origin, _, number = event["id"].partition("-")
+    last_origin, _, last_number = last["id"].partition("-")
+    if origin == last_origin:
+        return int(number) <= int(last_number)
+    return event["time"] <= last["time"]
+
+
+def _lines(blocks: Iterable[bytes]) -> Iterator[str]:
+    rest = b""
+    for block in blocks:
+        *whole, rest = (rest + block).split(b"\n")
+        for line in whole:
+            yield line.decode(errors="replace")

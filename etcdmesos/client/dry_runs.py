@@ -1,0 +1,80 @@
+"""Asks the scheduler what an operation would do."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+
+from etcdmesos.client.connection import Connection
+from etcdmesos.client.status import Document
+
+if TYPE_CHECKING:
+    from etcdmesos.client.repository import At
+
+
+@frozen
+class DryRun:
+    """The scheduler's description of what an operation would do now."""
+
+    document: Document
+
+    @property
+    def refused(self) -> str:
+        """The reason why the operation would be rejected, or "" if it would start."""
+        return str(self.document["refused"])
+
+    @property
+    def lines(self) -> tuple[str, ...]:
+        return tuple(self.document["lines"])
+
+
+class DryRuns:
+    """Each method is the dry run of the `Client` method with the same name, and changes nothing."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+
+    def rollout(self) -> DryRun:
+        return self._get("rollout", action="start")
+
+    def defrag(self) -> DryRun:
+        return self._get("defrag")
+
+    def reseed(self, member: str = "") -> DryRun:
+        return self._get("reseed", member=member)
+
+    def restore(
+        self,
+        source: str = "latest",
+        *,
+        at: At | None = None,
+        older: bool = False,
+        over_living: bool = False,
+        without_leased: bool = False,
+    ) -> DryRun:
+        """For a running cluster, the result also lists the leased keys.  That needs the token."""
+        from etcdmesos.client import restore  # slow to import
+
+        request = restore.RestoreRequest(
+            source, at=at, older=older, over_living=over_living, without_leased=without_leased
+        )
+        return DryRun(restore.dry_run(self._connection, request))
+
+    def declare_dead(self, *members: str) -> DryRun:
+        return self._get("declare-dead", members=members)
+
+    def release(self, *members: str) -> DryRun:
+        return self._get("release", members=members)
+
+    def move_out(self, member: str = "") -> DryRun:
+        return self._get("move-out", member=member)
+
+    def close_cluster(self) -> DryRun:
+        return self._get("close")
+
+    def reopen_cluster(self, *, force: bool = False) -> DryRun:
+        return self._get("reopen", force=force)
+
+    def _get(self, operation: str, **fields: object) -> DryRun:
+        return DryRun(self._connection.dry_run(operation, fields))

@@ -1,0 +1,139 @@
+"""Restores some keys from a backup while the cluster serves.
+
+This process reads the backup and writes to the members, as etcdctl would.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from attrs import evolve, frozen
+
+from etcdmesos.adapters.etcd.database import Database
+from etcdmesos.adapters.etcd.keys import Keys, put_back
+from etcdmesos.backups.keys import Wanted, shown
+from etcdmesos.backups.source import LATEST
+from etcdmesos.client.admin import Client
+from etcdmesos.client.connection import Connection
+from etcdmesos.client.errors import KeyRestoreFailed
+from etcdmesos.client.key_restore_journal import Journal
+from etcdmesos.client.keys import (
+    REPEAT,
+    KeyChanges,
+    KeysConfig,
+    OnProgress,
+    cluster_keys,
+    comparing,
+    key_changes,
+    notifier,
+)
+from etcdmesos.client.repository import At, parse_moment
+from etcdmesos.client.snapshots import source_snapshot
+from etcdmesos.errors import BadUsage
+
+
+@frozen(kw_only=True)
+class RestoredKeys(KeyChanges):
+    """The result of a key restore, or of its dry run."""
+
+    unchanged: int
+    newer: int
+    """The number of keys that the backup does not have, and that stay."""
+    backup_before: str | None
+    """The name of the backup that was taken before the first write."""
+
+
+@contextmanager
+def plan_key_restore(
+    client: Client,
+    source: str = LATEST,
+    *,
+    prefix: str | bytes = "",
+    key: str | bytes | None = None,
+    at: At | None = None,
+    delete_newer: bool = False,
+    overwrite_leased: bool = False,
+    skip_leased: bool = False,
+    config: KeysConfig | None = None,
+) -> Iterator[KeyRestorePlan]:
+    """Fetch a backup, and yield a plan to restore `key` or the keys with `prefix` from it.
+
+    The fetched copy is deleted at the end of the block.  Raises EtcdMesosError.
+    """
+    if key and prefix:
+        raise BadUsage("set only one of -key and -prefix")
+    if key is not None and not key:
+        raise BadUsage("-key is empty: name the key to restore")
+    if not (key or prefix):
+        raise BadUsage("no keys are selected: set key or prefix")
+    if skip_leased and overwrite_leased:
+        raise BadUsage("set only one of -skip-leased and -overwrite-leased")
+    wanted = Wanted(
+        prefix=os.fsencode(key or prefix),
+        exact=bool(key),
+        delete_newer=delete_newer,
+        overwrite_leased=overwrite_leased,
+        skip_leased=skip_leased,
+    )
+    config, moment = config or KeysConfig(), parse_moment(at)
+    keys = cluster_keys(client.status(), config)
+    with source_snapshot(client.connection, config, source, moment) as snapshot:
+        yield KeyRestorePlan(client.connection, keys, source, snapshot, wanted)
+
+
+class KeyRestorePlan:
+    """A snapshot, and the keys to restore from it.  Each call compares them with the cluster."""
+
+    def __init__(
+        self, connection: Connection, keys: Keys, source: str, snapshot: Path, wanted: Wanted
+    ) -> None:
+        self._connection, self._keys = connection, keys
+        self._source, self._snapshot, self._wanted = source, snapshot, wanted
+
+    def dry_run(self, *, on_progress: OnProgress | None = None) -> RestoredKeys:
+        """Return what `apply` would do now.  Raises KeyRestoreFailed."""
+        with comparing(self._snapshot, str(self._snapshot), REPEAT) as database:
+            return self._put_back(database, evolve(self._wanted, dry_run=True), on_progress)
+
+    def apply(
+        self, *, without_backup: bool = False, on_progress: OnProgress | None = None
+    ) -> RestoredKeys:
+        """Take a backup, and then write the keys.  After KeyRestoreFailed, you can call it again.
+
+        A key that a client changes during the call is skipped.
+        """
+        with comparing(self._snapshot, str(self._snapshot), REPEAT) as database:
+            revision = database.facts.revision
+            journal = Journal(
+                self._connection,
+                self._wanted,
+                self._source,
+                revision,
+                without_backup=without_backup,
+            )
+            with journal:
+                result = self._put_back(database, self._wanted, on_progress, journal.begin)
+                journal.finish(result)
+        return evolve(result, backup_before=journal.backup)
+
+    def _put_back(
+        self,
+        database: Database,
+        wanted: Wanted,
+        on_progress: OnProgress | None,
+        before_writing: Callable[[int], None] = lambda _: None,
+    ) -> RestoredKeys:
+        entries = database.newest(wanted.prefix)
+        progress = put_back(entries, self._keys, wanted, notifier(on_progress), before_writing)
+        if wanted.exact and not progress.seen:
+            raise KeyRestoreFailed(
+                f"{shown(wanted.prefix)} is in neither the backup nor the cluster: check the key, "
+                "or choose another moment with -at"
+            )
+        changes = key_changes(progress)
+        return RestoredKeys(
+            **changes, unchanged=progress.same, newer=progress.newer, backup_before=None
+        )

@@ -1,0 +1,142 @@
+"""The scheduler's part in a key restore: a backup before the first write, and the event history.
+
+The restore itself needs only etcd.  If neither can be requested, it therefore continues with a
+warning.  It stops if a backup was requested and did not succeed.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import Any, Self
+
+from etcdmesos.backups.keys import Wanted, shown
+from etcdmesos.client.connection import Connection
+from etcdmesos.client.errors import KeyRestoreFailed, NoAnswer, OperationFailed, Refused
+from etcdmesos.client.keys import KeyChanges
+from etcdmesos.client.location import NO_TARGET
+from etcdmesos.client.outcomes import backed_up
+from etcdmesos.client.status import LEADER, Document
+from etcdmesos.errors import BadUsage
+
+STARTS_WITHIN = 120.0
+"""Seconds to wait for a backup to start.  The scheduler limits the time of one in progress."""
+POLL_SECONDS = 0.25
+ATTEMPTS = 3
+"""A backup may be too old, if it was already in progress or its member was behind."""
+
+
+class Journal:
+    """Announces one key restore to the scheduler.
+
+    As a context manager, it adds a failure after `begin` to the history.
+    """
+
+    def __init__(
+        self,
+        connection: Connection,
+        wanted: Wanted,
+        source: str,
+        revision: int,
+        *,
+        without_backup: bool,
+    ) -> None:
+        """`revision` is the revision of the snapshot that the keys come from."""
+        self._connection = connection
+        self._reporter = connection.reporter
+        self._without_backup = without_backup
+        self._silent = False
+        self._begun = False
+        self._exact = wanted.exact
+        self._fields = {
+            "prefix": shown(wanted.prefix),
+            "source": source,
+            "revision": revision,
+            "delete_newer": wanted.delete_newer,
+        }
+        self.backup: str | None = None
+        """The name of the backup that was taken first."""
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if error is not None and self._begun:
+            self._report(result=f"failed: {str(error) or 'interrupted'}")
+
+    def begin(self, revision: int) -> None:
+        """Return when the cluster is backed up at `revision` or later, or no backup can be
+        requested.  Raises KeyRestoreFailed."""
+        try:
+            self._back_up(revision)
+        except (OperationFailed, NoAnswer, Refused) as error:
+            raise KeyRestoreFailed(
+                f"no key was changed: {error}; to restore without a backup, add -without-backup"
+            ) from None
+
+    def finish(self, changes: KeyChanges) -> None:
+        """Add the result to the history."""
+        put = changes.created.count + changes.overwritten.count
+        self._report(result=f"{put} keys put back, {changes.deleted.count} deleted")
+
+    def _back_up(self, revision: int) -> None:
+        if self._without_backup:
+            self._report(without_backup=True)
+            return
+        status = self._connection.get("status")
+        if blocker := _blocker(status):
+            self._reporter.warning(f"warning: no backup is taken first: {blocker}")
+            self._report(without_backup=True)
+            return
+        for _ in range(ATTEMPTS):
+            if not self._report(consequence="no backup is taken first, and no event is recorded"):
+                return
+            self._reporter.info("taking a backup before any key is changed")
+            status = self._await_backup(status)
+            newest = status["backups"]["newest"]
+            if newest["revision"] >= revision:
+                self.backup = newest["name"]
+                self._reporter.info(f"backup {self.backup} has the keys from before this restore")
+                return
+        raise OperationFailed(f"the backup lacks revision {revision}")
+
+    def _await_backup(self, before: Document) -> Document:
+        """Return the status once the next backup is complete."""
+        outcome, deadline = backed_up(before), time.monotonic() + STARTS_WITHIN
+        while True:
+            status: Document = self._connection.get("status")
+            if status["role"] != LEADER:
+                raise OperationFailed("no scheduler is active")
+            if outcome(status) is not None:
+                return status
+            if status["backups"]["under_way"] is not None:
+                deadline = time.monotonic() + STARTS_WITHIN
+            elif time.monotonic() > deadline:
+                why = status["backups"]["failure"] or status["why"]
+                raise OperationFailed(f"no backup started within {STARTS_WITHIN:g} s: {why}")
+            time.sleep(POLL_SECONDS)
+
+    def _report(self, consequence: str = "no event is recorded", **more: Any) -> bool:
+        """Return whether the scheduler accepted the request.  Only the first failure warns."""
+        if self._silent:
+            return False
+        try:
+            # An older scheduler would reject the field, and take no backup.
+            if self._exact and self._connection.accepts("restore-keys", "exact"):
+                more["exact"] = True
+            self._connection.post("restore-keys", {**self._fields, **more})
+        except (BadUsage, NoAnswer, Refused) as error:
+            self._reporter.warning(f"warning: {consequence}: {error}")
+            self._silent = True
+            return False
+        self._begun = True
+        return True
+
+
+def _blocker(status: Document) -> str:
+    """Return why this cluster cannot be backed up at all, or "" if it can."""
+    if not status.get("backups"):
+        return NO_TARGET
+    external = (status.get("outside") or {"members": ()})["members"]
+    if all(member["name"] in external for member in status["members"]):
+        return "external members cannot be backed up"
+    return ""

@@ -1,0 +1,120 @@
+"""Finds out where backups are stored: from the config, a backup's URL, or the scheduler."""
+
+from __future__ import annotations
+
+from urllib.parse import unquote
+
+from attrs import evolve, frozen
+
+from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, origin_of
+from etcdmesos.backups.plan import Request
+from etcdmesos.backups.source import LATEST
+from etcdmesos.client.connection import Connection
+from etcdmesos.client.errors import NoAnswer, NoBackup
+from etcdmesos.client.status import Document
+from etcdmesos.config.target import TargetConfig
+
+NO_TARGET = "this scheduler takes no backups: start it with -backup-url"
+
+
+@frozen(kw_only=True, slots=False)
+class RepositoryConfig(TargetConfig):
+    """How to read backups on this machine.  Without `backup_url`, the scheduler's is used."""
+
+    cluster_name: str = "default"
+    framework_name: str = ""
+    seconds: float = 3600.0
+    """The timeout for reading a backup."""
+    work_dir: str = ""
+
+
+@frozen
+class Location:
+    """A folder of backups."""
+
+    config: RepositoryConfig
+    request: Request | None = None
+    """Selects the owner of the backups, if the config does not."""
+
+
+def with_target(connection: Connection, config: RepositoryConfig) -> RepositoryConfig:
+    """Return `config` with the scheduler's backup target, unless it has its own."""
+    if config.backup_url:
+        return config
+    try:
+        status = connection.get("status")
+        backups = status["backups"] or {"target": None}
+        if status["backups"] and "s3_endpoint" not in backups:  # an older scheduler
+            backups = connection.get("backups")
+    except NoAnswer as error:
+        advice = "without a scheduler, set -backup-url and -cluster-name"
+        raise NoAnswer(f"{error}; {advice}") from None
+    if backups["target"] is None:
+        raise NoBackup(NO_TARGET)
+    config = _with_s3_defaults(config, backups)
+    return evolve(config, backup_url=backups["target"], cluster_name=status["cluster_name"])
+
+
+def with_folder(connection: Connection, config: RepositoryConfig, url: str) -> RepositoryConfig:
+    """Return `config` for the folder of any cluster at `url`.
+
+    The default S3 server is the one at which the scheduler would look for that URL.
+    """
+    target, _, cluster = url.rpartition("/")
+    if target.startswith("s3://"):
+        config = _with_s3_defaults(config, connection.get("backups"), "restore_")
+    return evolve(
+        config,
+        backup_url=target,
+        cluster_name=unquote(cluster),
+        backup_credentials_file=config.restore_credentials_file or config.backup_credentials_file,
+        backup_s3_endpoint=config.restore_s3_endpoint or config.backup_s3_endpoint,
+        backup_s3_region=config.restore_s3_region or config.backup_s3_region,
+        backup_s3_addressing=config.restore_s3_addressing or config.backup_s3_addressing,
+    )
+
+
+def _with_s3_defaults(
+    config: RepositoryConfig, backups: Document, prefix: str = ""
+) -> RepositoryConfig:
+    """Fill in the scheduler's S3 settings.  Older schedulers send none with a `prefix`."""
+
+    def default(name: str) -> str:
+        return backups.get(prefix + name) or backups.get(name) or ""
+
+    return evolve(
+        config,
+        backup_s3_endpoint=config.backup_s3_endpoint or default("s3_endpoint"),
+        backup_s3_region=config.backup_s3_region or default("s3_region"),
+        backup_s3_addressing=config.backup_s3_addressing or default("s3_addressing"),
+    )
+
+
+def locate_source(
+    connection: Connection, config: RepositoryConfig, source: str
+) -> tuple[Location, str]:
+    """Return the location and the name of the backup that `source` means for this cluster."""
+    folder, name = "", source
+    if "://" in source:
+        folder, name = split_url(source)
+        config = with_folder(connection, config, folder)
+    if name != LATEST or not config.backup_url or config.framework_name:
+        return Location(config), name
+    status = connection.get("status")
+    request = own_backups(status)
+    own_folder = (status["backups"] or {}).get("target"), status["cluster_name"]
+    if folder or (config.backup_url.rstrip("/"), config.cluster_name) != own_folder:
+        request = Request(owner=request.owner, any_owner=True)
+    return Location(config, request), name
+
+
+def split_url(url: str) -> tuple[str, str]:
+    """Split the URL of a backup, or of one of its files, into the folder and the backup's name."""
+    folder, _, name = url.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")
+    return folder, name
+
+
+def own_backups(status: Document) -> Request:
+    """Return a request for the backups of the cluster that has this status."""
+    origin = origin_of(status["framework_id"]) if status["cluster_id"] else ""
+    return Request(origin=origin, owner=status.get("framework_name", ""))

@@ -1,0 +1,58 @@
+"""Waits for the scheduler to store the last seconds of the change log."""
+
+from __future__ import annotations
+
+import time
+from datetime import datetime
+
+from etcdmesos.backups.moment import Moment
+from etcdmesos.client.connection import Connection
+from etcdmesos.client.status import Document
+
+LOG_WAIT = 20.0
+"""Seconds to wait for the newest writes to be stored: twice the default -change-log-interval."""
+POLL_SECONDS = 0.25
+QUIET_WAIT = 3.0
+"""Seconds after which the wait is reported."""
+
+
+def log_of(status: Document) -> Document | None:
+    """Return the state of the change log, or None if the scheduler keeps none."""
+    log: Document | None = (status.get("backups") or {}).get("change_log")
+    return log
+
+
+def window_end(window: Document) -> float:
+    """Return the Unix time at which a restorable window ends."""
+    return datetime.fromisoformat(window["until"]).timestamp()
+
+
+def await_log(connection: Connection, at: Moment) -> Document:
+    """Return the status once the stored change log reaches `at`, or is not about to."""
+    began, reported = time.monotonic(), False
+    now = time.time()  # noqa: TID251
+    while _is_pending(status := connection.get("status"), at, now):
+        waited = time.monotonic() - began
+        if waited > LOG_WAIT:
+            break
+        if waited > QUIET_WAIT and not reported:
+            connection.reporter.info("waiting for the newest writes to be stored in the change log")
+            reported = True
+        time.sleep(POLL_SECONDS)
+    return dict(status)
+
+
+def _is_pending(status: Document, at: Moment, now: float) -> bool:
+    """Return whether the scheduler is about to store writes up to `at`."""
+    log = log_of(status)
+    if log is None or log["failure"] or not log["windows"] or at.time > now:
+        return False
+    return bool(status["serving"] or log["unstored_seconds"]) and not reaches(log, at, now)
+
+
+def reaches(log: Document, at: Moment, now: float) -> bool:
+    """Return whether the stored log has every write up to `at`, or else up to `now`."""
+    return any(
+        0 < at.revision <= newest["last_revision"] or window_end(newest) >= min(at.time or now, now)
+        for newest in log["windows"][-1:]
+    )

@@ -1,0 +1,245 @@
+"""Finds the writes that a former member has and the cluster lacks, and puts them back.
+
+This process reads the former member's snapshot and writes to the cluster, as etcdctl would.
+"""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from copy import deepcopy
+from pathlib import Path
+
+from attrs import field, frozen
+
+from etcdmesos.adapters.etcd.database import Database
+from etcdmesos.adapters.etcd.keys import Keys, write
+from etcdmesos.backups import lost_writes as comparison
+from etcdmesos.backups.keys import Difference, Names, Progress, shown
+from etcdmesos.client.admin import Client
+from etcdmesos.client.connection import Connection, query
+from etcdmesos.client.errors import KeyRestoreFailed, NoLostWrites
+from etcdmesos.client.keys import (
+    REPEAT,
+    KeyChanges,
+    KeyNames,
+    KeysConfig,
+    OnProgress,
+    cluster_keys,
+    comparing,
+    key_changes,
+    notifier,
+)
+from etcdmesos.client.reporter import Reporter
+from etcdmesos.client.snapshots import check_snapshot, local_snapshot, source_snapshot
+from etcdmesos.client.status import Document
+from etcdmesos.errors import BadUsage, EtcdMesosError
+
+
+@frozen(kw_only=True)
+class LostWrite:
+    """A former member's last put or deletion of one key."""
+
+    key: bytes
+    deleted: bool
+    revision: int | None
+    """The revision of the put, or None for a deletion."""
+    leased: bool
+    changed_since: bool
+    """Whether the cluster has also written or deleted the key."""
+
+
+@frozen(kw_only=True)
+class RecoveredWrites(KeyChanges):
+    """The result of putting lost writes back, or of its dry run."""
+
+    changed_since: KeyNames
+    """Keys that were skipped because the cluster has newer changes."""
+
+
+@contextmanager
+def plan_lost_writes(
+    client: Client,
+    member: str = "",
+    *,
+    prefix: str | bytes = "",
+    keys: Iterable[str | bytes] | None = None,
+    overwrite: bool = False,
+    skip_leased: bool = False,
+    snapshot: str | Path = "",
+    config: KeysConfig | None = None,
+) -> Iterator[LostWritesPlan]:
+    """Fetch a former member's data, and yield a plan to recover its writes.
+
+    The defaults are all keys, and the former member with the newest data.  `snapshot` is a copy of
+    its data on this machine.  Raises NoLostWrites, or another EtcdMesosError.
+    """
+    if isinstance(keys, str | bytes):
+        raise BadUsage("keys is a single string: pass a list of keys")
+    if keys is not None and prefix:
+        raise BadUsage("set only one of keys and prefix")
+    if snapshot and not member:
+        raise BadUsage("-snapshot requires the name of the member that it came from")
+    config, status = config or KeysConfig(), client.status()
+    leftover = _choose_leftover(status.document.get("leftovers", []), member)
+    cluster = cluster_keys(status, config)
+    with (
+        local_snapshot(Path(snapshot), config)
+        if snapshot
+        else _fetch(client.connection, leftover, config)
+    ) as path:
+        yield LostWritesPlan(
+            member=leftover["member"],
+            base_revision=leftover["base_revision"],
+            snapshot=path,
+            cluster=cluster,
+            reporter=client.connection.reporter,
+            prefix=os.fsencode(prefix),
+            keys=None if keys is None else frozenset(map(os.fsencode, keys)),
+            overwrite=overwrite,
+            skip_leased=skip_leased,
+        )
+
+
+@frozen(kw_only=True)
+class LostWritesPlan:
+    """A former member's data, and the keys to recover.  Each call compares them with the cluster,
+    and can raise KeyRestoreFailed."""
+
+    member: str
+    base_revision: int
+    """The revision from which the current cluster started."""
+    _snapshot: Path
+    _cluster: Keys = field(repr=False)
+    _reporter: Reporter = field(repr=False)
+    _prefix: bytes
+    _keys: frozenset[bytes] | None
+    _overwrite: bool
+    _skip_leased: bool
+
+    def writes(self) -> list[LostWrite]:
+        """Return the selected writes that the cluster lacks, sorted by key."""
+        with comparing(self._snapshot, f"the snapshot of {self.member}") as database:
+            return [_summary(lost) for lost in self._selected(database)]
+
+    def dry_run(self, *, on_progress: OnProgress | None = None) -> RecoveredWrites:
+        """Return what `apply` would do now."""
+        return self._put_back(None, on_progress, dry_run=True)
+
+    def apply(
+        self,
+        *,
+        before_writing: Callable[[KeyChanges], None] | None = None,
+        on_progress: OnProgress | None = None,
+    ) -> RecoveredWrites:
+        """Write the keys to the cluster.  No backup is taken first.
+
+        `before_writing` receives the changes, if there are any, and can raise an error to cancel
+        them.  No other change is made afterwards.  With it, all values are held in memory.
+        """
+        return self._put_back(before_writing, on_progress, dry_run=False)
+
+    def _put_back(
+        self,
+        before_writing: Callable[[KeyChanges], None] | None,
+        on_progress: OnProgress | None,
+        *,
+        dry_run: bool,
+    ) -> RecoveredWrites:
+        progress, changed = Progress(), Names()
+        with comparing(self._snapshot, f"the snapshot of {self.member}", REPEAT) as database:
+            due: Iterable[Difference] = self._due(database, changed, progress.skipped)
+            if before_writing is not None and (due := list(due)):
+                trial = write(due, self._cluster, deepcopy(progress), notifier(None), dry_run=True)
+                before_writing(KeyChanges(**key_changes(trial)))
+            write(due, self._cluster, progress, notifier(on_progress), dry_run=dry_run)
+        return RecoveredWrites(**key_changes(progress), changed_since=KeyNames.of(changed))
+
+    def _due(self, database: Database, changed: Names, leased: Names) -> Iterator[Difference]:
+        """Yield the keys to write, and add the skipped keys to `changed` or `leased`."""
+        for lost in self._selected(database):
+            if lost.changed and not self._overwrite:
+                changed.add(lost.difference.key)
+            elif self._skip_leased and lost.difference.leased:
+                leased.add(lost.difference.key)
+            else:
+                yield lost.difference
+
+    def _selected(self, database: Database) -> Iterator[comparison.LostWrite]:
+        if self._keys is None:
+            yield from self._with_prefix(database, self._prefix)
+            return
+        for key in sorted(self._keys):
+            # A key sorts before all other keys that begin with it.
+            first = next(self._with_prefix(database, key), None)
+            if first is not None and first.difference.key == key:
+                yield first
+            else:
+                self._reporter.warning(
+                    f"{self.member} has no write to {shown(key)} that this cluster lacks"
+                )
+
+    def _with_prefix(self, database: Database, prefix: bytes) -> Iterator[comparison.LostWrite]:
+        if database.facts.revision <= self.base_revision:
+            return iter(())  # keys that it lacks came from the change log, and were not deleted
+        former, current = database.newest(prefix), self._cluster.below(prefix)
+        return comparison.lost_writes(former, current, self.base_revision)
+
+
+def _summary(lost: comparison.LostWrite) -> LostWrite:
+    entry = lost.difference.wanted
+    return LostWrite(
+        key=lost.difference.key,
+        deleted=entry is None,
+        revision=None if entry is None else entry.revision,
+        leased=entry is not None and entry.lease != 0,
+        changed_since=lost.changed,
+    )
+
+
+def _choose_leftover(leftovers: Sequence[Document], member: str) -> Document:
+    """Return the former member with that name, or by default the one with the newest data."""
+    if not member:
+        if measured := [leftover for leftover in leftovers if leftover["revision"]]:
+            return max(measured, key=lambda leftover: int(leftover["revision"]))
+        lines = ["no former member is known to have writes that this cluster lacks"]
+        lines += [leftover["text"] for leftover in leftovers]
+        raise NoLostWrites("; ".join(lines), lines)
+    match = next((leftover for leftover in leftovers if leftover["member"] == member), None)
+    if match is None:
+        known = ", ".join(leftover["member"] for leftover in leftovers) or "none"
+        raise KeyRestoreFailed(
+            f"no data is kept for {member:.80}; former members with data: {known}"
+        )
+    if not match["revision"]:
+        raise KeyRestoreFailed(match["text"])
+    return match
+
+
+@contextmanager
+def _fetch(connection: Connection, leftover: Document, config: KeysConfig) -> Iterator[Path]:
+    """Fetch a former member's snapshot from the backup target, or else from its sandbox."""
+    member, path = leftover["member"], None
+    with ExitStack() as stack:
+        if leftover["backup"]:
+            try:
+                path = stack.enter_context(source_snapshot(connection, config, leftover["backup"]))
+            except EtcdMesosError as error:
+                connection.reporter.warning(f"{error}: reading the sandbox of {member} instead")
+        yield path or _download(connection, member, config, stack)
+
+
+def _download(connection: Connection, member: str, config: KeysConfig, stack: ExitStack) -> Path:
+    route = f"leftovers/snapshot?{query({'member': member})}"
+    try:
+        folder = tempfile.TemporaryDirectory(prefix="etcd-mesos-", dir=config.work_dir or None)
+        path = Path(stack.enter_context(folder)) / "snapshot.db"
+        with path.open("wb") as file:
+            file.writelines(connection.download(route, config.seconds))
+    except OSError as error:
+        reason = error.strerror or error
+        raise KeyRestoreFailed(f"fetching the snapshot of {member}: {reason}") from None
+    check_snapshot(path)
+    return path

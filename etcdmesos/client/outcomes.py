@@ -1,0 +1,278 @@
+"""Recognizes the progress and the end of each operation in the statuses that follow its request.
+
+An argument named `before` is the last status before the request.
+"""
+
+from __future__ import annotations
+
+import math
+import shlex
+import time
+from collections.abc import Callable
+
+from etcdmesos.client.errors import OperationFailed
+from etcdmesos.client.status import Document
+from etcdmesos.cluster.status.entry import step_in_words
+
+Outcome = Callable[[Document], str | None]
+"""Takes each status, and returns the result, or None if there is none yet.  Raises
+OperationFailed."""
+Steps = Callable[[Document], list[str]]
+"""Takes a status, and returns lines that describe the progress."""
+
+TRANSFER_SECONDS = 30.0
+"""The timeout for a transfer of leadership, which the scheduler requests three times."""
+
+
+# Progress
+
+
+def current_step(status: Document) -> list[str]:
+    """Describe the current step of whichever operation is in progress."""
+    return [] if status["under_way"] is None else [step_in_words(status["under_way"])]
+
+
+def steps_during(phase: str) -> Steps:
+    """Describe only the steps in `phase`, because other phases have other operations."""
+    return lambda status: current_step(status) if status["phase"] == phase else []
+
+
+def backup_steps(status: Document) -> list[str]:
+    """Describe the stage of the backup in progress."""
+    backup = status["backups"]["under_way"]
+    if backup is None:
+        return []
+    size = f", {backup['sent']} of {backup['size']} bytes" if backup["size"] else ""
+    return [f"{backup['name'] or 'a backup'}: {backup['stage']}{size}"]
+
+
+def rollout_steps(status: Document) -> list[str]:
+    """Describe the current step of a rollout, and what the next step is waiting for."""
+    waits = ("waiting_for_backup", "rollout_needs_backup")
+    return [*current_step(status), *(r["text"] for r in status["reasons"] if r["reason"] in waits)]
+
+
+def defrag_steps(status: Document) -> list[str]:
+    """Describe the space that each member has freed."""
+    return [member["text"] for member in (status["defrag"] or {"done": ()})["done"]]
+
+
+# Outcomes
+
+
+def backed_up(before: Document) -> Outcome:
+    """A backup ends when the count of complete or of failed backups rises."""
+    was = before["backups"]
+
+    def outcome(status: Document) -> str | None:
+        _require_same_scheduler(before, status)
+        now = status["backups"]
+        if now["failed"] > was["failed"]:
+            raise OperationFailed(f"the backup failed: {now['failure']}")
+        if now["taken"] == was["taken"]:
+            return None
+        backup = now["newest"]
+        return "{name} is complete: {size} bytes at revision {revision}".format_map(backup)
+
+    return outcome
+
+
+def resized(size: int) -> Outcome:
+    """A resize ends when the cluster is healthy with `size` members."""
+
+    def outcome(status: Document) -> str | None:
+        if (current := status["cluster_size"]) != size:
+            raise OperationFailed(f"a later resize changed the size to {current} members")
+        done = status["phase"] == "healthy" and len(status["members"]) == size
+        return f"there are {size} members" if done else None
+
+    return outcome
+
+
+def replaced(name: str) -> Outcome:
+    """A replacement ends when the cluster is healthy without the member `name`."""
+
+    def outcome(status: Document) -> str | None:
+        leaving = {member["name"]: member["leaving"] for member in status["members"]}
+        if not leaving.get(name, "gone"):
+            raise OperationFailed(f"{name} stays in the cluster: the replacement was cancelled")
+        done = name not in leaving and status["phase"] == "healthy"
+        return f"{name} has been replaced" if done else None
+
+    return outcome
+
+
+def restarted(before: Document, name: str) -> Outcome:
+    """A restart ends when the member `name` has a new task, and the cluster is healthy."""
+
+    def task_of(status: Document) -> str:
+        return next((str(m["task"]) for m in status["members"] if m["name"] == name), "")
+
+    def outcome(status: Document) -> str | None:
+        if not task_of(status):
+            raise OperationFailed(f"{name} is no longer a member: it is being replaced")
+        done = status["phase"] == "healthy" and task_of(status) != task_of(before)
+        return f"{name} is serving again" if done else None
+
+    return outcome
+
+
+def rolled_out(members_differ: Callable[[], bool]) -> Outcome:
+    """A rollout succeeds if no member differs from the scheduler's flags when it ends."""
+
+    def outcome(status: Document) -> str | None:
+        if not _rollout_ended(status):
+            return None
+        if members_differ():
+            raise OperationFailed(
+                "an operator stopped the rollout: members still differ from the flags"
+            )
+        return "all members match the scheduler's flags"
+
+    return outcome
+
+
+def rolled_back(status: Document) -> str | None:
+    """The undo of a rollout ends when the cluster is healthy, with no rollout in progress."""
+    return "all members have been rolled back" if _rollout_ended(status) else None
+
+
+def _rollout_ended(status: Document) -> bool:
+    codes = {reason["reason"]: reason["text"] for reason in status["reasons"]}
+    if "rollout_stopped" in codes:
+        raise OperationFailed(codes["rollout_stopped"])
+    return status["phase"] == "healthy" and not codes.keys() & {"rolling", "rollout_paused"}
+
+
+def leader_moved(before: Document) -> Outcome:
+    """A transfer of leadership ends when another member leads."""
+    deadline = time.monotonic() + TRANSFER_SECONDS
+
+    def outcome(status: Document) -> str | None:
+        leader = status["leader"]
+        if leader == before["leader"] and time.monotonic() > deadline:
+            raise OperationFailed(f"{leader} is still the leader: etcd did not transfer leadership")
+        return f"{leader} is now the leader" if leader not in ("", before["leader"]) else None
+
+    return outcome
+
+
+def defragmented(before: Document) -> Outcome:
+    """A defragmentation ends when the status shows a new, finished run."""
+
+    def outcome(status: Document) -> str | None:
+        _require_same_scheduler(before, status)
+        run = status["defrag"]
+        if run is None or run["under_way"] or run == before["defrag"]:
+            return None
+        if run["failed"]:
+            raise OperationFailed(run["outcome"])
+        return str(run["outcome"])
+
+    return outcome
+
+
+def paused(seconds: float) -> Outcome:
+    """A pause begins when the operation in progress has finished."""
+    expiry = time.monotonic() + seconds if seconds else math.inf
+
+    def outcome(status: Document) -> str | None:
+        if status["phase"] == "paused":
+            return str(status["why"])
+        if time.monotonic() > expiry:
+            raise OperationFailed("the pause expired before the operation in progress finished")
+        if not status.get("pause", True):  # older schedulers do not report it
+            raise OperationFailed("an operator ended the pause before it began")
+        return None
+
+    return outcome
+
+
+def reseeded(before: Document) -> Outcome:
+    """A reseed ends when it appears in the list of past reseeds."""
+    began = []
+
+    def outcome(status: Document) -> str | None:
+        if status["reseeds"][-1:] != before["reseeds"][-1:]:
+            return str(status["reseeds"][-1]["text"])
+        if status["reseed"] is not None:
+            began.append(status["reseed"])
+        elif began or _taken_over(before, status):
+            raise OperationFailed(f"the reseed was abandoned: {status['why']}")
+        return None
+
+    return outcome
+
+
+def restore_in_progress(status: Document) -> Document | None:
+    """Return the `restore` of the status, unless it has failed."""
+    restore: Document | None = status["restore"]
+    return None if restore is None or restore["stage"] == "failed" else restore
+
+
+def restored(before: Document) -> Outcome:
+    """A restore ends when it appears in the list of past restores.  It may have begun `before`."""
+    began = [before["restore"]] if restore_in_progress(before) else []
+    abandoned: list[str] = []
+
+    def outcome(status: Document) -> str | None:
+        if status["restores"][-1:] != before["restores"][-1:]:
+            return str(status["restores"][-1]["text"])
+        reasons = status["reasons"]
+        abandoned.extend(x["about"]["said"] for x in reasons if x["reason"] == "reseed_abandoned")
+        restore = status["restore"]
+        if restore is not None and (began or restore != before["restore"]):
+            began.append(restore)
+            if restore["stage"] == "failed":
+                raise OperationFailed(f"the restore failed: {restore['failure']}")
+        elif began or _taken_over(before, status):
+            why = "".join(f" ({text})" for text in abandoned[-1:])
+            raise OperationFailed(
+                f"the restore was abandoned{why}; the cluster is {status['phase']}"
+            )
+        return None
+
+    return outcome
+
+
+def moved_in(status: Document) -> str | None:
+    """A move-in ends when the cluster is healthy without external members."""
+    outside = status["outside"]
+    if outside is not None and outside["stage"] == "out":
+        raise OperationFailed("the move-in was cancelled by etcd-mesos-ctl move-out")
+    if status["phase"] != "healthy" or (outside is not None and outside["stage"]):
+        return None
+    removed = [member["name"] for member in (outside or {"may_be_stopped": ()})["may_be_stopped"]]
+    advice = f"; you can now stop {', '.join(removed)}" if removed else ""
+    return f"all members run on Mesos{advice}"
+
+
+def external_member_added(name: str) -> Outcome:
+    """A step of a move-out ends when the status has the command that starts the member `name`."""
+    seen = set[str]()
+
+    def outcome(status: Document) -> str | None:
+        command = (status["outside"] or {"start": ""})["start"]
+        names = {member["name"] for member in status["members"]}
+        if name in seen - names:
+            raise OperationFailed(f"{name} was not added: {status['why']}")
+        seen.update(names)
+        return str(command) if f"--name={name}" in shlex.split(command) else None
+
+    return outcome
+
+
+def uninstalled(status: Document) -> str | None:
+    """An uninstall ends when the scheduler reports that the cluster is uninstalled."""
+    return str(status["why"]) if status["reasons"][0]["reason"] == "uninstalled" else None
+
+
+def _taken_over(before: Document, status: Document) -> bool:
+    """Return whether another scheduler is active.  It continues only what its status shows."""
+    return bool(status["epoch"] != before["epoch"])
+
+
+def _require_same_scheduler(before: Document, status: Document) -> None:
+    """An operation that is not stored in the record stops when its scheduler exits."""
+    if _taken_over(before, status):
+        raise OperationFailed("another scheduler has taken over: run the command again")

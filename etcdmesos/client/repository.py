@@ -1,0 +1,193 @@
+"""Reads the backup target from this machine, and rebuilds the snapshot of a moment."""
+
+from __future__ import annotations
+
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from datetime import datetime
+from pathlib import Path
+
+from attrs import evolve, frozen
+
+from etcdmesos.adapters import moments
+from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild
+from etcdmesos.adapters.backups.repository import BackupRepository
+from etcdmesos.adapters.backups.target_url import opener
+from etcdmesos.backups.log import LogBroken
+from etcdmesos.backups.manifest import is_name
+from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.plan import Plan, Request, plan_restore
+from etcdmesos.backups.repository import RepositoryView
+from etcdmesos.backups.source import LATEST, NoSuchBackup, Source, Unsound
+from etcdmesos.client.connection import Connection
+from etcdmesos.client.errors import NoBackup
+from etcdmesos.client.location import Location, RepositoryConfig, own_backups, with_target
+from etcdmesos.client.log_tail import await_log, log_of, reaches, window_end
+from etcdmesos.client.reporter import Reporter
+from etcdmesos.client.status import Document
+from etcdmesos.config.target import private_keys, target_access
+from etcdmesos.errors import BadUsage
+from etcdmesos.units import iso_ms
+
+At = int | datetime | str | moments.Typed
+"""A moment: a revision, a time, or any text that the flag -at accepts."""
+
+
+def parse_moment(at: At | None) -> moments.Typed | None:
+    """Resolve `at` now.  A time without a zone is local time.  Raises BadUsage."""
+    if at is None or isinstance(at, moments.Typed):
+        return at
+    try:
+        return moments.moment(str(at))
+    except ValueError as error:
+        raise BadUsage(f"-at: {error}") from None
+
+
+def report_moment(reporter: Reporter, at: moments.Typed | None) -> Moment | None:
+    """Return the moment, and report how a time was interpreted."""
+    if at is not None and at.meaning:
+        reporter.info(at.meaning)
+    return None if at is None else at.moment
+
+
+@contextmanager
+def backup_errors() -> Iterator[None]:
+    """Turn errors about missing or damaged backups and segments into NoBackup."""
+    try:
+        yield
+    except LogBroken as error:
+        raise NoBackup(str(error), error.last) from None
+    except Unsound as error:
+        raise NoBackup(f"{error}: name the backup that you want") from None
+    except NoSuchBackup as error:
+        raise NoBackup(str(error)) from None
+
+
+@frozen(kw_only=True)
+class Folder:
+    """One cluster's backups and change log."""
+
+    repository: BackupRepository
+    view: RepositoryView
+    request: Request
+    """Selects the owner of the backups."""
+    behind: bool = False
+    """Whether the scheduler has writes up to the wanted moment that it could not store yet."""
+
+    def plan(self, source: Source, *, snapshot_alone: bool = False, living: bool = False) -> Plan:
+        """Plan the restore of `source`.  Raises NoSuchBackup and Unsound.
+
+        Without a moment or `snapshot_alone`, the newest backup is extended to the end of the log.
+        """
+        request = evolve(self.request, source=source, with_log=not snapshot_alone, living=living)
+        return plan_restore(self.view, request)
+
+
+def open_repository(config: RepositoryConfig) -> BackupRepository:
+    """Open the backups at the config's `backup_url`.  Raises BadUsage."""
+    access = target_access(config)
+    assert access is not None
+    cluster, keys = config.cluster_name, private_keys(config)
+    return BackupRepository(opener(access, cluster)(), cluster, time.time, keys)  # noqa: TID251
+
+
+def open_folder(connection: Connection, location: Location, at: Moment | None) -> Folder:
+    """Read the folder's catalogue, if possible after the change log has reached `at`.
+
+    Only the scheduler knows whether anything was written since the last segment.
+    """
+    config, now = with_target(connection, location.config), time.time()  # noqa: TID251
+    status: Document = {}
+    request = location.request or Request(owner=config.framework_name)
+    if not location.config.backup_url:
+        status = connection.get("status") if at is None else await_log(connection, at)
+        request = own_backups(status)
+    repository = open_repository(config)
+    view = RepositoryView(repository.catalogue(), repository.log)
+    if not (view.catalogue.backups or view.catalogue.broken):
+        raise NoBackup(f"there is no backup of {config.cluster_name} at {config.backup_url}")
+    behind = False
+    if at is not None and (log := log_of(status)) is not None:
+        for window in log["windows"][-1:]:
+            stored = view.log_of_cluster(window["cluster_id"])
+            stored.note_idle(window["last_revision"], window_end(window))
+        if behind := log["unstored_seconds"] > 0 and at.time <= now and not reaches(log, at, now):
+            why = f": {log['failure']}" if log["failure"] else ""
+            seconds = log["unstored_seconds"]
+            connection.reporter.caveat(
+                f"the last {seconds:.0f} s of writes are not stored yet{why}"
+            )
+    return Folder(repository=repository, view=view, request=request, behind=behind)
+
+
+def source_named(name: str, at: Moment | None) -> Source:
+    """Return the source for the backup `name`, by default the newest.  Raises BadUsage."""
+    if name not in ("", LATEST) and not is_name(name):
+        raise BadUsage(f"{name}: is not the name of a backup; `backup list` shows them")
+    return Source(name="" if name == LATEST else name, at=at)
+
+
+def describe(plan: Plan, at: Moment | None) -> str:
+    """Say which revision and which backup `plan` uses."""
+    base = plan.base
+    if not plan.revision:
+        return f"{base.name}: revision {base.revision}, {base.size} bytes"
+    when = f" as of {iso_ms(plan.at)}" if plan.at else ""
+    if not plan.exact:
+        when += ", the end of the change log"
+    elif at is not None and plan.at < at.time:
+        when += " (the change log has no times between then and that moment)"
+    return f"revision {plan.revision}{when}, from backup {base.name}"
+
+
+@frozen
+class Selection:
+    """A backup in a folder, and the revision to bring it to."""
+
+    folder: Folder
+    plan: Plan
+    config: RepositoryConfig
+    reporter: Reporter
+
+    @backup_errors()
+    def write(self, path: Path) -> Rebuilt:
+        """Write the snapshot, which appears at `path` only once it is complete.
+
+        Raises EtcdMesosError and OSError.
+        """
+        snapshot = rebuild(self.folder.repository, self.plan, path, seconds=self.config.seconds)
+        if snapshot.caveat:
+            self.reporter.caveat(snapshot.caveat)
+        return snapshot
+
+
+@backup_errors()
+def select(
+    connection: Connection,
+    location: Location,
+    name: str,
+    at: moments.Typed | None,
+    *,
+    snapshot_alone: bool = False,
+    living: bool = False,
+) -> Selection:
+    """Find the backup `name` at the moment `at`, and report the choice.  Raises EtcdMesosError."""
+    source = source_named(name, report_moment(connection.reporter, at))
+    folder = open_folder(connection, location, source.at)
+    plan = folder.plan(source, snapshot_alone=snapshot_alone, living=living)
+    connection.reporter.info(describe(plan, source.at))
+    return Selection(folder, plan, location.config, connection.reporter)
+
+
+@contextmanager
+def scratch_file(config: RepositoryConfig, cleanup: ExitStack) -> Iterator[Path]:
+    """Yield a path for a snapshot, which `cleanup` deletes.  An OSError becomes NoBackup."""
+    try:
+        folder = tempfile.TemporaryDirectory(
+            prefix="etcd-mesos-restore-", dir=config.work_dir or None
+        )
+        yield Path(cleanup.enter_context(folder)) / "snapshot.db"
+    except OSError as error:
+        raise NoBackup(f"fetching the backup: {error.strerror or error}") from None

@@ -1,0 +1,220 @@
+"""Restores a whole cluster.  The scheduler does the work, and this module follows it."""
+
+from __future__ import annotations
+
+import math
+import time
+from contextlib import suppress
+from typing import Any
+
+from attrs import field, frozen
+
+from etcdmesos.adapters.moments import Typed
+from etcdmesos.backups.manifest import is_name
+from etcdmesos.backups.moment import Moment
+from etcdmesos.backups.source import LATEST, NoSuchBackup, Unsound
+from etcdmesos.client import outcomes, repository
+from etcdmesos.client.connection import Connection, query
+from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused
+from etcdmesos.client.location import RepositoryConfig, locate_source, split_url
+from etcdmesos.client.log_tail import await_log
+from etcdmesos.client.operation import Operation, await_outcome
+from etcdmesos.client.repository import parse_moment
+from etcdmesos.client.snapshots import local_path
+from etcdmesos.client.status import Document
+from etcdmesos.errors import BadUsage, EtcdMesosError
+
+RECENT_SECONDS = 5.0
+"""The scheduler may not have read the cluster since a moment that is this recent."""
+COMPARISON_SECONDS = 180.0
+"""The timeout for comparing leased keys: the scheduler reads the backup and the whole cluster."""
+
+
+@frozen
+class RestoreRequest:
+    """The arguments of a restore."""
+
+    source: str
+    at: Typed | None = field(converter=parse_moment)
+    older: bool
+    over_living: bool
+    without_leased: bool
+
+    def fields(self) -> dict[str, Any]:
+        """Return the request's body.  It omits unused fields that older schedulers reject."""
+        optional = {
+            "over_living": self.over_living,
+            "without_leased": self.without_leased,
+            "at": self.at and self.at.exact,
+        }
+        used = {name: value for name, value in optional.items() if value}
+        return {"source": self.source, "older": self.older, **used}
+
+
+def require_support(connection: Connection, request: RestoreRequest) -> None:
+    """Raise Refused if the scheduler is too old.  Its dry run would describe another restore."""
+    if request.without_leased and not connection.accepts("restore", "without_leased"):
+        raise Refused("this scheduler is too old for -without-leased: upgrade it")
+    if request.at and not connection.accepts("restore", "at"):
+        raise Refused(
+            "this scheduler is too old for -at: upgrade it, or write a snapshot with `backup fetch "
+            "-at` and restore that file"
+        )
+
+
+# Starting and following a restore
+
+
+@frozen
+class Choice:
+    """The revision and the backup that the scheduler has chosen for a moment."""
+
+    revision: int
+    backup: str
+    as_of: str
+    caveat: str
+
+    def __str__(self) -> str:
+        return f"revision {self.revision} as of {self.as_of}, from backup {self.backup}"
+
+
+class Restore(Operation):
+    """The restore that is in progress in the status `before`, or that starts after it."""
+
+    def __init__(
+        self, connection: Connection, message: str, before: Document, at: Moment | None = None
+    ) -> None:
+        super().__init__(message, self._await_end)
+        self._connection, self._before, self._at = connection, before, at
+        self._restored = outcomes.restored(before)
+        self._choice: Choice | None = None
+
+    def await_choice(self, deadline: float = math.inf) -> Choice:
+        """Wait until the scheduler has chosen the revision for the requested moment."""
+        if self._choice is None:
+            await_outcome(self._connection, self._chosen, _failed_attempts, deadline)
+        assert self._choice is not None
+        return self._choice
+
+    def _await_end(self, deadline: float) -> str:
+        if self._at is not None:
+            self.await_choice(deadline)
+        return await_outcome(self._connection, self._restored, outcomes.current_step, deadline)
+
+    def _chosen(self, status: Document) -> str | None:
+        restore = status["restore"] or {}
+        if restore.get("stage") == "failed" and restore["source"].endswith(f" at {self._at}"):
+            raise OperationFailed(restore["failure"])
+        if self._restored(status) is not None:
+            last = status["restores"][-1]
+            restore = {**last, "backup": last["source"], "as_of": last["taken_at"]}
+        elif not restore.get("revision") or restore == self._before["restore"]:
+            return None
+        texts = (restore.get(name, "") for name in ("backup", "as_of", "caveat"))
+        self._choice = Choice(restore["revision"], *texts)
+        return str(self._choice)
+
+
+def _failed_attempts(status: Document) -> list[str]:
+    restore = status["restore"] or {}
+    retried = restore.get("stage") == "choosing" and restore.get("failure")
+    return [f"the scheduler will try again: {restore['failure']}"] if retried else []
+
+
+def start(connection: Connection, request: RestoreRequest) -> Restore:
+    """Request the restore.  For a recent moment, first wait until the change log has it."""
+    require_support(connection, request)
+    connection.require_token()
+    at = request.at.moment if request.at else None
+    if at and at.time > time.time() - RECENT_SECONDS and "://" not in request.source:  # noqa: TID251
+        await_log(connection, at)
+    before = connection.get("status")
+    return Restore(connection, connection.post("restore", request.fields()), before, at)
+
+
+def in_progress(connection: Connection, request: RestoreRequest) -> Restore | None:
+    """Return the restore in progress, if any.  Raises Refused if it differs from `request`."""
+    status = connection.get("status")
+    if (running := outcomes.restore_in_progress(status)) is None:
+        return None
+    if not _matches(request, running):
+        raise Refused(
+            f"a restore from {running['source']} is already in progress: to follow it, run "
+            "etcd-mesos-ctl restore -wait"
+        )
+    message = f"following the restore from {running['source']}, which is already in progress"
+    return Restore(connection, message, status)
+
+
+def _matches(request: RestoreRequest, running: Document) -> bool:
+    """Return whether the restore in progress does everything that `request` specifies."""
+    if request.without_leased and not running.get("without_leased"):
+        return False
+    source = running["source"]
+    if request.at:
+        at = request.at.moment
+        chosen = (f"revision {running.get('revision')}", running.get("as_of"))
+        if not source.endswith(f" at {at}") and str(at) not in chosen:
+            return False
+        source = source.removesuffix(f" at {at}")
+    names = ("", LATEST, source, running.get("backup", ""))
+    return _canonical(request.source) in map(_canonical, names)
+
+
+def _canonical(source: str) -> str:
+    """Return the same text for the different ways to name one backup or file."""
+    _, name = split_url(source)
+    return name if is_name(name) else source.removeprefix("file://")
+
+
+# Dry runs
+
+
+def dry_run(connection: Connection, request: RestoreRequest) -> Document:
+    """Return the scheduler's dry run, with the leased keys if the cluster is running."""
+    require_support(connection, request)
+    result = connection.dry_run("restore", request.fields())
+    if result["refused"] or not result.get("over_living", request.over_living):
+        return result
+    try:
+        if "over_living" not in result:
+            raise Refused("this scheduler is too old: upgrade it")
+        connection.require_token()
+        connection.reporter.busy("comparing the leased keys of the backup and the cluster")
+        path = f"operations/restore/leased-keys?{query(request.fields())}"
+        leased = connection.get(path, with_token=True, seconds=COMPARISON_SECONDS)
+        lines = leased.pop("lines")
+    except (BadUsage, NoAnswer, Refused) as error:
+        leased, lines = None, [f"warning: the leased keys could not be compared: {error}"]
+    return {**result, "leased_keys": leased, "lines": [*result["lines"], *lines]}
+
+
+def repeat_warning(connection: Connection, request: RestoreRequest) -> str:
+    """Return the scheduler's warning if `request` repeats an earlier restore, or else ""."""
+    with suppress(NoAnswer, Refused):  # the request itself reports these
+        return connection.dry_run("restore", request.fields()).get("already_restored") or ""
+    return ""
+
+
+@repository.backup_errors()
+def with_revision(
+    connection: Connection, config: RepositoryConfig, result: Document, source: str, at: Moment
+) -> Document:
+    """Read the backup target, and add the revision that the scheduler would choose to the dry run
+    `result`.  Raises NoBackup if the scheduler would find none."""
+    result = {**result, "revision": None}
+    if result["refused"] or local_path(source, at_moment=True) is not None:
+        return result
+    folder = None
+    try:
+        location, name = locate_source(connection, config, source)
+        folder = repository.open_folder(connection, location, at)
+        plan = folder.plan(repository.source_named(name, at))
+    except EtcdMesosError as error:
+        # The scheduler has its own credentials and keys, and the newest writes in its memory.
+        if isinstance(error, NoSuchBackup | Unsound) and folder and not folder.behind:
+            raise
+        line = f"the scheduler will choose the revision; this machine cannot: {error}"
+        return {**result, "lines": [line, *result["lines"]]}
+    choice = {"backup": plan.base.name, "revision": plan.revision or plan.base.revision}
+    return {**result, **choice, "lines": [repository.describe(plan, at), *result["lines"]]}

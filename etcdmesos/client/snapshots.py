@@ -1,0 +1,103 @@
+"""Provides the snapshot that keys are read from, as a verified plaintext file on this machine."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from etcdmesos.adapters.backups.age import NotDecrypted
+from etcdmesos.adapters.backups.decrypted_file import in_plaintext
+from etcdmesos.adapters.backups.rebuild import NotInSnapshot, move_back
+from etcdmesos.adapters.backups.repository import named
+from etcdmesos.adapters.etcd.snapshot import SnapshotHash
+from etcdmesos.adapters.moments import Typed
+from etcdmesos.backups.manifest import MANIFEST, is_name
+from etcdmesos.backups.moment import END
+from etcdmesos.backups.source import LATEST, SNAPSHOT_ALONE
+from etcdmesos.client.connection import Connection
+from etcdmesos.client.errors import NoBackup
+from etcdmesos.client.location import RepositoryConfig, locate_source
+from etcdmesos.client.repository import backup_errors, report_moment, scratch_file, select
+from etcdmesos.config.target import private_keys
+from etcdmesos.errors import BadUsage
+
+BLOCK_BYTES = 1024 * 1024
+
+
+@contextmanager
+def source_snapshot(
+    connection: Connection, config: RepositoryConfig, source: str, at: Typed | None = None
+) -> Iterator[Path]:
+    """Yield the snapshot of the file or backup `source`, at the moment `at` if there is one."""
+    with ExitStack() as cleanup:
+        if (file := local_path(source, at_moment=at is not None)) is None:
+            yield _fetch(connection, config, source, at, cleanup)
+            return
+        plain = cleanup.enter_context(local_snapshot(file, config))
+        moment = report_moment(connection.reporter, at)
+        if moment is None or moment == END:
+            yield plain
+            return
+        try:
+            with scratch_file(config, cleanup) as path:
+                snapshot = move_back(plain, path, moment)
+        except NotInSnapshot as error:
+            raise NoBackup(f"{source} {error}") from None
+        connection.reporter.info(f"revision {snapshot.revision}, from {source}")
+        yield path
+
+
+def _fetch(
+    connection: Connection,
+    config: RepositoryConfig,
+    source: str,
+    at: Typed | None,
+    cleanup: ExitStack,
+) -> Path:
+    location, name = locate_source(connection, config, source)
+    selection = select(connection, location, name, at, snapshot_alone=True, living=True)
+    plan = selection.plan
+    with backup_errors(), scratch_file(config, cleanup) as path:
+        if name == LATEST and at is None and plan.log.end().revision > plan.base.revision:
+            connection.reporter.info(SNAPSHOT_ALONE)
+        selection.write(path)
+    return path
+
+
+def local_path(source: str, *, at_moment: bool) -> Path | None:
+    """Return the file that `source` names, or None if it means a backup in a cluster's folder."""
+    if not source.startswith("file://"):
+        return None
+    path, last = named(source.removeprefix("file://")), source.rpartition("/")[2]
+    if at_moment and is_name(path.stem) and path.with_suffix(MANIFEST).exists():
+        return None
+    return path if path.exists() or not (last == LATEST or is_name(last)) else None
+
+
+@contextmanager
+def local_snapshot(path: Path, config: RepositoryConfig) -> Iterator[Path]:
+    """Yield the snapshot at `path`, decrypted and verified.  Raises BadUsage and NoKey."""
+    keys = private_keys(config)
+    with ExitStack() as stack:
+        try:
+            plain = stack.enter_context(in_plaintext(path, keys, work_dir=config.work_dir))
+        except NotDecrypted as error:
+            raise BadUsage(f"file://{path}: {error}") from None
+        except OSError as error:
+            raise BadUsage(f"file://{error.filename or path}: {error.strerror}") from None
+        check_snapshot(plain)
+        yield plain
+
+
+def check_snapshot(path: Path) -> None:
+    """Raise BadUsage unless the file is a complete snapshot."""
+    digest = SnapshotHash()
+    try:
+        with path.open("rb") as file:
+            while block := file.read(BLOCK_BYTES):
+                digest.take(block)
+    except OSError as error:
+        raise BadUsage(f"file://{path}: {error.strerror}") from None
+    if not digest.sound:
+        raise BadUsage(f"file://{path}: the snapshot is incomplete or damaged: its hash is wrong")

@@ -1,0 +1,137 @@
+"""Finds schedulers by the addresses that they register in ZooKeeper.
+
+The addresses are next to the cluster's record, so a user who can change them can also overwrite the
+record.  They are therefore trusted with the token, like addresses that the caller supplies.
+"""
+
+from __future__ import annotations
+
+import json
+
+from kazoo.exceptions import KazooException, NoNodeError
+
+from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.adapters.http.client import Limits, RequestFailed, connected, reason_of
+from etcdmesos.adapters.zookeeper.client import (
+    AnswerLost,
+    NotConnected,
+    ZooKeeperSession,
+    ZooKeeperTls,
+    ZooKeeperUrl,
+    words,
+)
+from etcdmesos.client.connection import addresses
+from etcdmesos.client.errors import NoAnswer
+from etcdmesos.errors import BadUsage
+
+CONNECT_SECONDS = 10.0
+TLS_PROBE_SECONDS = 2.0
+ELECTION = "election"
+MASTER = "json.info_"
+LOGIN_ADVICE = "use zk://USER:PASSWORD@…, preferably in ETCD_MESOS_ADMIN"
+
+
+class ZooKeeperSchedulers:
+    """The schedulers at a URL: the value of -zk-framework-persist, or one cluster below it."""
+
+    def __init__(self, url: str, files: tuple[str, str, str] | None = None) -> None:
+        """`files` are the CA, the certificate and the key for TLS.  Raises BadUsage."""
+        self._url, self._text = ZooKeeperUrl.parse(url), url
+        self._files = files
+        self._session: ZooKeeperSession | None = None
+
+    def __call__(self) -> list[str]:
+        """Return the admin addresses, the leader's first.  Raises NoAnswer and BadUsage."""
+        try:
+            return self._read()
+        except NotConnected as error:
+            raise NoAnswer(f"{self._url}: {error}{self._tls_failure()}") from None
+        except (AnswerLost, KazooException) as error:
+            raise NoAnswer(f"{self._url}: {words(error, LOGIN_ADVICE)}") from None
+
+    def clusters(self) -> dict[str, str]:
+        """Return each cluster's URL by its framework's name.  Raises NoAnswer and BadUsage."""
+        path = self._url.path
+        try:
+            names = self._children(path)
+            if ELECTION in names:
+                return {path.rpartition("/")[2]: self._text}
+            below = [name for name in sorted(names) if ELECTION in self._children(f"{path}/{name}")]
+        except (NotConnected, AnswerLost, KazooException) as error:
+            raise NoAnswer(f"{self._url}: {words(error, LOGIN_ADVICE)}") from None
+        return {name: f"{self._text.rstrip('/')}/{name}" for name in below}
+
+    def __str__(self) -> str:
+        return str(self._url)
+
+    def close(self) -> None:
+        if self._session is not None:
+            self._session.close()
+
+    def _tls_failure(self) -> str:
+        """Return the reason if a certificate was rejected, because kazoo does not report it."""
+        if self._files is None:
+            return ""
+        url, limits = f"https://{self._url.hosts[0]}", Limits(total=TLS_PROBE_SECONDS)
+        try:
+            with connected(url, limits=limits, tls_identity=of_files(*self._files)) as connection:
+                # A client certificate is checked after the handshake; if it is accepted, the server
+                # waits for us.
+                connection.settimeout(TLS_PROBE_SECONDS)
+                connection.recv(1)
+        except TimeoutError:
+            return ""
+        except OSError as error:
+            return f": {reason_of(error)}"
+        except RequestFailed as error:
+            return f": {error}"
+        return ""
+
+    def _read(self) -> list[str]:
+        folder = f"{self._folder()}/{ELECTION}"
+        nodes = sorted(self._children(folder), key=lambda name: name.rpartition("-")[2])
+        registered = [address for node in nodes if (address := self._address(f"{folder}/{node}"))]
+        if not registered:
+            raise NoAnswer(f"no scheduler is running: none is registered at {self._url}")
+        return registered
+
+    def _folder(self) -> str:
+        """Return the path of the only cluster at the URL.  Raises BadUsage."""
+        path = self._url.path
+        names = self._children(path)
+        if any(name.startswith(MASTER) for name in names):
+            raise BadUsage(
+                f"-admin={self._url}: Mesos masters are registered there, not schedulers; use the "
+                "value of -zk-framework-persist"
+            )
+        if ELECTION in names:
+            return path
+        clusters = [name for name in sorted(names) if ELECTION in self._children(f"{path}/{name}")]
+        if len(clusters) > 1:
+            several = ", ".join(clusters)
+            raise BadUsage(
+                f"-admin={self._url}: there are several clusters; add the /NAME of one: {several}"
+            )
+        return f"{path}/{''.join(clusters)}" if clusters else path
+
+    def _children(self, path: str) -> list[str]:
+        """Return the children of `path`, or an empty list if it does not exist."""
+        if self._session is None:
+            tls = ZooKeeperTls(*self._files) if self._files is not None else None
+            self._session = ZooKeeperSession(self._url, tls=tls)
+        try:
+            names: list[str] = self._session.ask(
+                lambda client: client.get_children_async(path), wait_seconds=CONNECT_SECONDS
+            )
+        except NoNodeError:
+            return []
+        return names
+
+    def _address(self, node: str) -> str:
+        """Return the address of the scheduler registered at `node`, or "" if there is none."""
+        assert self._session is not None
+        try:
+            data, _ = self._session.ask(lambda client: client.get_async(node))
+            return addresses(json.loads(data)["admin"])
+        except (NoNodeError, ValueError, TypeError, KeyError, AttributeError, RecursionError):
+            return ""

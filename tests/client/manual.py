@@ -1,0 +1,11 @@
+"""The examples of docs/client.md."""
+
+from tests.pages import blocks
+
+CONNECT, REQUEST, WAIT, DRY_RUN, RESTORE_KEYS, LOST_WRITES = blocks("client.md")
+
+
+def run(example, **names):
+    """Run an example with these variables, and return the variables afterwards."""
+    exec(example, names)  # noqa: S102 - our own manual
+    return names

@@ -1,0 +1,123 @@
+"""`Client` against the admin interface of a real scheduler core."""
+
+import json
+import logging
+from contextlib import closing, contextmanager
+from datetime import datetime, timedelta, timezone
+
+import pytest
+
+from etcdmesos.backups.moment import END, Moment
+from etcdmesos.client.admin import Client, ClientConfig
+from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused, WaitTimeout
+from etcdmesos.errors import BadUsage
+from tests.adapters.locator.servers import Server
+from tests.admin_stand import TOKEN
+from tests.cli.ctl.operating import BACKED_UP, LOST, cluster
+from tests.cli.ctl.test_restore_again import BACKUP, FINISH, UNDO
+from tests.client import manual
+from tests.waiting import LIMIT
+
+REPLACEMENT = """\
+offers d
+outcome done add
+starting etcd-4
+running etcd-4
+etcd etcd-1 etcd-2 etcd-3 etcd-4
+tick 2
+outcome done promote
+tick 3
+outcome done remove
+etcd etcd-1 etcd-3 etcd-4
+tick 3"""
+
+
+@contextmanager
+def connected(story, token=TOKEN):
+    with cluster(story) as stage:
+        config = ClientConfig(admin=stage.environment["ETCD_MESOS_ADMIN"], token=token)
+        with Client(config) as client:
+            yield stage, client
+
+
+def test_the_examples_replace_a_member(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "token").write_text(TOKEN)
+    with cluster("given healthy") as stage:
+        connect = manual.CONNECT.replace("127.0.0.1:23400", stage.environment["ETCD_MESOS_ADMIN"])
+        names = manual.run(connect + manual.REQUEST)
+        stage.play(REPLACEMENT)
+        names = manual.run(manual.WAIT + manual.DRY_RUN, **names)
+    *members, _accepted, result, refusal = capsys.readouterr().out.splitlines()
+    assert [line.split()[0] for line in members] == ["etcd-1", "etcd-2", "etcd-3"]
+    assert (result, refusal) == ("etcd-2 has been replaced", names["preview"].refused)
+    assert len(stage.requests) == 1
+
+
+def test_a_wait_can_be_repeated_after_a_timeout(caplog, capsys):
+    caplog.set_level(logging.INFO, "etcdmesos.client")
+    with connected(BACKED_UP) as (stage, client):
+        operation = client.restore(BACKUP, over_living=True)
+        stage.play("tick 1")
+        with pytest.raises(WaitTimeout):
+            operation.wait(timeout=0)
+        stage.play(FINISH)
+        result = operation.wait(LIMIT)
+    assert UNDO in result
+    assert operation.wait() == result  # without a scheduler
+    assert not [record for record in caplog.records if "trying again" in record.message]
+    assert capsys.readouterr() == ("", "")
+
+
+def test_waits_that_poll_time_out():
+    with connected("given-logged") as (_, client), pytest.raises(WaitTimeout):
+        client.close_cluster().wait(timeout=0)
+    with connected(LOST) as (_, client), pytest.raises(WaitTimeout, match="is gone"):
+        client.wait_until_healthy(timeout=0)
+
+
+def test_a_cancelled_operation_fails():
+    with connected("given healthy") as (_, client):
+        operation = client.replace("etcd-2")
+        client.replace("etcd-2", undo=True).wait(LIMIT)
+        with pytest.raises(OperationFailed, match="etcd-2 stays"):
+            operation.wait(LIMIT)
+
+
+def test_a_moment_can_be_a_revision_a_time_or_text():
+    time = datetime(2020, 1, 2, 3, 4, 5, 250000, timezone(timedelta(hours=2)))
+    with connected(BACKED_UP) as (stage, client):
+        for at in (7, time, "end"):
+            with pytest.raises(Refused):  # the cluster is running
+                client.restore(at=at)
+        for at in (0, "", "10m"):
+            with pytest.raises(BadUsage, match="-at: "):
+                client.restore(at=at, over_living=True)
+    expected = [Moment(revision=7), Moment(time=time.timestamp()), END]
+    assert [request.at for request in stage.requests] == expected
+
+
+def test_only_operations_need_the_token():
+    with connected(BACKED_UP, token="") as (stage, client):
+        status = client.status()
+        assert not client.dry_run.defrag().refused
+        with pytest.raises(BadUsage, match="set token or token_file"):
+            client.defrag()
+    assert (status.healthy, status.serving, status.leader) == (True, True, "etcd-1")
+    assert status.newest_backup > BACKUP
+    assert status.endpoints() == [member.client_url for member in status.members]
+    assert not stage.requests
+
+
+@pytest.mark.parametrize(("code", "error"), [(409, Refused), (504, NoAnswer)])
+def test_only_a_rejection_is_certain(code, error):
+    problem = json.dumps({"title": "", "status": code, "detail": "the reason"}).encode()
+    with closing(Server({"/stats": {"role": "leader", "why": ""}})) as scheduler:
+        scheduler.on_call = lambda peer: peer.answer(f"{code} Error", problem)
+        with pytest.raises(error, match="the reason") as caught:
+            Client(ClientConfig(admin=scheduler.address, token=TOKEN)).resize(5)
+    assert caught.value.certain == (error is Refused)
+
+
+def test_a_config_shows_no_secret():
+    assert TOKEN not in repr(ClientConfig(admin=f"zk://user:{TOKEN}@host:2181/etcd", token=TOKEN))

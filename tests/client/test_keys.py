@@ -1,0 +1,100 @@
+"""Key restores and lost writes, with a real etcd."""
+
+from contextlib import closing
+from functools import partial
+
+import pytest
+
+from etcdmesos.client.admin import Client, ClientConfig
+from etcdmesos.client.key_restore import plan_key_restore
+from etcdmesos.client.keys import KeysConfig
+from etcdmesos.client.lost_writes import plan_lost_writes
+from etcdmesos.errors import BadUsage
+from tests.adapters.locator.servers import Server
+from tests.client import manual
+from tests.real_etcd import etcd_cluster, etcdctl
+
+pytestmark = pytest.mark.real
+
+VERSION = "3.5.30"
+DAMAGED = {"/orders/2": "new"}
+
+
+class Site:
+    """An etcd, and a snapshot of three keys that serves as a backup and as a former member."""
+
+    def __init__(self, url, folder):
+        self.etcdctl = partial(etcdctl, VERSION, url)
+        self.snapshot = folder / "monday.db"
+        for key in ("/orders/1", "/orders/2", "/other"):
+            self.etcdctl("put", key, "old")
+        self.etcdctl("snapshot", "save", str(self.snapshot))
+        leftover = {"member": "old", "revision": 4, "base_revision": 1}
+        self.status = {
+            "role": "leader",
+            "why": "",
+            "members": [{"name": "new", "client_url": url, "serving": True}],
+            "leftovers": [{**leftover, "backup": f"file://{self.snapshot}"}],
+        }
+
+    def contents(self):
+        words = self.etcdctl("get", "/", "--prefix").split()
+        return dict(zip(words[::2], words[1::2], strict=True))
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("site")
+    with etcd_cluster(VERSION, 1, folder / "etcd") as etcd:
+        yield Site(etcd.members[0].client_url, folder)
+
+
+@pytest.fixture
+def client(site):
+    site.etcdctl("del", "/", "--prefix")
+    site.etcdctl("put", "/orders/2", "new")
+    with closing(Server({"/stats": site.status, "/v1/status": site.status})) as scheduler:
+        yield Client(ClientConfig(admin=scheduler.address))
+
+
+def test_the_example_restores_a_prefix(site, client, capsys, caplog):
+    example = manual.RESTORE_KEYS.replace("/backups/monday.db", str(site.snapshot))
+    result = manual.run(example, client=client)["result"]
+    assert capsys.readouterr() == ("(b'/orders/1',) (b'/orders/2',)\n", "")
+    assert site.contents() == {"/orders/1": "old", "/orders/2": "old"}
+    assert result.backup_before is None
+    assert "no backup is taken first" in caplog.text
+
+
+def test_the_example_recovers_lost_writes(site, client, capsys):
+    result = manual.run(manual.LOST_WRITES, client=client)["recovered"]
+    assert capsys.readouterr() == ("old b'/orders/1' False\nold b'/orders/2' True\n", "")
+    assert site.contents() == {"/orders/1": "old", "/orders/2": "new"}
+    assert result.changed_since.first == (b"/orders/2",)
+
+
+def test_an_empty_selection_never_means_all_keys(site, client):
+    with plan_lost_writes(client, keys=[], overwrite=True) as plan:
+        plan.apply()
+    for selection in ({}, {"prefix": ""}, {"key": b""}):
+        with pytest.raises(BadUsage), plan_key_restore(client, **selection):
+            pass
+    assert site.contents() == DAMAGED
+
+
+def test_a_write_during_the_confirmation_is_kept(site, client):
+    with plan_lost_writes(client, keys=["/orders/2"], overwrite=True) as plan:
+        result = plan.apply(before_writing=lambda _: site.etcdctl("put", "/orders/2", "newer"))
+    assert result.changed_meanwhile.first == (b"/orders/2",)
+    assert site.contents() == {"/orders/2": "newer"}
+
+
+def test_the_callers_error_passes_through_a_plan_and_deletes_its_copy(site, client, tmp_path):
+    source, config = f"file://{site.snapshot}", KeysConfig(work_dir=str(tmp_path))
+    planning = plan_key_restore(client, source, prefix="/", at=2, config=config)
+    with pytest.raises(FileNotFoundError), planning as plan:
+        (tmp_path / "missing").read_text()
+    assert not list(tmp_path.iterdir())
+    with pytest.raises(BadUsage, match="only inside its with block"):
+        plan.apply()
+    assert site.contents() == DAMAGED
