@@ -227,7 +227,7 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.cluster.quorum": "etcdmesos.cluster.queries.health",
     "etcdmesos.cluster.rebuild": "etcdmesos.cluster.operator_tasks",
     "etcdmesos.cluster.record": "etcdmesos.cluster.state.record",
-    "etcdmesos.cluster.remembering": "etcdmesos.cluster.queries.health",
+    "etcdmesos.cluster.remembering": "etcdmesos.cluster.queries.memo",
     "etcdmesos.cluster.repairs": "etcdmesos.cluster.membership.replacement",
     "etcdmesos.cluster.report": "etcdmesos.cluster.status.report",
     "etcdmesos.cluster.requests": "etcdmesos.cluster.decisions",
@@ -429,7 +429,7 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.simulation.zookeeper.requests": "etcdmesos.simulation.zookeeper.service",
     "etcdmesos.simulation.zookeeper.tree": "etcdmesos.simulation.zookeeper.service",
     "etcdmesos.statemachine.backoff": "etcdmesos.statemachine.asking",
-    "etcdmesos.statemachine.memoised": "etcdmesos.cluster.queries.health",
+    "etcdmesos.statemachine.memoised": "etcdmesos.cluster.queries.memo",
     "etcdmesos.step": "etcdmesos.statemachine.step",
     "etcdmesos.timestamps": "etcdmesos.units",
 }
@@ -576,7 +576,7 @@ NAMES: Mapping[str, Mapping[str, str]] = {
         "MOST_STEPS": "etcdmesos.statemachine.virtual_process:MOST_STEPS",
     },
     "etcdmesos.statemachine.definition": {"Row": "Transition", "Verdict": "NoTransition"},
-    "etcdmesos.cluster.queries.health": {"remembering": "etcdmesos.cluster.queries.memo:memoised"},
+    "etcdmesos.cluster.queries.memo": {"remembering": "memoised"},
     "etcdmesos.statemachine.runtime": {
         "PAUSE_AFTER_ERROR": "etcdmesos.statemachine.loop:PAUSE_AFTER_ERROR"
     },
@@ -638,6 +638,7 @@ ARGUMENTS: Mapping[str, Mapping[str, str]] = {
     "etcdmesos.cluster.placement.selection:back_off_from": {"shunned": "agent_failures"},
     "etcdmesos.cluster.placement.selection:backed_off_at": {"shunned": "agent_failures"},
     "etcdmesos.cluster.placement.places:choose": {"shunned": "backed_off"},
+    "etcdmesos.cluster.queries.memo:memoised": {"work_out": "function"},
     "etcdmesos.cluster.state.model:Context": {"changed_course": "recheck"},
     "etcdmesos.cluster.state.model:Context.enter": {"phase": "state"},
     "etcdmesos.executor.model:Context": {"changed_course": "recheck"},
