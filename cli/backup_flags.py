@@ -6,9 +6,6 @@ from etcdmesos.adapters.backups.target_url import VIRTUAL
 
 from . import flags as f
 
-RESTORE_CREDENTIALS = "restore-credentials-file"
-S3_SETTINGS = ("s3_endpoint", "s3_region", "s3_addressing")
-"""Each has a flag that starts with -backup, and one that starts with -restore."""
 _ADDRESSING = f.OneOf(("path", VIRTUAL))
 
 
@@ -28,8 +25,8 @@ TARGET_FLAGS = (
            "path, or in the host name (virtual)", unset="path"),
 )  # fmt: skip
 SOURCE_FLAGS = (
-    f.Flag(RESTORE_CREDENTIALS, f.text, "", "file with the credentials for a backup that is given "
-           "by its URL; same format as -backup-credentials-file"),
+    f.Flag("restore-credentials-file", f.text, "", "file with the credentials for a backup that is "
+           "given by its URL; same format as -backup-credentials-file"),
     f.Flag("restore-s3-endpoint", f.address, "", "S3 server of a backup that is given by its URL",
            unset="as for backups"),
     f.Flag("restore-s3-region", f.text, "", "S3 region of a backup that is given by its URL",
@@ -37,3 +34,9 @@ SOURCE_FLAGS = (
     f.Flag("restore-s3-addressing", _ADDRESSING, "", "S3 addressing style for a backup that is "
            "given by its URL", unset="as for backups"),
 )  # fmt: skip
+PRIVATE_KEY_FILE = f.Flag(
+    "backup-private-key-file",
+    f.text,
+    "",
+    "file with the age private keys that decrypt backups, in age-keygen's format",
+)

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from etcdmesos.adapters import moments
-from etcdmesos.cli import backup_flags, encryption_flags, master_flags, tls_flags
+from etcdmesos.cli import backup_flags, master_flags, tls_flags
 from etcdmesos.cluster.state.settings import (
     ReseedPolicy,
     RollingUpdate,
@@ -144,7 +144,7 @@ FLAGS = (
               "keeps", needs="backup-url"),
         _flag("backup-public-key", f.text, "encrypt new backups with this age public key (age1…)",
               repeatable=True, needs="backup-url"),
-        encryption_flags.PRIVATE,
+        backup_flags.PRIVATE_KEY_FILE,
     ),
     *f.group(
         "Restoring",

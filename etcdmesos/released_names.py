@@ -133,6 +133,7 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.cli.ctl.tables": "etcdmesos.cli.ctl.output",
     "etcdmesos.cli.ctl.zookeeper": "etcdmesos.cli.ctl.clusters",
     "etcdmesos.cli.ctl_backup": "etcdmesos.cli.ctl.backup",
+    "etcdmesos.cli.encryption_flags": "etcdmesos.cli.backup_flags",
     "etcdmesos.cli.etcd_trial": "etcdmesos.adapters.processes.etcd_trial",
     "etcdmesos.cli.flag_help": "etcdmesos.cli.flags",
     "etcdmesos.cli.ineffective": "etcdmesos.cli.flags",

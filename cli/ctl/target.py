@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from etcdmesos.cli import backup_flags, encryption_flags
+from etcdmesos.cli import backup_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.client.errors import NoBackup
 from etcdmesos.client.location import RepositoryConfig
@@ -18,7 +18,7 @@ _flag = f.FlagsOf(RepositoryConfig)
 
 PLACE_FLAGS = (
     *backup_flags.TARGET_FLAGS,
-    encryption_flags.PRIVATE,
+    backup_flags.PRIVATE_KEY_FILE,
     _flag("cluster-name", f.text, "the cluster's name, with -backup-url"),
     _flag("framework-name", f.text, "whose backups to use, with -backup-url",
           unset="the only framework that has backups there"),
