@@ -15,12 +15,13 @@ def leaves_no_trace():
     """Fail if the block changes a process-wide setting, or leaves a thread, child or open file."""
     settings, before = _settings(), _resources()
     yield
-    assert _settings() == settings
+    assert _settings() == settings, "a process-wide setting has changed"
     try:
         # The test's own servers close their side of each connection a moment later.
         until(lambda: _resources() <= before, "everything is closed")
     finally:
-        assert _resources() - before == set()
+        leaked = _resources() - before
+        assert not leaked, f"still open: {leaked}"
 
 
 def _settings():
