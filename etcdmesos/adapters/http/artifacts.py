@@ -27,6 +27,7 @@ import tempfile
 import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import IO
@@ -81,13 +82,7 @@ class ArtifactServer:
         """`routes` are what else agents may fetch here; they come first.  Agents reach us at
         `advertised_port`; 0 for the one listened on.  With `tls` the port also speaks HTTPS."""
         self._advertised_port = advertised_port
-        self._artifacts: dict[str, _Artifact] = {}
-        try:
-            for name, path in files.items():
-                self._artifacts[name] = _take_copy(name, path)
-        except BaseException:
-            self._drop_copies()
-            raise
+        self._artifacts = _take_copies(files)
         route = Route("/{path:path}", self._answer, methods=["GET", "HEAD"])
         app = Starlette(routes=[*routes, route])
         self._server = HttpServer(app, host, port, patience=_FETCHERS, optional_tls=tls)
@@ -104,7 +99,8 @@ class ArtifactServer:
     def close(self) -> None:
         """Stop serving, cut downloads that take long, drop the copies.  Returns within 3 s."""
         self._server.close()
-        self._drop_copies()
+        for artifact in self._artifacts.values():
+            artifact.content.close()
 
     def sha256(self, name: str) -> str:
         """The hash of what is served as `name`, in hexadecimal.  Raises KeyError."""
@@ -133,10 +129,6 @@ class ArtifactServer:
             return Response(headers=headers)
         return StreamingResponse(_chunks(artifact), headers=headers)
 
-    def _drop_copies(self) -> None:
-        for artifact in self._artifacts.values():
-            artifact.content.close()
-
 
 async def _chunks(artifact: _Artifact) -> AsyncIterator[bytes]:
     position = 0
@@ -149,6 +141,19 @@ async def _chunks(artifact: _Artifact) -> AsyncIterator[bytes]:
             raise OSError("the copy of an artifact is truncated")
         position += len(chunk)
         yield chunk
+
+
+def _take_copies(files: Mapping[str, Path]) -> dict[str, _Artifact]:
+    """Copy and hash the files in parallel.  If one fails, no copy remains."""
+    with ThreadPoolExecutor(thread_name_prefix="copy-artifacts") as pool:
+        copies = {name: pool.submit(_take_copy, name, path) for name, path in files.items()}
+    try:
+        return {name: copy.result() for name, copy in copies.items()}
+    except BaseException:
+        for copy in copies.values():
+            if copy.exception() is None:
+                copy.result().content.close()
+        raise
 
 
 def _take_copy(name: str, path: Path) -> _Artifact:
