@@ -55,6 +55,7 @@ OF_ANY_PROGRAM = (
     "cluster-name",
     "cluster-size",
     "compare-interval",
+    "config",
     "connect-timeout",
     "constraints",
     "container-image",

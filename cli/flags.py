@@ -1,7 +1,7 @@
 """Go-style flags: one dash or two, `=` or a space, and every one from the environment, too.
 
-`-cluster-name=x`, `--cluster-name x` and `ETCD_MESOS_CLUSTER_NAME=x` say the same; the command line
-wins.
+`-cluster-name=x`, `--cluster-name x` and `ETCD_MESOS_CLUSTER_NAME=x` mean the same.  The command
+line overrides the environment, which overrides the file of -config.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from etcdmesos.version import VERSION
 
 from .examples import EXAMPLES
 from .flag_names import OF_ANY_PROGRAM
+from .settings import FlagValues, Setting, without_logins
 
 ENVIRONMENT_PREFIX = "ETCD_MESOS_"
 
@@ -148,9 +149,26 @@ class Flag:
         return variable(self.name)
 
     @property
+    def is_path(self) -> bool:
+        """Whether the value names a file or a folder on this machine."""
+        return self.key.endswith(("_file", "_dir", "_bin"))
+
+    @property
     def written(self) -> list[str]:
         """How it may begin on the command line."""
         return [*([f"-{self.short}"] if self.short else []), f"-{self.name}", f"--{self.name}"]
+
+
+CONFIG = Flag(
+    "config",
+    text,
+    "",
+    "YAML file whose keys are the names of flags; flags and variables override it",
+    takes="FILE",
+    once=True,
+)
+ReadFile = Callable[[str, Mapping[str, Setting]], Mapping[str, Setting]]
+"""Takes the path of -config and the settings that override the file.  Returns the file's."""
 
 
 class FlagsOf:
@@ -202,7 +220,8 @@ def parse(
     words: Sequence[str] = (),
     *,
     example: str | None = None,
-) -> dict[str, Any]:
+    read_file: ReadFile | None = None,
+) -> FlagValues:
     """The value of every flag by its key (dashes as underscores), and of each of `words`.
 
     A word that ends in a question mark may be left out, and is "" then; one that ends in three dots
@@ -211,7 +230,7 @@ def parse(
     Flags may stand before, between and behind the words.  Prints the flags or the version and exits
     with 0 on -help and -version.  Raises BadUsage, naming the flag, the variable or the word.
     """
-    flags, environment = tuple(flags), variables(environment)
+    flags = tuple(flags)
     parser = _Parser(prog=program, usage=program, add_help=False, allow_abbrev=False)
     parser.help_text = lambda: help_text(program, description, flags, words, example)
     parser.add_argument("-help", "--help", action="help")
@@ -224,22 +243,41 @@ def parse(
         count = "?" if word.endswith("?") else "+" if word.endswith("...") else None
         parser.add_argument(named(word), metavar=named(word).upper(), nargs=count)
     arguments = _with_negative_values(flags, arguments)
+    if read_file:
+        arguments = [re.sub("^-config(?==|$)", "--config", argument) for argument in arguments]
     if words:
         arguments = _apart_from_words(flags, arguments)
-    given = vars(parser.parse_intermixed_args(list(arguments)))
-    values: dict[str, Any] = {
-        named(word): tuple(said) if isinstance(said := given[named(word)], list) else said or ""
-        for word in words
-    }
+    parsed = vars(parser.parse_intermixed_args(list(arguments)))
+    settings = from_environment(flags, environment)
     for flag in flags:
-        if flag.key in given:
-            values[flag.key] = _convert(flag, given[flag.key], f"-{flag.name}")
-        elif flag.variable in environment:
-            said = environment[flag.variable]
-            values[flag.key] = _convert(flag, _spread(flag, said), flag.variable)
-        else:
-            values[flag.key] = flag.default
+        if flag.key in parsed:
+            texts = parsed[flag.key] if flag.repeatable or flag.once else [parsed[flag.key]]
+            settings[flag.name] = Setting(f"-{flag.name}", tuple(texts))
+    if read_file and (path := values_of([CONFIG], settings)[CONFIG.key]):
+        settings = {**read_file(path, settings), **settings}
+    values = values_of(flags, settings)
+    for name in map(named, words):
+        values[name] = tuple(parsed[name]) if isinstance(parsed[name], list) else parsed[name] or ""
     return values
+
+
+def values_of(flags: Sequence[Flag], settings: Mapping[str, Setting]) -> FlagValues:
+    """Parse the settings of `flags`.  A flag without one gets its default.  Raises BadUsage."""
+    values = {
+        flag.key: _convert(flag, settings[flag.name]) if flag.name in settings else flag.default
+        for flag in flags
+    }
+    return FlagValues(values, settings)
+
+
+def from_environment(flags: Iterable[Flag], environment: Mapping[str, str]) -> dict[str, Setting]:
+    """Return the settings that variables make, by their flags' names."""
+    settings, cleaned = {}, variables(environment)
+    for flag in flags:
+        if (value := cleaned.get(flag.variable)) is not None:
+            texts = value.split() if flag.repeatable and not flag.one_variable else [value]
+            settings[flag.name] = Setting(flag.variable, tuple(texts))
+    return settings
 
 
 def variables(environment: Mapping[str, str]) -> dict[str, str]:
@@ -290,31 +328,27 @@ def named(word: str) -> str:
     return word.removesuffix("?").removesuffix("...")
 
 
-def _spread(flag: Flag, said: str) -> str | list[str]:
-    """What a variable says, as the command line would give it."""
-    if not flag.repeatable:
-        return [said] if flag.once else said
-    return [said] if flag.one_variable else said.split()
-
-
 def _add(parser: argparse.ArgumentParser, flag: Flag) -> None:
     options: dict[str, Any] = {"dest": flag.key, "default": argparse.SUPPRESS}
     if flag.repeatable or flag.once:
         options["action"] = "append"
     elif flag.kind is boolean:
         options |= {"nargs": "?", "const": "true"}
-    parser.add_argument(*flag.written, **options)
+    # argparse accepts abbreviations after one dash, and -config must not make -c or -con ambiguous.
+    names = ["--config"] if flag.name == CONFIG.name else flag.written
+    parser.add_argument(*names, **options)
 
 
-def _convert(flag: Flag, raw: Any, origin: str) -> Any:
-    try:
-        if flag.repeatable:
-            return tuple(flag.kind(value) for value in raw)
-        if flag.once and len(raw) > 1:
-            raise ValueError("can be given only once")
-        return flag.kind(raw[0] if flag.once else raw)
-    except ValueError as error:
-        raise BadUsage(f"{origin}: {error}") from None
+def _convert(flag: Flag, setting: Setting) -> Any:
+    if flag.once and len(setting.texts) > 1:
+        raise BadUsage(f"{setting.origin()}: can be given only once")
+    values = []
+    for value in setting.texts:
+        try:
+            values.append(flag.kind(value))
+        except ValueError as error:
+            raise BadUsage(f"{setting.origin(value)}: {without_logins(str(error))}") from None
+    return tuple(values) if flag.repeatable else values[0]
 
 
 # Settings without effect: flags of the original etcd-mesos, and unknown environment variables.

@@ -92,7 +92,7 @@ OWN_FLAGS = f.group(
     f.Flag("tls", f.boolean, False, "enable TLS for members, with a CA created for this run"),
 )  # fmt: skip
 NOT_PASSED_ON = (
-    *("master", "log_dir", "address", "admin-tls"),
+    *("config", "master", "log_dir", "address", "admin-tls"),
     *("advertise-address", "advertise-admin-port", "advertise-artifact-port"),
     *(flag.name for flag in (*tls_flags.MESOS, *tls_flags.ZOOKEEPER)),
 )
@@ -131,6 +131,8 @@ def run(arguments: list[str]) -> int:
         arguments,
         os.environ,
     )
+    # The programs that this one starts must not use the backups or the keys of a real cluster.
+    os.environ.pop(f.CONFIG.variable, None)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, _interrupt)
     if not values["mesos_only"]:

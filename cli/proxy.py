@@ -12,10 +12,11 @@ from etcdmesos.daemons.proxy import Proxy, ProxyConfig
 from etcdmesos.daemons.proxy.step_log import log
 from etcdmesos.proxy.model import FrontKind
 
+from . import config_file, master_flags, tls_flags
 from . import flags as f
-from . import master_flags, tls_flags
 from .daemon import exit_after, stop_on_signals
 from .logs import LOG_DIR, LOG_FORMAT, log_to
+from .settings import FlagValues
 
 PROGRAM = "etcd-mesos-proxy"
 ABOUT = "Gives clients one fixed address for the cluster, wherever Mesos runs its members."
@@ -29,6 +30,7 @@ flag = f.FlagsOf(ProxyConfig)
 FLAGS = (
     *f.group(
         "Cluster",
+        f.CONFIG,
         master_flags.MASTER,
         master_flags.CLUSTER_NAME,
         master_flags.FRAMEWORK_NAME,
@@ -81,7 +83,19 @@ def main() -> None:
 
 def run(arguments: list[str]) -> int:
     """Run the proxy until a signal stops it.  Raises EtcdMesosError."""
-    values = f.parse(PROGRAM, ABOUT, FLAGS, arguments, os.environ)
+    values = f.parse(
+        PROGRAM,
+        ABOUT,
+        FLAGS,
+        arguments,
+        os.environ,
+        read_file=lambda path, _: config_file.read(FLAGS, path),
+    )
+    with values.locating_errors():
+        return _run(values)
+
+
+def _run(values: FlagValues) -> int:
     config = f.to_config(ProxyConfig, values)
     proxy = Proxy(config)
     log_to(PROGRAM, values["log_dir"], values["log_format"])

@@ -7,8 +7,6 @@ import logging
 import os
 import signal
 import threading
-from collections.abc import Mapping
-from typing import Any
 
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
@@ -20,6 +18,7 @@ from .daemon import exit_after, stop_on_signals
 from .flags import to_config, without_effect
 from .logs import complain, log_to, say
 from .scheduler_flags import FLAGS, PROGRAM
+from .settings import FlagValues
 
 log = logging.getLogger("etcdmesos.scheduler")
 
@@ -32,6 +31,11 @@ def main() -> None:
 def run(arguments: list[str]) -> int:
     """Run until a signal arrives, and return the exit status.  Raises EtcdMesosError."""
     values = scheduler_flags.parse(arguments, os.environ)
+    with values.locating_errors():
+        return _run(values)
+
+
+def _run(values: FlagValues) -> int:
     config = to_config(SchedulerConfig, values)
     if values["adopt_dry_run"]:
         return _print_adoption_plan(config, values)
@@ -43,7 +47,7 @@ def run(arguments: list[str]) -> int:
     return 0
 
 
-def _print_adoption_plan(config: SchedulerConfig, values: Mapping[str, Any]) -> int:
+def _print_adoption_plan(config: SchedulerConfig, values: FlagValues) -> int:
     if not config.adopt:
         raise BadUsage("-adopt-dry-run needs -adopt with the cluster's client URLs")
     setup = SchedulerSetup.read(config)
@@ -54,7 +58,7 @@ def _print_adoption_plan(config: SchedulerConfig, values: Mapping[str, Any]) -> 
     return 0 if plan.possible else 1
 
 
-def _start_logging(config: SchedulerConfig, values: Mapping[str, Any]) -> None:
+def _start_logging(config: SchedulerConfig, values: FlagValues) -> None:
     log_to(PROGRAM, values["log_dir"], values["log_format"])
     _print_stacks_on(signal.SIGUSR1)
     for warning in (*without_effect(FLAGS, values, os.environ), *scheduler_flags.warnings(config)):

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 from etcdmesos.adapters import moments
-from etcdmesos.cli import backup_flags, master_flags, tls_flags
+from etcdmesos.cli import backup_flags, config_file, master_flags, tls_flags
 from etcdmesos.cluster.state.settings import (
     ReseedPolicy,
     RollingUpdate,
@@ -19,6 +18,7 @@ from etcdmesos.mesos.containers import image_name
 
 from . import flags as f
 from .logs import LOG_DIR, LOG_FORMAT
+from .settings import FlagValues
 
 PROGRAM = "etcd-mesos-scheduler"
 
@@ -32,6 +32,7 @@ def _client_urls(text: str) -> tuple[str, ...]:
 FLAGS = (
     *f.group(
         "Cluster",
+        f.CONFIG,
         master_flags.CLUSTER_NAME,
         _flag("cluster-size", f.whole_number, "number of members, 1 to 7, preferably odd; changing "
               "it resizes the cluster", unset=str(DEFAULT_SIZE)),
@@ -231,9 +232,26 @@ FLAGS = (
 )  # fmt: skip
 
 
-def parse(arguments: Sequence[str], environment: Mapping[str, str]) -> dict[str, Any]:
+def parse(arguments: Sequence[str], environment: Mapping[str, str]) -> FlagValues:
     """Return the flags' values by key.  Raises BadUsage."""
-    return f.parse(PROGRAM, "Runs one etcd cluster on Mesos.", FLAGS, arguments, environment)
+    return f.parse(
+        PROGRAM,
+        "Runs one etcd cluster on Mesos.",
+        FLAGS,
+        arguments,
+        environment,
+        read_file=lambda path, _: config_file.read(FLAGS, path),
+    )
+
+
+def read_config(path: str, environment: Mapping[str, str]) -> tuple[SchedulerConfig, FlagValues]:
+    """Return the config of a scheduler that is started with only -config=`path`.  Raises BadUsage.
+
+    The values can add the file and the line to later errors.
+    """
+    values = parse([f"-config={path}"], environment)
+    with values.locating_errors():
+        return f.to_config(SchedulerConfig, values), values
 
 
 def warnings(config: SchedulerConfig) -> list[str]:

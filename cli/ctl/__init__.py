@@ -14,9 +14,13 @@ import os
 import sys
 import textwrap
 from collections.abc import Mapping, Sequence
+from functools import partial
+
+from attrs import evolve
 
 from etcdmesos.cli import flags as f
 from etcdmesos.cli import tls_flags
+from etcdmesos.cli.settings import Setting
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
@@ -43,6 +47,8 @@ def _where(text: str) -> str:
 
 
 FLAGS = (
+    evolve(f.CONFIG, help="YAML file with the cluster's addresses and credentials, such as the "
+           "scheduler's own -config; flags and variables override it"),
     f.Flag("admin", _where, "127.0.0.1:23400", "host:port of any scheduler's admin interface; "
            "the active scheduler is found from there.  List several, separated by commas, in case "
            "one is down.  To find all schedulers, use their -zk-framework-persist URL: "
@@ -253,13 +259,13 @@ _MIGRATE = (
 _SET_UP = (
     Command("ca", _CERTIFICATES, "create a certificate authority (CA) for TLS", ("action",),
             more_flags=lambda module: module.CA_FLAGS, offers=lambda module: (module.INIT,),
-            details="ACTION must be init.", example="init"),
+            details="ACTION must be init.", example="init", offline=True),
     Command("client-cert", _CERTIFICATES, "create a key and a certificate for an application",
             ("name",), more_flags=lambda module: module.CLIENT_FLAGS,
             details="The application needs them to connect to a cluster that uses TLS.",
-            example="myapp -valid-for=90d"),
+            example="myapp -valid-for=90d", offline=True),
     Command("completion", _COMPLETION, "print the completion script for bash, zsh or fish",
-            ("shell",), offers=lambda module: module.SHELLS, example="bash"),
+            ("shell",), offers=lambda module: module.SHELLS, example="bash", offline=True),
     Command("uninstall", _OPERATIONS, "remove the cluster, with its tasks and framework", ("name",),
             (WAIT, YES), details="NAME is the name of the cluster.  Its backups are kept.",
             example="mycluster -wait"),
@@ -321,14 +327,24 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
         environment,
         command.words,
         example=command.example,
+        read_file=partial(_read_file, command, environment),
     )
     values["arguments"] = tuple(arguments)  # for advice that repeats the command
+    values["from_file"] = frozenset(values.from_file)
     from .connection import admin_client
     from .output import Output
 
     output = Output(values["output"], environment)
-    with admin_client(values, environment, output) as client:
+    with values.locating_errors(), admin_client(values, environment, output) as client:
         command.function()(client, values, output)
+
+
+def _read_file(
+    command: Command, environment: Mapping[str, str], path: str, overrides: Mapping[str, Setting]
+) -> Mapping[str, Setting]:
+    from . import file_settings
+
+    return file_settings.read(command, environment, path, overrides)
 
 
 def _unknown(arguments: Sequence[str]) -> str:

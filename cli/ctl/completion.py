@@ -21,7 +21,7 @@ SHELLS = ("bash", "zsh", "fish")
 
 LISTED_BY = {"member": "members", "backup": "backup list"}
 """The command that lists a flag's values, in its first column."""
-ADMIN = "-admin(-ca-file)?[= ]+[^ ]+"
+ADMIN = "-(config|admin|admin-ca-file)[= ]+[^ ]+"
 """What a line says of the scheduler; the rest is in the environment."""
 
 
@@ -41,7 +41,7 @@ def script(shell: str, program: str, flags: Sequence[f.Flag], commands: Sequence
 
 def _values(flag: f.Flag) -> Sequence[str] | None:
     """What it may be; None for a file."""
-    if re.search("(file|bin|dir|to)$", flag.name):
+    if flag.is_path or flag.name in ("config", "to", "into"):
         return None
     return getattr(flag.kind, "words", ())
 

@@ -9,18 +9,19 @@ from collections.abc import Mapping
 from etcdmesos.adapters.secret_file import checked_token
 from etcdmesos.cli import flags as f
 from etcdmesos.cli.logs import complain
+from etcdmesos.cli.settings import FlagValues
 from etcdmesos.client.admin import Client, ClientConfig, token_from_file
 from etcdmesos.client.connection import Token
 from etcdmesos.client.reporter import Reporter
 from etcdmesos.errors import BadUsage
 
 from . import TOKEN_VARIABLE
-from .output import Output, Values
+from .output import Output
 
 NO_TOKEN = Token(missing=f"this command needs the token: set -token-file=FILE or {TOKEN_VARIABLE}")
 
 
-def admin_client(values: Values, environment: Mapping[str, str], output: Output) -> Client:
+def admin_client(values: FlagValues, environment: Mapping[str, str], output: Output) -> Client:
     """Return the client for the schedulers at -admin.  Raises BadUsage."""
     if values["admin"].startswith("zk://"):
         for name in ("kazoo", "etcdmesos.adapters.zookeeper"):
@@ -49,9 +50,12 @@ class _Printer(Reporter):
             complain(text)
 
 
-def _token(values: Values, variables: Mapping[str, str]) -> Token:
-    """The token, or why there is none.  Raises BadUsage for a bad file on the command line.  The
-    environment's is for all commands, and those that only read need no token."""
+def _token(values: FlagValues, variables: Mapping[str, str]) -> Token:
+    """Return the token, or the reason why there is none.
+
+    Raises BadUsage only for a bad file on the command line.  Variables and -config apply to all
+    commands, and those that only read need no token.
+    """
     path = values["token_file"]
     if not path:
         text = variables.get(TOKEN_VARIABLE, "")
@@ -59,6 +63,8 @@ def _token(values: Values, variables: Mapping[str, str]) -> Token:
     try:
         return token_from_file(path)
     except BadUsage as error:
-        if path != variables.get(f.variable("token-file")):
+        if values.settings["token-file"].name == "-token-file" and path != variables.get(
+            f.variable("token-file")
+        ):
             raise
         return Token(missing=str(error))

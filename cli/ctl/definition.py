@@ -38,6 +38,8 @@ class Command:
     """The arguments of a typical run, after the command's name."""
     details: str = ""
     """Sentences that follow the summary in the command's own help."""
+    offline: bool = False
+    """Whether the command needs no scheduler, so that -config is not used to find one."""
 
     @property
     def help(self) -> str:

@@ -84,10 +84,12 @@ def _check_cluster_flags(values: Values) -> None:
     for name in ("delete_newer", "overwrite_leased", "skip_leased", "without_backup"):
         if values[name]:
             raise BadUsage(f"-{name.replace('_', '-')} requires -prefix or -key")
+    if values["at"] and values["dry_run"]:
+        return
     for flag in backup_flags.SOURCE_FLAGS:
-        if values[flag.name.replace("-", "_")] and not (values["at"] and values["dry_run"]):
+        if values[flag.key] and flag.name not in values["from_file"]:
             complain(f"-{flag.name} has no effect without -prefix: set it on the scheduler")
-    if values["backup_private_key_file"] and not (values["at"] and values["dry_run"]):
+    if values["backup_private_key_file"] and "backup-private-key-file" not in values["from_file"]:
         complain(
             "-backup-private-key-file has no effect without -prefix: the scheduler restores a "
             "whole cluster with its own keys"

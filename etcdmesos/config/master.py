@@ -76,6 +76,12 @@ def _master_address(config: MasterConfig) -> str:
     return str(evolve(address, secure=address.secure or bool(config.mesos_ca_file)))
 
 
+def master_hosts(master: str) -> tuple[str, ...]:
+    """Return the addresses in -master: ZooKeeper's, or the master's.  Raises BadUsage."""
+    url = zookeeper_url("master", master)
+    return url.hosts if url else (_master_address(MasterConfig(master=master)),)
+
+
 def framework_name(cluster_name: str, chosen: str = "") -> str:
     """Return `chosen`, or the default name.  Raises BadUsage, also for a bad cluster name."""
     _check_name("cluster-name", cluster_name)

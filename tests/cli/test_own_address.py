@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
+from etcdmesos.adapters.http.own_address import address_towards_any
 from etcdmesos.adapters.http.server import listen
 from etcdmesos.adapters.mesos.framework import FixedMaster, ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.daemons.scheduler import SchedulerConfig
 from etcdmesos.daemons.scheduler.addresses import (
     AddressCheck,
-    _address_towards_any,
     choose_addresses,
 )
 from etcdmesos.errors import BadUsage, Unavailable
@@ -39,15 +39,15 @@ def test_its_address_is_one_that_others_reach(monkeypatch: pytest.MonkeyPatch) -
     """Without a master it looks towards ZooKeeper, whose first server may be this very machine, or
     gone from DNS."""
     monkeypatch.setattr(socket, "socket", Routed)
-    assert _address_towards_any(["node1:2181", "gone:2181", "node2:2181"]) == "10.0.0.5"
-    assert _address_towards_any(["gone:2181", "node3:2181"]) == "10.0.0.5"
-    assert _address_towards_any(["gone:2181", "node1:2181"]) == "127.0.0.1"
+    assert address_towards_any(["node1:2181", "gone:2181", "node2:2181"]) == "10.0.0.5"
+    assert address_towards_any(["gone:2181", "node3:2181"]) == "10.0.0.5"
+    assert address_towards_any(["gone:2181", "node1:2181"]) == "127.0.0.1"
     with pytest.raises(BadUsage, match="-master=gone:2181: Name or service not known"):
-        _address_towards_any(["gone:2181"])
+        address_towards_any(["gone:2181"])
 
 
 def test_it_may_have_ipv6_alone() -> None:
-    assert _address_towards_any(["[::1]:2181"]) == "::1"
+    assert address_towards_any(["[::1]:2181"]) == "::1"
 
 
 @pytest.mark.parametrize(

@@ -3,26 +3,23 @@
 from __future__ import annotations
 
 import contextlib
-import errno
 import logging
-import socket
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from ipaddress import ip_address
 
 from attrs import frozen
 
+from etcdmesos.adapters.http.own_address import address_towards, address_towards_any
 from etcdmesos.adapters.http.server import numeric
 from etcdmesos.adapters.mesos.framework import MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl
 from etcdmesos.config.scheduler import SchedulerConfig
-from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
+from etcdmesos.errors import EtcdMesosError
 
 log = logging.getLogger("etcdmesos.scheduler")
 
 FIRST_MASTER = 5.0
 """Seconds to wait at the start for ZooKeeper to name the leading master."""
-TEMPORARY_ERRORS = (socket.EAI_AGAIN, errno.ENETDOWN, errno.ENETUNREACH)
-"""Errors of a machine whose network is not up yet; an unknown host is a permanent error."""
 
 
 @frozen(kw_only=True)
@@ -91,7 +88,7 @@ class AddressCheck:
             return
         self._checked = True
         with contextlib.suppress(EtcdMesosError):
-            address = _address_towards(master)
+            address = address_towards(master)
             if address != self._advertised and not ip_address(address).is_loopback:
                 self.error = (
                     f"agents reach this machine at {address}, not at {self._advertised}: restart "
@@ -103,34 +100,7 @@ class AddressCheck:
 def _own_address(config: SchedulerConfig, detector: MasterDetector) -> str:
     """The address from which this machine reaches the master or, if there is none, ZooKeeper."""
     if not isinstance(detector, ZooKeeperMaster):
-        return _address_towards(str(detector.leading()))
+        return address_towards(str(detector.leading()))
     if master := detector.wait(FIRST_MASTER):
-        return _address_towards(master)
-    return _address_towards_any(ZooKeeperUrl.parse(config.master).hosts)
-
-
-def _address_towards_any(hosts: Iterable[str]) -> str:
-    """The address from which this machine reaches one of `hosts`, preferably a remote one: other
-    machines cannot reach us at a loopback address."""
-    addresses, failure = [], None
-    for host in hosts:
-        try:
-            addresses.append(_address_towards(host))
-        except EtcdMesosError as error:
-            failure = failure or error
-    if failure is not None and not addresses:
-        raise failure
-    return next((ip for ip in addresses if not ip_address(ip).is_loopback), addresses[0])
-
-
-def _address_towards(master: str) -> str:
-    """The address from which this machine reaches `master` (host:port); nothing is sent."""
-    host, _, port = master.removeprefix("https://").rpartition(":")
-    family = socket.AF_INET6 if host.startswith("[") else socket.AF_INET
-    try:
-        with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.connect((host.strip("[]"), int(port)))
-            return str(probe.getsockname()[0])
-    except OSError as error:
-        kind = Unavailable if error.errno in TEMPORARY_ERRORS else BadUsage
-        raise kind(f"-master={master}: {error.strerror or error}") from None
+        return address_towards(master)
+    return address_towards_any(ZooKeeperUrl.parse(config.master).hosts)

@@ -1,0 +1,84 @@
+"""Reads the file of -config, whose keys are the names of flags.  See docs/configuration.md."""
+
+from __future__ import annotations
+
+import difflib
+import os
+import re
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from etcdmesos.errors import BadUsage
+from etcdmesos.untrusted_text import decoded
+
+from . import flat_yaml
+from .flag_names import OF_ANY_PROGRAM
+from .flags import CONFIG, ENVIRONMENT_PREFIX, Flag
+from .settings import Setting
+
+MAX_BYTES = 256 * 1024
+_SAFE_TO_SHOW = re.compile(r"(?!.*\d.*\d.*\d)[\w. -]{1,50}")
+"""A key that does not look like a token or a URL."""
+
+
+def read(flags: Iterable[Flag], path: str) -> dict[str, Setting]:
+    """Return the settings in the file at `path`, by their flags' names.  Raises BadUsage."""
+    by_key = {flag.key: flag for flag in flags if flag.name != CONFIG.name}
+    settings: dict[str, Setting] = {}
+    try:
+        for entry in flat_yaml.entries(_text(path)):
+            flag = _flag(entry.key, by_key)
+            if first := settings.get(flag.name):
+                remedy = "put all values into one list" if flag.repeatable else "remove one of them"
+                problem = f"{flag.name} is already set on line {first.line}: {remedy}"
+                raise flat_yaml.Malformed(entry.key.line, problem)
+            settings[flag.name] = _setting(flag, entry, path)
+    except flat_yaml.Malformed as error:
+        raise BadUsage(f"{path}:{error.line}: {error}") from None
+    return settings
+
+
+def _text(path: str) -> str:
+    try:
+        with open(path, "rb") as file:
+            content = file.read(MAX_BYTES + 1)
+        if len(content) > MAX_BYTES:
+            raise BadUsage(
+                f"-config={path}: is larger than {MAX_BYTES // 1024} KiB: check the path"
+            )
+        return decoded(content)
+    except OSError as error:
+        raise BadUsage(f"-config={path}: {error.strerror}") from None
+    except ValueError:
+        raise BadUsage(f"-config={path}: is not UTF-8 text: save it as UTF-8") from None
+
+
+def _flag(key: flat_yaml.Scalar, by_key: Mapping[str, Flag]) -> Flag:
+    if flag := by_key.get(key.text.replace("-", "_")):
+        return flag
+    names = [flag.name for flag in by_key.values() if not flag.without_effect]
+    name = key.text.removeprefix(ENVIRONMENT_PREFIX).lower().replace("_", "-")
+    problem = f"unknown key '{key.text}'" if _SAFE_TO_SHOW.fullmatch(key.text) else "unknown key"
+    advice, cutoff = "the keys are the flags that -help lists", 0.6
+    if key.text in OF_ANY_PROGRAM:
+        problem = f"this program does not read '{key.text}' from a file"
+        advice, cutoff = "remove the line", 0.65
+    if nearest := difflib.get_close_matches(name, names, n=1, cutoff=cutoff):
+        advice = f"did you mean {nearest[0]}?"
+    raise flat_yaml.Malformed(key.line, f"{problem}: {advice}")
+
+
+def _setting(flag: Flag, entry: flat_yaml.Entry, path: str) -> Setting:
+    line = entry.key.line
+    if entry.is_list and not flag.repeatable:
+        raise flat_yaml.Malformed(
+            line, f"{flag.name} takes no list: write its value as on the command line, in quotes"
+        )
+    if not (entry.is_list or entry.values):
+        raise flat_yaml.Malformed(line, f"{flag.name} has no value: add one, or remove the line")
+    texts = [value.text for value in entry.values]
+    if flag.is_path:
+        folder = Path(path).absolute().parent
+        texts = [text and str(folder / os.path.expanduser(text)) for text in texts]
+    lines = tuple(value.line for value in entry.values)
+    return Setting(flag.name, tuple(texts), file=path, line=line, value_lines=lines)

@@ -1,0 +1,81 @@
+"""What etcd-mesos-ctl takes from the file of -config, which may be the scheduler's own file.
+
+A file says where a cluster is, and how to get access to it.  It never says what a command does:
+-yes, -force, -prefix and similar flags are not keys.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from attrs import evolve
+
+from etcdmesos.adapters.http.own_address import address_towards_any
+from etcdmesos.cli import config_file, scheduler_flags
+from etcdmesos.cli import flags as f
+from etcdmesos.cli.settings import FlagValues, Setting
+from etcdmesos.config.master import framework_name, master_hosts, zookeeper_url
+from etcdmesos.errors import BadUsage
+
+from . import FLAGS, TOKEN_VARIABLE
+from .definition import Command
+from .keys import ACCESS_FLAGS
+
+KEYS = (*FLAGS, *ACCESS_FLAGS, *scheduler_flags.FLAGS)
+_OF_THE_CONNECTION = frozenset(flag.name for flag in FLAGS) - {"output"}
+_ABOUT_THE_ADMIN_INTERFACE = (
+    *("zk-framework-persist", "cluster-name", "framework-name", "master"),
+    *("address", "advertise-address", "admin-port", "advertise-admin-port"),
+    *("admin-tls", "ca-cert-file", "admin-token-file"),
+)
+"""The scheduler's other values are not parsed, so a mistake in them does not stop a command."""
+
+
+def read(
+    command: Command, environment: Mapping[str, str], path: str, overrides: Mapping[str, Setting]
+) -> dict[str, Setting]:
+    """Return the file's settings for `command`.  Raises BadUsage and Unavailable."""
+    settings = config_file.read(KEYS, path)
+    if command.offline:
+        return {name: settings[name] for name in settings if name not in _OF_THE_CONNECTION}
+    flags = [flag for flag in scheduler_flags.FLAGS if flag.name in _ABOUT_THE_ADMIN_INTERFACE]
+    scheduler = f.values_of(flags, settings | f.from_environment(flags, environment))
+    settings = dict(_credentials(scheduler)) | settings
+    if "admin" not in {*settings, *overrides}:
+        with scheduler.locating_errors():
+            settings |= _admin(scheduler)
+    if f.variables(environment).get(TOKEN_VARIABLE):
+        settings.pop("token-file", None)
+    return settings
+
+
+def _credentials(scheduler: FlagValues) -> Iterator[tuple[str, Setting]]:
+    if scheduler["admin_token_file"]:
+        yield "token-file", scheduler.settings["admin-token-file"]
+    if scheduler["admin_tls"] and scheduler["ca_cert_file"]:
+        yield "admin-ca-file", scheduler.settings["ca-cert-file"]
+
+
+def _admin(scheduler: FlagValues) -> dict[str, Setting]:
+    """Return the setting -admin: the cluster's path in ZooKeeper, or its scheduler's address."""
+    url, settings = scheduler["zk_framework_persist"], scheduler.settings
+    if zookeeper_url("zk-framework-persist", url):
+        framework = framework_name(scheduler["cluster_name"], scheduler["framework_name"])
+        source, admin = "zk-framework-persist", f"{url.rstrip('/')}/{framework}"
+    else:
+        sources = ("advertise-address", "address", "admin-port", "master")
+        source = next((name for name in sources if name in settings), "")
+        admin = _address(scheduler)
+    return {"admin": evolve(settings[source], texts=(admin,))} if source else {}
+
+
+def _address(scheduler: FlagValues) -> str:
+    """Return the host:port that a scheduler with these settings advertises on this machine."""
+    port = scheduler["advertise_admin_port"] or scheduler["admin_port"]
+    if not port:
+        raise BadUsage("-admin-port=0 picks a free port: set -admin to the scheduler's host:port")
+    host = (scheduler["advertise_address"] or scheduler["address"]).strip("[]")
+    if host in ("", "0.0.0.0", "::"):  # noqa: S104 - nothing listens here
+        master = scheduler["master"]
+        host = address_towards_any(master_hosts(master)) if master else "127.0.0.1"
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

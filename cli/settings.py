@@ -1,0 +1,81 @@
+"""Remembers how and where each flag was set, so that errors and warnings can name the place."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+from attrs import field, frozen
+
+from etcdmesos.errors import BadUsage
+
+_FLAG = re.compile(r"(?<![\w/-])-([a-z][\w-]*)")
+_LOGIN = re.compile(r"(?<=://)(?!\[)\S*@")
+"""The user and password of a URL.  A bracket starts the description of a URL's syntax."""
+
+
+@frozen
+class Setting:
+    """The unparsed text of one flag."""
+
+    name: str
+    """The flag with its dash, the variable, or the key in `file`."""
+    texts: tuple[str, ...] = field(repr=False)
+    file: str = ""
+    line: int = 0
+    value_lines: tuple[int, ...] = ()
+    """The line of each of `texts`."""
+
+    def place(self, text: str | None = None) -> str:
+        """Return FILE:LINE of one of the texts, or of the key."""
+        lines = dict(zip(self.texts, self.value_lines, strict=False))
+        return f"{self.file}:{lines.get(text or '', self.line)}"
+
+    def origin(self, text: str | None = None) -> str:
+        """Return how a message about the setting, or about one of its texts, starts."""
+        return f"{self.place(text)}: {self.name}" if self.file else self.name
+
+
+class FlagValues(dict[str, Any]):
+    """The parsed values by their keys.  `settings` has the flags that were set, by their names."""
+
+    def __init__(self, values: Mapping[str, Any], settings: Mapping[str, Setting]) -> None:
+        super().__init__(values)
+        self.settings = settings
+        self.from_file = {name: setting for name, setting in settings.items() if setting.file}
+
+    def located(self, message: str) -> str:
+        """Add the file and the line to `message`, if it names a flag or a path from the file."""
+        names = _FLAG.findall(message)
+        names += [
+            name
+            for name, setting in self.from_file.items()
+            if any(text.startswith("/") and message.startswith(text) for text in setting.texts)
+        ]
+        name = next((name for name in names if name in self.from_file), None)
+        if name is None:
+            return message
+        setting = self.from_file[name]
+        quoted = (text for text in setting.texts if text in message)
+        place = setting.place(max(quoted, key=len, default=None))
+        if name == names[0]:
+            return f"{place}: {without_logins(message)}"
+        return f"{without_logins(message)} ({place} sets {setting.name})"
+
+    @contextmanager
+    def locating_errors(self) -> Iterator[None]:
+        """Apply `located` to usage errors.  The checks that raise them know only flags."""
+        try:
+            yield
+        except BadUsage as error:
+            message = str(error)
+            if not any(f"{setting.file}:" in message for setting in self.from_file.values()):
+                error.args = (self.located(message),)
+            raise
+
+
+def without_logins(message: str) -> str:
+    """Hide the users and passwords of the URLs in `message`."""
+    return _LOGIN.sub("***@", message)

@@ -1,0 +1,82 @@
+"""etcd-mesos-ctl -config, with the scheduler's file or its own."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.cli import ctl
+from etcdmesos.cli.ctl.file_settings import KEYS
+from etcdmesos.errors import BadUsage, EtcdMesosError
+from tests.admin_stand import TOKEN, scheduler
+from tests.tls_front import tls_front
+
+
+@pytest.fixture(scope="module")
+def leader():
+    with scheduler() as running:
+        yield running
+
+
+@pytest.fixture
+def run(tmp_path, capsys):
+    def run(text, *words, **variables):
+        (tmp_path / "s.yaml").write_text(text)
+        environment = {f"ETCD_MESOS_{name}": value for name, value in variables.items()}
+        ctl.run([f"-config={tmp_path}/s.yaml", *words], environment)
+        return capsys.readouterr().out
+
+    return run
+
+
+def file_of(server):
+    return f"master: 127.0.0.1:1\nadmin-port: {server.address.rpartition(':')[2]}\n"
+
+
+def test_the_schedulers_file_gives_the_address_and_the_token(run, leader, tmp_path):
+    text = f"{file_of(leader)}admin-token-file: token\nca-cert-file: unused\ncluster-size: many"
+    assert run(text, "status").startswith("c: ")
+    with pytest.raises(BadUsage, match=r"s.yaml:3: .*No such file"):
+        run(text, "acknowledge")
+    (tmp_path / "token").write_text(f"alice:{TOKEN}\nbob:{TOKEN}2")
+    with pytest.raises(BadUsage, match="only your own token"):
+        run(text, "acknowledge")
+    (tmp_path / "token").write_text(TOKEN)
+    run(text, "acknowledge")
+    with pytest.raises(EtcdMesosError, match="the token is wrong: ETCD_MESOS_TOKEN"):
+        run(text, "acknowledge", TOKEN=TOKEN + "2")
+
+
+def test_admin_tls_uses_the_clusters_ca(run, leader, tmp_path):
+    with tls_front(leader.address, tmp_path, anybody=True) as front:
+        text = f"{file_of(front)}admin-tls: true\nca-cert-file: {front.ca_file}"
+        assert run(text, "status").startswith("c: ")
+
+
+def test_other_settings_override_the_schedulers_address(run, leader):
+    text = "admin-port: 0\n"
+    with pytest.raises(BadUsage, match=r"s.yaml:1: -admin-port=0 .* set -admin"):
+        run(text, "status")
+    assert run(text, "status", f"-admin={leader.address}")
+    assert run(text, "status", ADMIN_PORT=leader.address.rpartition(":")[2])
+    assert run(f"{text}admin: {leader.address}\noutput: json", "status").startswith("{")
+
+
+def test_the_ca_is_created_where_the_file_expects_it(run, tmp_path):
+    text = "admin-port: 0\nadmin-tls: true\nca-cert-file: a.crt\nca-key-file: a.key"
+    run(text, "ca", "init")
+    assert f"--cacert={tmp_path}/a.crt" in run(text, "client-cert", "app", f"-into={tmp_path}")
+
+
+@pytest.mark.parametrize("key", ["yes", "force", "over-living", "dry-run", "prefix", "at"])
+def test_a_file_never_says_what_a_command_does(run, leader, key):
+    with pytest.raises(BadUsage, match=f"s.yaml:3: this program does not read '{key}' from a file"):
+        run(f"{file_of(leader)}{key}: true", "restore")
+
+
+def test_no_key_is_a_switch_of_a_command():
+    """A new flag of the scheduler could have the name of a confirmation."""
+    flags = [
+        flag for command in ctl.COMMANDS if not command.offline for flag in command.own_flags()
+    ]
+    switches = {flag.name for flag in flags if isinstance(flag.default, bool)}
+    assert switches.isdisjoint(flag.name for flag in KEYS)
