@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Self, TypedDict
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.user import EtcdUser
@@ -70,7 +70,6 @@ class SchedulerSetup:
         Raises BadUsage and Unavailable.
         """
         master, task_user = MasterAccess.read(config), config.mesos_user or _current_user()
-        token_file = config.admin_token_file
         return cls(
             config=config,
             master=master,
@@ -79,8 +78,8 @@ class SchedulerSetup:
             ),
             task_user=task_user,
             certificates=Certificates.read(config),
-            etcd_user=_etcd_user(config.etcd_credentials_file),
-            admin_tokens=TokenFile("admin-token-file", token_file) if token_file else {},
+            etcd_user=read_etcd_user(config),
+            admin_tokens=read_admin_tokens(config),
             backups=BackupSetup.read(config, task_user, open_target),
         )
 
@@ -97,11 +96,8 @@ class SchedulerSetup:
     ) -> Settings:
         """Return the controller's settings.  The arguments are fields of Settings."""
         config, options = self.config, etcd_options(self.config)
-        return Settings(
-            cluster_name=config.cluster_name,
-            framework_name=config.framework,
-            cluster_size=config.cluster_size or DEFAULT_SIZE,
-            cluster_size_given=config.cluster_size is not None,
+        return evolve(
+            placement_settings(config),
             adopt=tuple(map(syntax.client_url, config.adopt)),
             adopt_accept=config.adopt_accept,
             start_empty=config.start_empty,
@@ -111,18 +107,8 @@ class SchedulerSetup:
             tls=self._tls_settings(),
             etcd_options=options.arguments,
             auto_compaction=options.auto_compaction,
-            plain_metrics=config.plain_metrics,
             task_user=self.task_user,
             container_image=config.container_image,
-            role=config.mesos_role,
-            single_instance_per_agent=config.single_instance_per_slave,
-            constraints=tuple(
-                rule for text in config.constraints for rule in parse_constraints(text)
-            ),
-            cpus=config.sandbox_cpu_limit,
-            memory=config.sandbox_mem_limit,
-            disk=config.sandbox_disk_limit,
-            volumes=_volume_settings(config),
             quota_bytes=options.quota.size,
             earlier_quota_bytes=options.quota.earlier_default,
             refuse=config.mesos_offer_refuse_seconds,
@@ -152,6 +138,25 @@ class SchedulerSetup:
         )
 
 
+def placement_settings(config: SchedulerConfig) -> Settings:
+    """Return the settings that decide where members fit.  They depend on no file or program."""
+    return Settings(
+        cluster_name=config.cluster_name,
+        framework_name=config.framework,
+        cluster_size=config.cluster_size or DEFAULT_SIZE,
+        cluster_size_given=config.cluster_size is not None,
+        plain_metrics=config.plain_metrics,
+        role=config.mesos_role,
+        single_instance_per_agent=config.single_instance_per_slave,
+        constraints=tuple(rule for text in config.constraints for rule in parse_constraints(text)),
+        cpus=config.sandbox_cpu_limit,
+        memory=config.sandbox_mem_limit,
+        disk=config.sandbox_disk_limit,
+        volumes=_volume_settings(config),
+        artifacts=Artifacts(executor_uri="", etcd_uri="", etcd_sha256="", etcd_version=""),
+    )
+
+
 def _volume_settings(config: SchedulerConfig) -> VolumeSettings | None:
     if not config.volume_size:
         return None
@@ -163,7 +168,15 @@ def _volume_settings(config: SchedulerConfig) -> VolumeSettings | None:
     )
 
 
-def _etcd_user(path: str) -> EtcdUser | None:
+def read_admin_tokens(config: SchedulerConfig) -> Mapping[str, str]:
+    """Return the tokens by operator name.  Raises BadUsage."""
+    path = config.admin_token_file
+    return TokenFile("admin-token-file", path) if path else {}
+
+
+def read_etcd_user(config: SchedulerConfig) -> EtcdUser | None:
+    """Return the scheduler's user in etcd, if it has one.  Raises BadUsage."""
+    path = config.etcd_credentials_file
     read = partial(read_user, "etcd-credentials-file", path)
     return EtcdUser(read, read()) if path else None
 

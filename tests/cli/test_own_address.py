@@ -7,15 +7,13 @@ from typing import Any
 
 import pytest
 
+from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.http.own_address import address_towards_any
-from etcdmesos.adapters.http.server import listen
 from etcdmesos.adapters.mesos.framework import FixedMaster, ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
+from etcdmesos.config.addresses import choose_addresses
 from etcdmesos.daemons.scheduler import SchedulerConfig
-from etcdmesos.daemons.scheduler.addresses import (
-    AddressCheck,
-    choose_addresses,
-)
+from etcdmesos.daemons.scheduler.address_check import AddressCheck
 from etcdmesos.errors import BadUsage, Unavailable
 
 ROUTES = {"node1": "127.0.0.1", "node2": "10.0.0.5", "node3": "10.0.0.5"}

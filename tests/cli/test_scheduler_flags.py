@@ -14,8 +14,8 @@ from attrs import asdict
 from etcdmesos.cli import scheduler_flags as flags
 from etcdmesos.cluster.state.settings import Artifacts, RunMode, Settings
 from etcdmesos.config import scheduler_warnings
+from etcdmesos.config.addresses import loopback_warnings
 from etcdmesos.config.scheduler import failover_timeout
-from etcdmesos.daemons.scheduler.addresses import loopback_warnings
 from etcdmesos.errors import BadUsage
 from tests.cli.scheduler_setups import setup_of
 

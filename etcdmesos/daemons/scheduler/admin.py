@@ -20,9 +20,9 @@ from etcdmesos.adapters.stores.memory import (
 )
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
+from etcdmesos.config.addresses import Addresses
 from etcdmesos.config.certificates import admin_identity
 from etcdmesos.config.scheduler_setup import SchedulerSetup
-from etcdmesos.daemons.scheduler.addresses import Addresses
 from etcdmesos.etcd.members import bracketed
 from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Event, Step

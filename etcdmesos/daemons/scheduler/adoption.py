@@ -11,9 +11,9 @@ from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.migration.adoption import objections, remarks, steps
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.cluster.status.ignored_flags import deferred_by_adoption
+from etcdmesos.config.addresses import choose_addresses
+from etcdmesos.config.programs import find_programs
 from etcdmesos.config.scheduler_setup import SchedulerSetup
-from etcdmesos.daemons.scheduler.addresses import choose_addresses
-from etcdmesos.daemons.scheduler.programs import find_programs
 from etcdmesos.daemons.scheduler.scheduler import log_warnings
 from etcdmesos.etcd.versions import dotted
 
@@ -33,7 +33,7 @@ def plan_adoption(setup: SchedulerSetup) -> AdoptionPlan:
         closing(setup.master.detector(sessions)) as detector,
     ):
         addresses = choose_addresses(setup.config, detector)
-    version = dotted(find_programs(setup).etcd_version)
+    version = dotted(find_programs(setup.config, setup.certificates).etcd_version)
     # The checks infer the agents' network from this URL.
     url = f"http://{addresses.advertised}:{setup.config.artifact_port}/"
     artifacts = Artifacts(executor_uri=url, etcd_uri=url, etcd_sha256="", etcd_version=version)

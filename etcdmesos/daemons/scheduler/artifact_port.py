@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -10,12 +11,16 @@ from attrs import evolve, frozen
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.http.artifacts import ArtifactServer, Relay
 from etcdmesos.adapters.http.intake import Intake
-from etcdmesos.adapters.processes.programs import raises_revisions
+from etcdmesos.adapters.processes.programs import etcd_version, raises_revisions
+from etcdmesos.adapters.stores.kept_programs import keep
 from etcdmesos.cluster.state.settings import Artifacts, Restorer
+from etcdmesos.config.addresses import Addresses
+from etcdmesos.config.programs import EXECUTOR, ProgramSet
 from etcdmesos.config.scheduler import SchedulerConfig
-from etcdmesos.daemons.scheduler.addresses import Addresses
-from etcdmesos.daemons.scheduler.programs import EXECUTOR, ProgramSet, keep_programs
+from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.versions import dotted
+
+log = logging.getLogger("etcdmesos.scheduler")
 
 RESTORER = "etcd-restorer"
 """The name under which executors fetch etcdutl or etcdctl."""
@@ -40,7 +45,7 @@ def open_artifact_port(
 
     Raises BadUsage and Unavailable.
     """
-    earlier = keep_programs(config, programs)
+    earlier = _keep_programs(config, programs)
     by_suffix = {"": programs} | {f".{number}": earlier[number] for number in earlier}
     relay, intake, identity = Relay(), Intake(), _identity(config)
     server = ArtifactServer(
@@ -95,3 +100,32 @@ def _identity(config: SchedulerConfig) -> Identity | None:
     from etcdmesos.adapters.certificates.authority import self_signed  # slow to import
 
     return self_signed()
+
+
+def _keep_programs(config: SchedulerConfig, current: ProgramSet) -> dict[int, ProgramSet]:
+    """Save `current` in -artifact-dir, and return the earlier sets, numbered from the newest.
+
+    Programs that cannot be saved or used are missing for `rollout undo`, but the scheduler starts.
+    """
+    if not config.artifact_dir:
+        return {}
+    files = {EXECUTOR: current.executor, "etcd": current.etcd}
+    if current.restorer is not None:
+        files[current.restorer_name] = current.restorer
+    try:
+        folders = keep(Path(config.artifact_dir) / config.framework, files)
+    except EtcdMesosError as error:
+        log.warning("-artifact-dir: cannot save the programs: %s", error)
+        return {}
+    earlier = {}
+    for number, folder in enumerate(folders, 1):
+        try:
+            earlier[number] = ProgramSet(
+                executor=folder / EXECUTOR,
+                etcd=folder / "etcd",
+                etcd_version=etcd_version(folder / "etcd"),
+                restorer=next(filter(Path.exists, (folder / "etcdutl", folder / "etcdctl")), None),
+            )
+        except EtcdMesosError as error:
+            log.warning("-artifact-dir: ignoring %s: %s", folder, error)
+    return earlier

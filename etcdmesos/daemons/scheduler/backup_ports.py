@@ -16,10 +16,10 @@ from etcdmesos.adapters.backups.target_url import opener
 from etcdmesos.adapters.restore.changes import ChangesPort
 from etcdmesos.adapters.restore.port import RestorePort, Tools
 from etcdmesos.adapters.restore.snapshots import Snapshots
+from etcdmesos.config.programs import ProgramSet
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.config.target import source_access
 from etcdmesos.daemons.scheduler.artifact_port import ArtifactPort
-from etcdmesos.daemons.scheduler.programs import ProgramSet
 from etcdmesos.statemachine.ports import CommandPort, Post
 from etcdmesos.statemachine.step import Command, Event
 

@@ -21,18 +21,19 @@ from etcdmesos.cluster.state.events import StopAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Artifacts, RunMode
+from etcdmesos.config.addresses import choose_addresses
 from etcdmesos.config.backups import OpenTarget
+from etcdmesos.config.programs import find_programs
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.config.scheduler_warnings import unencrypted_connections, warnings
 from etcdmesos.daemons.adapter import Adapter, attach
 from etcdmesos.daemons.daemon import Daemon
-from etcdmesos.daemons.scheduler.addresses import AddressCheck, choose_addresses
+from etcdmesos.daemons.scheduler.address_check import AddressCheck
 from etcdmesos.daemons.scheduler.admin import AdminInterface
 from etcdmesos.daemons.scheduler.artifact_port import open_artifact_port
 from etcdmesos.daemons.scheduler.backup_ports import BackupServices
 from etcdmesos.daemons.scheduler.ports import certificate_ports, etcd_ports, mesos_ports
-from etcdmesos.daemons.scheduler.programs import find_programs
 from etcdmesos.daemons.scheduler.storage import Election, Storage, ZooKeeperElection, open_storage
 from etcdmesos.statemachine.ports import ErasableStore
 from etcdmesos.statemachine.runtime import Runtime
@@ -80,7 +81,7 @@ class Scheduler(Daemon):
             charts = pool.submit(Controller)
             sessions = resources.enter_context(closing(master.sessions()))
             detector = resources.enter_context(closing(master.detector(sessions)))
-            programs = find_programs(setup)
+            programs = find_programs(config, setup.certificates)
             addresses = choose_addresses(config, detector)
             artifact_port = open_artifact_port(config, programs, addresses, resources)
             controller = charts.result()

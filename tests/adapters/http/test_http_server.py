@@ -30,7 +30,8 @@ from etcdmesos.adapters.http.connection import (
     Door,
     Patience,
 )
-from etcdmesos.adapters.http.server import HttpServer, listen
+from etcdmesos.adapters.http.listen_socket import listen
+from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.errors import BadUsage
 
 

@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
 import logging
-from collections.abc import Callable
 from ipaddress import ip_address
 
 from attrs import frozen
 
+from etcdmesos.adapters.http.listen_socket import numeric
 from etcdmesos.adapters.http.own_address import address_towards, address_towards_any
-from etcdmesos.adapters.http.server import numeric
 from etcdmesos.adapters.mesos.framework import MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl
 from etcdmesos.config.scheduler import SchedulerConfig
-from etcdmesos.errors import EtcdMesosError
 
 log = logging.getLogger("etcdmesos.scheduler")
 
@@ -61,40 +58,6 @@ def loopback_warnings(configured: str, address: str, resolved: str) -> list[str]
         "-address to this machine's address"
     )
     return [line]
-
-
-class AddressCheck:
-    """Stops a scheduler that has detected the wrong address.
-
-    While no master is up, as after a power cut, the address comes from the route to ZooKeeper.  On
-    a machine with several networks, agents may need another one.  The next start chooses correctly.
-    """
-
-    def __init__(
-        self, addresses: Addresses, detector: MasterDetector, stop: Callable[[], None]
-    ) -> None:
-        self.error = ""
-        """Why the scheduler was stopped, if it was."""
-        self._advertised, self._stop = addresses.advertised, stop
-        self._checked = False
-        if addresses.detected and isinstance(detector, ZooKeeperMaster):
-            detector.on_change(self._check)
-            if master := detector.leading():
-                self._check(master)
-
-    def _check(self, master: str) -> None:
-        """Only the first master counts, because a later one may run on this machine."""
-        if self._checked:
-            return
-        self._checked = True
-        with contextlib.suppress(EtcdMesosError):
-            address = address_towards(master)
-            if address != self._advertised and not ip_address(address).is_loopback:
-                self.error = (
-                    f"agents reach this machine at {address}, not at {self._advertised}: restart "
-                    "the scheduler"
-                )
-                self._stop()
 
 
 def _own_address(config: SchedulerConfig, detector: MasterDetector) -> str:
