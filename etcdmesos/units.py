@@ -76,6 +76,12 @@ def duration(value: float) -> str:
     return "".join(parts[:2]) or "0s"
 
 
+def exact_duration(value: float) -> str:
+    """Seconds as the value of a flag: like `duration`, but never rounded."""
+    short = duration(value)
+    return short if seconds(short) == value else f"{value:.15g}s"
+
+
 def _many(units: Mapping[str, float], unit: str) -> str:
     return max((name for name, value in units.items() if value == units[unit]), key=len)
 

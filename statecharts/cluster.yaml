@@ -31,6 +31,7 @@ events:
   leadership_gained: This scheduler has become the active scheduler.
   leadership_suspended: ZooKeeper is unreachable, so this scheduler might no longer be the active one.
   leadership_lost: Another scheduler may have become active.
+  schedulers_seen: A scheduler has started or stopped.
   leader_seen: Another scheduler is active.
   endings_read: The record store lists earlier frameworks that were uninstalled or forgotten.
   record_exposed: The scheduler has checked whether other ZooKeeper clients can change the record.
@@ -96,7 +97,7 @@ events:
   defrag_asked: The operator asks to defragment etcd to free space.
   declare_dead_asked: The operator declares that members which Mesos cannot reach are dead.
   release_asked: The operator asks to delete the data of former members.
-  acknowledge_asked: The operator acknowledges that a reseed or restore may have lost writes.
+  acknowledge_asked: The operator acknowledges a possible loss of writes, or weaker protections.
   forget_asked: The operator asks to set the record aside, because Mesos has removed the framework.
 
 transitions:
@@ -109,6 +110,7 @@ transitions:
   - {trigger: leadership_gained, source: '*', before: take_leadership, why: the scheduler reloads the record before it acts}
   - {trigger: leadership_suspended, source: '*', before: suspend_leadership, why: "the scheduler stops making changes immediately, but stays subscribed"}
   - {trigger: leadership_lost, source: '*', before: lose_leadership, why: only one scheduler may be active}
+  - {trigger: schedulers_seen, source: '*', before: note_schedulers, why: operators need to know whether a standby can take over}
   - {trigger: leader_seen, source: '*', before: note_holder, why: operators need to know which scheduler is active}
   - {trigger: subscribed, source: recovering, before: take_subscription, why: the scheduler must reconcile its tasks before it makes decisions}
   - {trigger: disconnected, source: '*', before: note_disconnected, why: "all offers are invalid, and no changes are possible"}
@@ -154,7 +156,7 @@ transitions:
   - {trigger: uninstall_asked, source: '*', before: take_uninstall, why: a cluster can be uninstalled at any time}
   - {trigger: forget_asked, source: '*', before: take_forget, why: Mesos can remove the framework in any phase}
   - {trigger: declare_dead_asked, source: '*', before: take_declare_dead, why: unreachable members can block any phase}
-  - {trigger: acknowledge_asked, source: '*', before: take_acknowledge, why: "it only clears a warning"}
+  - {trigger: acknowledge_asked, source: '*', before: take_acknowledge, why: it changes no member}
   - {trigger: release_asked, source: '*', before: take_release, why: a restore or a new member may need the resources that the data occupies}
   - {trigger: pause_asked, source: [recovering, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost], before: take_pause, why: the operation in progress finishes first}
   - {trigger: resume_asked, source: '*', before: take_resume, why: the record can contain a pause in any phase}

@@ -120,9 +120,11 @@ _INVESTIGATE = (
             offers=lambda module: (module.LATEST,),
             details="The output is Markdown, for a post-mortem.  With an ID or latest, it shows "
             "one incident and its events.", example="latest"),
-    Command("acknowledge", _OPERATIONS, "clear the warning that writes may have been lost",
-            details="After a reseed or an automatic restore, the warning and its alert stay until "
-            "you run this.", example="-token-file=token"),
+    Command("acknowledge", _OPERATIONS, "accept lost writes, or weaker settings", ("finding?",),
+            offers=lambda _: ("data_loss", "protection"),
+            details="FINDING is data_loss (the default) or protection.  Its alert stays until "
+            "you run this.  With protection, the active scheduler's settings take effect, which "
+            "may turn off encryption or delete old backups.", example="-token-file=token"),
     Command("events", _STATUS, "show the events of the last month",
             flags=(
                 f.Flag("follow", f.boolean, False, "keep printing new events", short="f"),

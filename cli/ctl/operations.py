@@ -108,9 +108,9 @@ def pause(client: Client, values: Values, output: Output) -> None:
     show_operation(operation, output, wait=values["wait"])
 
 
-def acknowledge(client: Client, _values: Values, output: Output) -> None:
-    """Clear the warning about writes that may be lost."""
-    show_operation(client.acknowledge(), output)
+def acknowledge(client: Client, values: Values, output: Output) -> None:
+    """Accept and clear a finding."""
+    show_operation(client.acknowledge(values["finding"]), output)
 
 
 def resume(client: Client, _values: Values, output: Output) -> None:

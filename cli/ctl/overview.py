@@ -46,6 +46,7 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
     facts = [
         *_backups(status, now),
         *_security(status),
+        *_schedulers(status),
         *(_internals(status, now) if verbose else ()),
     ]
     bottom = [*members, Line(), *(Line(f"{name + ':':<12}{text}") for name, text in facts)]
@@ -76,6 +77,7 @@ def changes(status: Status, now: datetime) -> Iterator[Line]:
     for row in (_row(status, member, now) for member in status["members"]):
         about = ", ".join(filter(None, (row["role"], row["state"])))
         yield Line(f"{row['name']} on {row['hostname']}: {about}")
+    yield from (Line(f"{role}: {text}") for role, text in _schedulers(status))
 
 
 def _headline(status: Status, now: datetime | None) -> Line:
@@ -109,6 +111,9 @@ def _problems(status: Status, now: datetime) -> Iterator[Line]:
         if leftover["state"] in ("awaited", "measuring", "corrupt"):  # the others are findings
             yield Line(leftover["text"])
     yield from (Line(one["text"]) for one in status["restores"][-1:] if _recent(one, now))
+    for standby in status.get("schedulers", ()):
+        if differences := "; ".join(item["text"] for item in standby["differences"]):
+            yield Line(f"the standby on {_scheduler_name(standby)} {differences}", YELLOW)
 
 
 def _recent(restore: Mapping[str, Any], now: datetime) -> bool:
@@ -167,6 +172,18 @@ def _security(status: Status) -> Iterator[tuple[str, str]]:
         yield "Security", f"TLS {tls}, authentication {users}"
 
 
+def _schedulers(status: Status) -> Iterator[tuple[str, str]]:
+    schedulers = status.get("schedulers", ())
+    for scheduler in schedulers:
+        text = f"{_scheduler_name(scheduler)}, version {scheduler['version'] or 'unknown'}"
+        alone = "; no standby" if len(schedulers) == 1 else ""
+        yield "Scheduler" if scheduler["active"] else "Standby", text + alone
+
+
+def _scheduler_name(scheduler: Mapping[str, Any]) -> str:
+    return f"{scheduler['host']} ({scheduler['admin']})"
+
+
 def _internals(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
     yield "Phase", f"{status['phase']} since {status['phase_since']}"
     yield (
@@ -176,7 +193,7 @@ def _internals(status: Status, now: datetime) -> Iterator[tuple[str, str]]:
             f"generation {status['generation']}, revision {status['highest_revision']}"
         ),
     )
-    yield "Scheduler", f"{status['role']}, epoch {status['epoch']}"
+    yield "Role", f"{status['role']}, epoch {status['epoch']}"
     master = status["master"] or "no Mesos master"
     yield "Framework", f"{status['framework_id'] or 'not registered'} at {master}"
     yield from (("Reseed", one["text"]) for one in status["reseeds"][-1:])

@@ -189,6 +189,11 @@ class Manifest:
     users: Users | None = None
     """The users just before, as the follower of the change log saw them; None if it did not."""
 
+    @property
+    def public_keys(self) -> tuple[str, ...]:
+        """The keys that the snapshot is encrypted for."""
+        return self.encryption.recipients if self.encryption else ()
+
 
 def encrypted(manifest: Manifest, encryption: Encryption) -> Manifest:
     """`manifest` for a snapshot that is stored encrypted."""

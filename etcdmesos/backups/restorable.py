@@ -28,7 +28,7 @@ def key_fault(
 ) -> Fault | None:
     """New backups are encrypted for `recipients`.  The scheduler can decrypt for the public keys
     `own_keys`; None if it is not meant to decrypt."""
-    used = set(backup.encryption.recipients if backup.encryption else ())
+    used = set(backup.public_keys)
     if recipients and not used:
         return Fault(f"{backup.name} is not encrypted, but -backup-public-key is set")
     if used != set(recipients):

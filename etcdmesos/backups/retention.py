@@ -12,7 +12,7 @@ import math
 from collections.abc import Callable, Iterable, Mapping
 from itertools import accumulate
 
-from attrs import frozen
+from attrs import asdict, frozen
 
 from etcdmesos import units
 from etcdmesos.backups.drill import Drill
@@ -33,6 +33,7 @@ TIERS: Mapping[str, Callable[[float], object]] = {
     "monthly": lambda at: units.iso(at)[: len("2026-12")],
 }
 """For each tier, the period that a Unix time belongs to."""
+_LONGEST_PERIODS = {"hourly": 3600, "daily": 86400, "weekly": 7 * 86400, "monthly": 31 * 86400}
 _SNAPSHOT_DELAY = 60.0
 """Seconds.  A snapshot is newer than its date, so it may lack the moments just after that."""
 
@@ -71,6 +72,36 @@ class Keep:
             raise ValueError(f"'{text}': the newest backup is always kept, so the minimum is 1")
         seconds = given.pop("seconds", None)
         return cls(seconds=seconds, **{name: int(number) for name, number in given.items()})
+
+    def __str__(self) -> str:
+        """The rules as `parse` reads them."""
+        rules = {name: value for name, value in asdict(self).items() if value}
+        count, seconds = rules.pop("count", ""), rules.pop("seconds", 0)
+        tiers = (f"{tier}={number}" for tier, number in rules.items())
+        return ",".join(
+            filter(None, (str(count), seconds and units.exact_duration(seconds), *tiers))
+        )
+
+
+@frozen
+class Retention:
+    """`-backup-keep` with `-backup-interval`, which turns its count into a period."""
+
+    keep: Keep
+    interval: float
+
+    @property
+    def period(self) -> float:
+        """The seconds for which every moment stays restorable."""
+        return max(self.keep.seconds or 0, ((self.keep.count or 1) - 1) * self.interval)
+
+    def covers(self, other: Retention) -> bool:
+        """Whether this keeps the period and the tiers that `other` promises."""
+        return self.period >= other.period and all(
+            max(getattr(self.keep, tier) or 0, self.period // seconds)
+            >= (getattr(other.keep, tier) or 0)
+            for tier, seconds in _LONGEST_PERIODS.items()
+        )
 
 
 def _rule(text: str) -> tuple[str, float]:

@@ -337,7 +337,13 @@ def open_log(context: Context) -> Context:
     due_at = model.store_asked_at + STORE_AGAIN
     if model.store_failure and context.now < due_at:
         return context.wake_by(due_at)
-    opening = OpenLog(cluster_id=model.cluster_id, base=situation.base, previous=situation.previous)
+    opening = OpenLog(
+        cluster_id=model.cluster_id,
+        base=situation.base,
+        previous=situation.previous,
+        # The log of an encrypted backup is never stored in plaintext.
+        public_keys=situation.public_keys or situation.base.public_keys,
+    )
     return context.update(store_asked_at=context.now).ask(opening)
 
 

@@ -45,6 +45,7 @@ class Situation:
     """This cluster's backup before `base`."""
     suspect: tuple[SuspectLog, ...] = ()
     """Parts of this cluster's log that have yet to be marked at the target."""
+    public_keys: tuple[str, ...] = ()
     backing_up: bool = False
     closed_at: int = 0
     """The cluster's last revision, if it was stopped for good; else 0."""
@@ -110,6 +111,8 @@ class OpenLog(FollowerCommand, Paced):
 
     base: Manifest
     previous: Manifest | None
+    public_keys: tuple[str, ...] = ()
+    """Segments in this folder are encrypted for these keys."""
 
 
 @frozen(kw_only=True)

@@ -170,9 +170,9 @@ class Client:
         """Delete the data of former members."""
         return self._start("release", {"members": members})
 
-    def acknowledge(self) -> Operation:
-        """Clear the warning that writes may have been lost."""
-        return self._start("acknowledge", {})
+    def acknowledge(self, finding: str = "") -> Operation:
+        """Accept and clear the finding `data_loss`, which is the default, or `protection`."""
+        return self._start("acknowledge", {"finding": finding} if finding else {})
 
     # Migration and removal
 

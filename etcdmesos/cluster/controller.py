@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
-from etcdmesos.cluster import certificates, connections, data_loss, operator_tasks, volumes
+from etcdmesos.cluster import acknowledgements, certificates, connections, operator_tasks, volumes
 from etcdmesos.cluster.backups import change_log, checks, drills, endings, schedule, survey
 from etcdmesos.cluster.backups import observe as backups
 from etcdmesos.cluster.backups import retention as backup_retention
@@ -193,7 +193,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(maintenance, mesos, log_checks, offers, operator, operator_tasks, outcomes),
     *(newer, reconcile, relaunch, reseeding, restoring, rollout, quorum_watch, schedule, rollback),
     *(leftover_orders, leftover_tasks, leftovers, release),
-    *(alarm, comparing, data_loss, slow_leader, store, tasks, volumes),
+    *(acknowledgements, alarm, comparing, slow_leader, store, tasks, volumes),
 )
 """What `statecharts/cluster.yaml` has done; each is defined with its subject."""
 CONDITIONS: Mapping[str, Callable[[Context], bool]] = globals()

@@ -21,7 +21,7 @@ leadership means is not known here either: events are posted, and the controller
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterable
 from typing import Any, TypeVar
 
 from attrs import define, frozen
@@ -79,6 +79,12 @@ Question = ListContenders | ReadSession | ReadHolder | Stand
 Look = Generator[Question, Any, T]
 """Yields questions and is sent their answers.  An EtcdMesosError is thrown in where there is
 none."""
+
+
+def queue_of(names: Iterable[str]) -> list[str]:
+    """Return the contenders' znodes among `names`, in the order in which they are elected."""
+    standing = (name for name in names if name[-_SEQUENCE_DIGITS:].isdecimal())
+    return sorted(standing, key=lambda name: int(name[-_SEQUENCE_DIGITS:]))
 
 
 @define(eq=False)
@@ -145,8 +151,7 @@ class Election:
     def _look_at_queue(self, asked_at: float) -> Look[bool]:
         """Whether to look again at once."""
         names: list[str] = yield ListContenders(self._limit())
-        standing = [name for name in names if name[-_SEQUENCE_DIGITS:].isdecimal()]
-        queue = sorted(standing, key=lambda name: int(name[-_SEQUENCE_DIGITS:]))
+        queue = queue_of(names)
         own = [name for name in queue if name.startswith(self._name)]
         session, mine = yield from self._find_mine(own)
         if self._held_in is not None and (mine is None or session != self._held_in):

@@ -13,6 +13,9 @@ from etcdmesos.cluster.connections import read_state
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.migration.decisions import named
 from etcdmesos.cluster.migration.members import OURS, as_listed, outsider
+from etcdmesos.cluster.queries.protections import (
+    with_protections,
+)
 from etcdmesos.cluster.queries.stale_record import generations, member_name, newer_than_record
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.reason import Code, Reason
@@ -317,6 +320,7 @@ def rebuilt(model: Model, found: Survivors, listing: MemberList) -> Record | Rea
     )
     if not any(task.id in found.newest for member in members for task in member.tasks):
         return Reason(Code.TASKS_NOT_LISTED, tasks=tuple(sorted(found.newest)))
+    record = with_protections(record, model)
     return _objection(record, settings) or with_usable_tls(record, settings)
 
 

@@ -139,6 +139,21 @@ class Code(enum.Enum):
     )
     VOLUME_MAY_BE_NEEDED = "the volume of {member} is kept until the cluster has quorum"
 
+    # The cluster's protections
+    PROTECTION_WEAKENED = (
+        "this scheduler's settings are weaker than the cluster's: restart it with {flags}, or "
+        "accept its settings with etcd-mesos-ctl acknowledge protection"
+    )
+    BACKUPS_STOPPED = (
+        "backups have stopped, because this scheduler has no backup target: restart it with "
+        "{flags}, or accept that with etcd-mesos-ctl acknowledge protection"
+    )
+    BACKUPS_NOT_CONFIGURED = (
+        "waiting because the cluster's backups may have newer data, which this scheduler cannot "
+        "read: restart it with {flags}, or run etcd-mesos-ctl acknowledge protection to continue "
+        "without them"
+    )
+
     # The data of former members
     DATA_LOSS = (
         "the {operation} at {at} may have lost writes after revision {revision}: read "

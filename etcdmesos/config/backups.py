@@ -63,7 +63,7 @@ class BackupSetup:
             )
         return cls(
             open_target=open_target,
-            settings=_backup_settings(config, url) if url else None,
+            settings=_backup_settings(config, url, public) if url else None,
             restore=_restore_settings(config, url),
             public_keys=public,
             # The operator reads this advice in another program.
@@ -96,7 +96,9 @@ def _decrypts(private: Sequence[str], public: Sequence[str]) -> bool:
     return any(age.public_key_of(key) in public for key in private)
 
 
-def _backup_settings(config: SchedulerConfig, target: str) -> BackupSettings:
+def _backup_settings(
+    config: SchedulerConfig, target: str, public_keys: tuple[str, ...]
+) -> BackupSettings:
     return BackupSettings(
         target=target,
         tool=f"etcd-mesos {VERSION}",
@@ -106,6 +108,7 @@ def _backup_settings(config: SchedulerConfig, target: str) -> BackupSettings:
         drill_interval=config.backup_drill_interval,
         interval=config.backup_interval,
         keep=Keep.parse(config.backup_keep),
+        public_keys=public_keys,
     )
 
 

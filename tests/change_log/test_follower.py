@@ -82,7 +82,8 @@ class Folder(DirectoryTarget):
 
 
 class Site:
-    def __init__(self, folder: Path, **options):
+    def __init__(self, folder: Path, public_keys=(), **options):
+        self.public_keys = public_keys
         self.folder, self.options, self.target = folder, options, Folder(folder)
         self.now, self.etcd, self.backups, self.requests = 0.0, Etcd("c1"), (), 0
         self.closed_at, self.obliges, self.following = 0, True, None
@@ -135,6 +136,7 @@ class Site:
         etcd = self.etcd
         ours = (backup for backup in self.backups if backup.cluster_id == etcd.cluster_id)
         situation = Situation(
+            public_keys=self.public_keys,
             cluster_id=etcd.cluster_id,
             member=Watched(name="m", client_url="u", revision=etcd.revision) if etcd.up else None,
             serving=etcd.up and self.now >= self.serving_from,
@@ -393,7 +395,7 @@ def test_the_closed_mark_is_set_and_taken_back(site):
 
 def test_segments_are_encrypted_for_the_public_keys(tmp_path):
     key = x25519.Identity.generate()
-    site = Site(tmp_path, recipients=[str(key.to_public())])
+    site = Site(tmp_path, public_keys=(str(key.to_public()),))
     site.back_up()
     site.run(5, writes_per_tick=1)
     site.run(10)
@@ -408,7 +410,7 @@ def test_segments_for_other_keys_are_not_copied_to_a_new_backup(site):
     site.backups = (first,)
     site.run(20, writes_per_tick=1)
     key = x25519.Identity.generate()
-    site.backups, site.options = (second, first), {"recipients": [str(key.to_public())]}
+    site.backups, site.public_keys = (second, first), (str(key.to_public()),)
     site.start_scheduler()
     site.run(10)
     shutil.rmtree(site.folder / f"{first.name}.log")

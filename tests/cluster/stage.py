@@ -23,6 +23,7 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.constraints import parse
+from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RollingUpdate, RunMode, Settings, VolumeSettings
@@ -320,6 +321,16 @@ class Stage(
         """Others may change the record; without a reason they may not any more."""
         self.feed(e.RecordExposed(reason=" ".join(reason)))
 
+    def do_schedulers(self, *schedulers: str) -> None:
+        """These schedulers are running; `node1 node2:backup-url=s3://b` gives one a setting."""
+        contenders = []
+        for host, *settings in (text.split(":", 1) for text in schedulers):
+            values = {"backup-url": "", **_options(settings)}
+            contenders.append(
+                Contender(host=host, pid=1, admin="a:1", version="1", settings=values)
+            )
+        self.feed(e.SchedulersSeen(schedulers=tuple(contenders)))
+
     def do_leader_seen(self, holder: str = "") -> None:
         self.feed(e.LeaderSeen(holder=holder), holder)
 
@@ -363,6 +374,9 @@ class Stage(
         """Asked over the admin interface."""
         asked = e.PauseAsked(number=1, seconds=int(seconds), reason=" ".join(reason))
         self.feed(asked, " ".join([seconds, *reason]))
+
+    def do_acknowledge(self, finding: str = "data_loss") -> None:
+        self.feed(e.AcknowledgeAsked(number=1, finding=finding), finding)
 
     def do_resume(self) -> None:
         """Asked over the admin interface."""

@@ -72,7 +72,6 @@ class ClosingDirectives:
     folder: Path | None = None
     stored_backups: tuple[Manifest, ...] = ()
     target = "up"
-    recipients: tuple[str, ...] = ()
 
     def feed(self, event: Event, said: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
@@ -101,9 +100,7 @@ class ClosingDirectives:
             return _Watch(self, after, take)
 
         clock = LogClock(self.unix_time, self.unix_time)
-        self.following = self.following or Following(
-            watch, self._target, clock, recipients=self.recipients
-        )
+        self.following = self.following or Following(watch, self._target, clock)
         if not isinstance(command, StoreSegment) or self.target == "up":
             return self.following.carry_out(command)
         if self.target == "mute":
@@ -120,7 +117,7 @@ class ClosingDirectives:
         catalogue = Catalogue(backups=self.stored_backups, read_at=self.unix_time())
         self.feed(e.CatalogueRead(catalogue=catalogue), quiet=True)
 
-    def do_backed_up(self) -> None:
+    def do_backed_up(self, at_revision: str = "") -> None:
         """The backup that was begun goes through all its steps."""
         assert self.model is not None
         assert self.etcd is not None
@@ -128,7 +125,8 @@ class ClosingDirectives:
         assert run is not None
         opened = e.UploadPrepared(name=name, taken_at=self.unix_time(), way=backed_up.WAY)
         self.feed(opened, quiet=True)
-        revision, epoch = int(self.etcd.options.get("revision", 1)), self.model.record.epoch
+        revision = int(at_revision or self.etcd.options.get("revision", 1))
+        epoch = self.model.record.epoch
         sent = backed_up.report(
             name, Sending.SENT, task_id=run.task_id, epoch=epoch, revision=revision
         )

@@ -22,6 +22,7 @@ from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.protections import UNPROTECTED
 from etcdmesos.cluster.status import leftovers
 from etcdmesos.cluster.status.backups import backup_news, backup_stats
 from etcdmesos.cluster.status.findings import findings
@@ -53,7 +54,6 @@ class Site(Stage):
             self.settings.cluster_name,
             cache,
             self.unix_time,
-            recipients=self.recipients,
             keys=keys,
             lists_deleted=self.place.url.scheme == "http",
         )
@@ -68,7 +68,9 @@ class Site(Stage):
         self.run(2)
 
     def restart(self, *keys):
-        self.recipients = tuple(str(key.to_public()) for key in keys)
+        public_keys = tuple(str(key.to_public()) for key in keys)
+        backups = evolve(self.settings.backups, public_keys=public_keys)
+        self.settings = evolve(self.settings, backups=backups)
         self._open()
         self.play("failover")
 
@@ -78,8 +80,9 @@ class Site(Stage):
 
     def feed(self, event, said="", quiet=False):
         if isinstance(event, e.BackupVerified):
-            if self.recipients:
-                how = manifests.Encryption(recipients=self.recipients, size=3, sha256="")
+            *_, upload = (asked for asked in self.asked if isinstance(asked, c.PrepareUpload))
+            if upload.public_keys:
+                how = manifests.Encryption(recipients=upload.public_keys, size=3, sha256="")
                 event = evolve(event, manifest=manifests.encrypted(event.manifest, how))
             self.put(event.manifest)
         before = self.model
@@ -215,8 +218,59 @@ def test_each_change_of_keys_leads_to_one_backup(site):
     site.begin()
     for keys, why in (([OLD_KEY], "not encrypted"), ([NEW_KEY], "other keys"), ([], "other keys")):
         site.restart(*keys)
+        site.play("acknowledge protection")
         site.write(1)
         site.repairs(why)
+
+
+def encrypted_site(site):
+    site.begin()
+    site.restart(OLD_KEY)
+    site.write(1)
+    site.repairs("not encrypted")
+
+
+def newest_log_is_encrypted(site):
+    segments = site.files(f"{site.stats['newest']['name']}.log/*.seg")
+    [encrypted] = {path.read_bytes().startswith(age.MAGIC) for path in segments}
+    return encrypted
+
+
+@pytest.mark.parametrize("record", ["current", "of an earlier version"])
+def test_a_scheduler_without_the_key_encrypts_until_that_is_acknowledged(site, record):
+    encrypted_site(site)
+    if record != "current":
+        site.stored = evolve(site.stored, protections=UNPROTECTED)
+    site.restart()
+    site.write(2)
+    assert newest_log_is_encrypted(site)
+    assert f"-backup-public-key={OLD_KEY.to_public()}" in site.play("findings")
+    site.back_up()
+    site.write(1)
+    assert (site.stats["newest"]["recipients"], site.finding) == ([str(OLD_KEY.to_public())], "")
+
+    site.play("acknowledge protection")
+    site.restart()
+    site.write(2)
+    assert newest_log_is_encrypted(site)  # it still belongs to the encrypted backup
+    site.repairs("other keys")
+    site.write(1)
+    assert not newest_log_is_encrypted(site)
+
+
+def test_writes_during_the_first_plain_backup_need_no_key(site):
+    encrypted_site(site)
+    site.restart()
+    site.write(1)
+    site.play("acknowledge protection")
+    site.run(3)
+    assert "other keys" in site.finding
+    snapshot_revision = site.revision
+    site.write(2)
+    site.play(f"backed-up {snapshot_revision}")
+    site.run(70)
+    assert not newest_log_is_encrypted(site)
+    assert (site.finding, site.windows) == ("", [(9, site.revision)])
 
 
 def test_a_wrong_private_key_is_reported_without_a_backup(site):

@@ -168,7 +168,7 @@ def test_the_names_never_change() -> None:
         *("diverging_leaders", "term_flapping", "cluster_id_mismatch"),
         *("stuck_commit_index", "stuck_applied_index", "nospace", "corrupt", "backup", "no_access"),
         *("principal", "etcd_version", "quota", "record_exposed", "lost_writes", "certificate"),
-        *("no_quorum", "role", "memory", "mixed_versions", "data_loss"),
+        *("no_quorum", "role", "memory", "mixed_versions", "data_loss", "protection"),
         *("near_quota", "slow_disk", "drill", "change_log", "not_compared"),
         "reseed_space",
         "earlier_cluster",

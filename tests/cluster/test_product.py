@@ -302,6 +302,7 @@ def events_of(model: Model) -> Iterator[Event]:
     yield e.LeadershipLost(reason="x")
     yield e.LeaderSeen(holder="http://x")
     yield e.LeaderSeen(holder="")
+    yield e.SchedulersSeen(schedulers=())
     yield e.Subscribed(framework_id="fw-1", master="m:1")
     yield e.Subscribed(framework_id="fw-2", master="m:2")
     yield e.Disconnected(reason="x")

@@ -34,7 +34,8 @@ NEEDS_KEY = f"is encrypted and needs a private key for {KEY.public} or {SPARE.pu
 
 @needs_age
 def test_a_life_with_encrypted_backups(tmp_path: Path) -> None:
-    """The scheduler starts with public keys alone, and gets a private one only for the restore."""
+    """The scheduler starts with public keys alone.  Its successor has only a private key, and
+    keeps encrypting."""
     with cluster_with_keys(tmp_path, *PUBLIC, size=1) as here:
         name = here.back_up()
         stored = tmp_path / "backups" / "mycluster" / f"{name}.db"
@@ -51,11 +52,17 @@ def test_a_life_with_encrypted_backups(tmp_path: Path) -> None:
         assert here.healthy()["cluster_id"] == before["cluster_id"]
 
         given = f"-backup-private-key-file={WRONG.saved(tmp_path / 'key')}"
+        here.flags = tuple(flag for flag in here.flags if flag not in PUBLIC)
         here.restart_scheduler(given)
         url = here.healthy()["members"][0]["clientURL"]
+        assert f"restart it with {' '.join(PUBLIC)}, or" in here.ctl("status")
+        here.back_up()
+        put(url, "key-7", PLAINTEXT.decode())
         last = int(call(url, "/v3/maintenance/status", {})["header"]["revision"])
-        until(lambda: logged(here) >= last, "the change log has the keys that were put back")
-        name = here.backups()["newest"]["name"]  # restore -prefix took it
+        until(lambda: logged(here) >= last, "the change log has the last write")
+        name = here.backups()["newest"]["name"]
+        files = [*stored.parent.glob("[!.]*.db"), *stored.parent.rglob("[!.]*.seg")]
+        assert all(file.read_bytes().startswith(b"age-encryption.org") for file in files)
         here.lose()
         refused = here.ctl("restore", "-older", "-wait", status=1)
         assert f"{name} {NEEDS_KEY}: add it to -backup-private-key-file" in refused

@@ -61,6 +61,8 @@ def test_a_majority_that_is_parted_and_serves(tmp_path: Path) -> None:
 
         here.restart_scheduler("-reseed-policy=timeout")
         began = time.monotonic()
+        until(lambda: "second_cluster_possible" in here.scheduler.reasons(), "the policy stays")
+        here.ctl("acknowledge", "protection")
         told = reseeded(here)
         assert time.monotonic() - began >= TIMEOUT
         assert not told["proven"]

@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from etcdmesos.version import VERSION
+from tests.end_to_end.commands import ctl
 from tests.end_to_end.schedulers import SESSION, Scheduler, Stand, healthy, listed, names, stand
 from tests.end_to_end.stand import get, until
 from tests.free_ports import free_port
@@ -21,9 +23,12 @@ TAKEOVER = SESSION + 20.0
 """Seconds within which the next one has to act, however busy the machine is."""
 
 
-def standing(here: Stand, url: str, session: float = SESSION) -> Scheduler:
+def standing(here: Stand, url: str, session: float = SESSION, flags=()) -> Scheduler:
     return here.scheduler(
-        f"-zk-framework-persist={url}", f"-zk-session-timeout-seconds={session:g}", artifact_port=0
+        *flags,
+        f"-zk-framework-persist={url}",
+        f"-zk-session-timeout-seconds={session:g}",
+        artifact_port=0,
     )
 
 
@@ -39,6 +44,10 @@ def waits(scheduler: Scheduler, holder: Scheduler) -> None:
     answer = connection.getresponse()
     assert (answer.status, holder.admin in answer.read().decode()) == (409, True)
     connection.close()
+
+
+def shows(scheduler: Scheduler, text: str) -> None:
+    until(lambda: text in ctl(f"-admin={scheduler.admin}", "status"), f"status has {text}")
 
 
 def takes_over(next_one: Scheduler, end: Callable[[], object]) -> None:
@@ -58,11 +67,13 @@ def test_the_leader_is_killed_paused_and_cut_off(tmp_path: Path) -> None:
         url = servers.url("/made/if/missing")
         killed = standing(here, url)
         healthy(killed)
-        paused = standing(here, url)
+        paused = standing(here, url, flags=["-compare-interval=1h"])
         waits(paused, killed)
+        shows(killed, f"({paused.admin}) has -compare-interval=3600 (active: 600)\n")
         framework, gang = here.frameworks(), names(killed)
         pids = here.etcds(*gang)
         takes_over(paused, killed.kill)
+        shows(paused, f"({paused.admin}), version {VERSION}; no standby")
 
         with line(servers) as between:
             cut = standing(here, between.url("/made/if/missing"))

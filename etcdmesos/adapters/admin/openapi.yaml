@@ -376,6 +376,29 @@ components:
             tls: {enum: ["on", "off", partial], description: partial if some members still accept plain connections}
             authentication: {type: [boolean, "null"], description: Whether etcd requires a user}
           required: [tls, authentication]
+        schedulers:
+          description: The active scheduler, then the standbys in the order in which they take over.  Empty if unknown
+          type: array
+          items:
+            type: object
+            properties:
+              host: {type: string}
+              pid: {type: integer}
+              admin: {type: string, description: "The address of its admin interface, host:port"}
+              version: {type: string, description: Empty for an earlier version that publishes neither this nor its settings}
+              active: {type: boolean}
+              differences:
+                description: The settings in which it differs from the active scheduler
+                type: array
+                items:
+                  type: object
+                  properties:
+                    setting: {type: string}
+                    value: {type: string}
+                    active_value: {type: string}
+                    text: {type: string}
+                  required: [setting, value, active_value, text]
+            required: [host, pid, admin, version, active, differences]
         phase:
           description: The cluster's phase
           enum: []

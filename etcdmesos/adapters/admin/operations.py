@@ -210,7 +210,11 @@ OPERATIONS = (
     Operation(
         name="acknowledge",
         asks=AcknowledgeAsked,
-        summary="Clear the warning that a reseed or restore may have lost writes",
+        summary="Accept what a finding reports, and clear it",
+        about={
+            "finding": "data_loss: a reseed or restore may have lost writes; protection: use this "
+            "scheduler's weaker settings from now on"
+        },
     ),
     Operation(
         name="restore-keys",

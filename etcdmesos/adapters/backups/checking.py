@@ -66,17 +66,14 @@ class Checker:
         cache: CatalogueCache,
         wall_clock: Callable[[], float] = time.time,  # noqa: TID251
         *,
-        recipients: Sequence[str] = (),
         keys: age.PrivateKeys = age.NO_KEYS,
         lists_deleted: bool = False,
     ) -> None:
-        """New backups are encrypted for `recipients`.  `lists_deleted` is true if the target's
-        listings may name deleted files."""
+        """`lists_deleted` is true if the target's listings may name deleted files."""
         self._target = target
         self._reader = CatalogueReader(target, cluster, cache)
         self._log = ChangeLog(target, keys)
         self._wall_clock = wall_clock
-        self._recipients = recipients
         self._keys = keys
         self._lists_deleted = lists_deleted
         self._unusable: set[str] = set()
@@ -109,8 +106,14 @@ class Checker:
             return Fault(str(refusal))
         base, own_keys = plan.base, self._own_keys()
         stored = command.stored if base.name == command.newest else None
-        of_keys = key_fault(base, self._recipients, own_keys)
-        of_segments = self._read_some(plan, names, stored, has_key=bool(own_keys) and not of_keys)
+        of_keys = key_fault(base, command.public_keys, own_keys)
+        of_segments = self._read_some(
+            plan,
+            names,
+            stored,
+            encrypted=bool(command.public_keys),
+            has_key=bool(own_keys) and not of_keys,
+        )
         of_log = log_fault(plan, names.usable(base.name), stored)
         return of_log or of_keys or of_segments
 
@@ -122,7 +125,7 @@ class Checker:
             return []
 
     def _read_some(
-        self, plan: Plan, names: _Names, stored: Extent | None, *, has_key: bool
+        self, plan: Plan, names: _Names, stored: Extent | None, *, encrypted: bool, has_key: bool
     ) -> Fault | None:
         """Read the last segment and another one, and note whether they are usable.  Those after
         `stored` may still be uploading."""
@@ -133,12 +136,12 @@ class Checker:
             self._unusable.discard(path)
             try:
                 self._log.read(folder, plan.base.cluster_id, extent)
-                if self._recipients and self._open(folder, extent) != age.MAGIC:
+                if encrypted and self._open(folder, extent) != age.MAGIC:
                     fault = Fault(f"{path} is not encrypted")
             except (BadSegment, Withheld):
                 self._unusable.add(path)
             except NoKey:
-                if has_key or not self._recipients:
+                if has_key or not encrypted:
                     fault = Fault(f"{path} is encrypted for other keys")
         return fault
 

@@ -59,20 +59,20 @@ class Following:
         opener: Callable[[], Target],
         clock: LogClock | None = None,
         *,
-        recipients: Sequence[str] = (),
         tail_bytes: int = TAIL_BYTES,
     ) -> None:
-        """`opener` opens the cluster's folder.  Segments are encrypted for `recipients`."""
+        """`opener` opens the cluster's folder."""
         self._start_watch = start_watch
         self._opener = opener
         self._clock = clock or LogClock()
-        self._recipients = recipients
         self._tail_bytes = tail_bytes
         self._tail: Tail | None = None
         self._watch: tuple[str, Watching] | None = None
         """With the member's URL."""
         self._log: ChangeLog | None = None
         self._opened: Manifest | None = None
+        self._public_keys: tuple[str, ...] = ()
+        """The keys for the segments in the open folder."""
         self._written: set[Extent] = set()
         """The segments that this scheduler has put into the open folder."""
         self._newest = 0
@@ -147,13 +147,14 @@ class Following:
             logs[previous.name] = merged(theirs)
             reached, have = reach(own, base.revision), set(own)
             # Segments for other keys are not copied: the follower reads their revisions again.
-            same_keys = key_fault(previous, self._recipients, None) is None
-            for extent in theirs if same_keys else sorted(self._written.intersection(theirs)):
+            same_keys = key_fault(previous, command.public_keys, None) is None
+            written = self._written if self._public_keys == command.public_keys else set()
+            for extent in theirs if same_keys else sorted(written.intersection(theirs)):
                 if extent.last > reached and extent not in have:
                     with contextlib.suppress(NotThere):
                         log.copy(extent, previous.name, base.name)
                         own.append(extent)
-        self._opened, self._written = base, set()
+        self._opened, self._public_keys, self._written = base, command.public_keys, set()
         self._newest = max([base.revision, *(extent.last for extent in own)])
         logs[base.name] = merged(own)
         return LogOpened(
@@ -167,7 +168,7 @@ class Following:
         segment = tail.next_segment(closed=command.closed)
         if 0 < self._newest < segment.extent.after:
             segment = evolve(segment, extent=evolve(segment.extent, resumed=True))
-        log.write(command.backup, segment, self._recipients)
+        log.write(command.backup, segment, self._public_keys)
         tail.mark_stored(segment)
         self._written.add(segment.extent)
         self._newest = max(self._newest, segment.extent.last)

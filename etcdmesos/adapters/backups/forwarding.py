@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 
 from attrs import evolve, frozen
@@ -33,8 +33,7 @@ from etcdmesos.statemachine.step import Command, CommandDone, Event
 
 
 class ForwardingBackupPort(BackupPort):
-    """A BackupPort that forwards a snapshot if the command asks for that.  With `recipients`, which
-    are public keys, it forwards and encrypts every snapshot."""
+    """A BackupPort that forwards a snapshot if the command asks for that, or for encryption."""
 
     def __init__(
         self,
@@ -42,7 +41,6 @@ class ForwardingBackupPort(BackupPort):
         opener: Callable[[], Target],
         cluster: str,
         *,
-        recipients: Sequence[str],
         intake: Intake,
         address: str,
         certificate: bytes,
@@ -50,7 +48,6 @@ class ForwardingBackupPort(BackupPort):
     ) -> None:
         """`intake` is served at `address` (http://host:port), and with TLS under `certificate`."""
         super().__init__(post, opener, cluster, cache=cache)
-        self._recipients = tuple(recipients)
         self._intake = intake
         self._address = address
         self._certificate = certificate
@@ -59,9 +56,9 @@ class ForwardingBackupPort(BackupPort):
 
     def _carry_out(self, command: Command) -> Event:
         match command:
-            case PrepareUpload() if command.forwarded or self._recipients:
+            case PrepareUpload() if command.forwarded or command.public_keys:
                 return self._prepare(command)
-            case VerifyBackup() if command.manifest.name in self._uploads or self._recipients:
+            case VerifyBackup() if command.manifest.name in self._uploads:
                 return self._verify(command)
             case AbandonBackup(name=name) if name in self._uploads:
                 upload = self._uploads.pop(name)
@@ -78,7 +75,7 @@ class ForwardingBackupPort(BackupPort):
     def _prepare(self, command: PrepareUpload) -> Event:
         prepared = super()._carry_out(command)
         assert isinstance(prepared, UploadPrepared)
-        upload = _Upload(prepared.way, self._recipients, command.seconds)
+        upload = _Upload(prepared.way, command.public_keys, command.seconds)
         self._uploads[prepared.name] = upload
         path = self._intake.expect(upload.run, seconds=command.seconds)
         url = pinned(self._address + path, self._certificate)

@@ -281,7 +281,7 @@ class Snapshots:
             tool=self._tools.restorer,
             cancelled=self._cancelled,
             keys=self._keys,
-            recipients=backup.encryption.recipients if backup and backup.encryption else (),
+            recipients=backup.public_keys if backup else (),
         )
         if backup is not None:
             point = evolve(opened.point, etcd_version=backup.etcd_version)

@@ -9,14 +9,12 @@ before everybody, itself included (kazoo issue 732).
 
 from __future__ import annotations
 
-import json
 import logging
 import time
 import uuid
 from operator import methodcaller
 from typing import Any
 
-from attrs import frozen
 from kazoo.exceptions import KazooException, NodeExistsError, NoNodeError, NotEmptyError
 
 from etcdmesos.adapters.zookeeper.client import (
@@ -27,38 +25,14 @@ from etcdmesos.adapters.zookeeper.client import (
     words,
 )
 from etcdmesos.cluster import election as rules
+from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.events import Event
 from etcdmesos.statemachine.ports import Clock, Post
 
 logger = logging.getLogger(__name__)
 
+FOLDER = "election"
 _CLOSE_SECONDS = 2.0
-
-
-@frozen(kw_only=True)
-class Contender:
-    """A scheduler that takes part in the election."""
-
-    host: str
-    pid: int
-    admin: str
-    """The address of its admin interface, host:port."""
-
-    def __str__(self) -> str:
-        """The name that standbys show, and take the admin address from."""
-        return f"{self.host}, process {self.pid}, admin {self.admin}"
-
-    def to_bytes(self) -> bytes:
-        return json.dumps({"host": self.host, "pid": self.pid, "admin": self.admin}).encode()
-
-    @staticmethod
-    def named_in(data: bytes) -> str:
-        """Its name for people: `host, process 17, admin 10.0.0.1:23400`."""
-        try:
-            stored = json.loads(data)
-            return str(Contender(host=stored["host"], pid=stored["pid"], admin=stored["admin"]))
-        except (ValueError, TypeError, KeyError, RecursionError):
-            return "an unknown scheduler"
 
 
 class Election:
@@ -75,7 +49,7 @@ class Election:
     ) -> None:
         """`path` is `/path/<framework name>`; it is made if missing."""
         self._session = session
-        self._path = f"{path}/election"
+        self._path = f"{path}/{FOLDER}"
         self._contender = contender
         # Found again by this name, should the answer to its creation be lost.
         self._name = f"{uuid.uuid4().hex}-"
@@ -161,7 +135,7 @@ class Election:
             )
         except NoNodeError:
             return None
-        return Contender.named_in(data)
+        return str(Contender.from_bytes(data) or "an unknown scheduler")
 
     def _stand(self) -> None:
         place, data = f"{self._path}/{self._name}", self._contender.to_bytes()

@@ -14,6 +14,9 @@ from etcdmesos.cluster.corruption.suspect_log import plan_marks
 from etcdmesos.cluster.cutover import revision_of
 from etcdmesos.cluster.queries.copies import base_backups, older_logs, open_log
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.protections import (
+    in_force,
+)
 from etcdmesos.cluster.state.commands import SaveHash
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
@@ -100,6 +103,7 @@ def _situation(model: Model, now: float) -> Situation:
         cluster_id=model.record.cluster_id,
         member=_watched(model, state.leader),
         serving=state.serving,
+        public_keys=in_force(model).public_keys,
         suspect=suspect,
         base=None if suspect else next(newest, None),
         previous=None if suspect else next(newest, None),

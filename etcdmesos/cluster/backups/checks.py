@@ -16,6 +16,10 @@ from etcdmesos.cluster.backups.schedule import ask_for_backup, chosen, size_of
 from etcdmesos.cluster.queries.copies import base_backups, installation
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
+from etcdmesos.cluster.queries.protections import (
+    in_force,
+    with_protections,
+)
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.commands import (
     CheckRestorable,
@@ -52,6 +56,7 @@ def plan_checks(context: Context) -> Context:
         newest=newest.name if newest else "",
         older=tuple(in_turn(installation(model).with_logs[1:], model.checks.turn, 1)),
         with_log=bool(model.settings.change_log),
+        public_keys=in_force(model).public_keys,
         stored=follower.run if follower.base == newest else None,
     )
     return _note(context, outdated=False).ask(check)
@@ -94,6 +99,7 @@ def note_catalogue(context: Context, catalogue: Catalogue) -> Context:
     newest = next(base_backups(context.model), None)
     expected = context.model.checks.lost or (newest.name if newest else "")
     context = with_catalogue(context, catalogue)
+    context = context.update(record=with_protections(context.model.record, context.model))
     found = next(base_backups(context.model), None)
     superseded = found is not None and is_newer(found.name, expected)
     if not expected or superseded or expected in installation(context.model).by_name:

@@ -20,6 +20,9 @@ from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.busy_members import defragmenting, is_loading
 from etcdmesos.cluster.queries.copies import current_backups
 from etcdmesos.cluster.queries.health import Assessment, assess
+from etcdmesos.cluster.queries.protections import (
+    in_force,
+)
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.commands import (
@@ -224,6 +227,7 @@ def _open(context: Context, run: BackupRun, size: int) -> Context:
         size=size,
         seconds=run.ends_at - context.now,
         forwarded=in_image or bool(context.model.settings.container_image),
+        public_keys=in_force(context.model).public_keys,
     )
     return with_run(context, run).wake_by(run.ends_at).emit(order)
 

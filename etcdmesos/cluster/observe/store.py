@@ -7,6 +7,9 @@ from attrs import evolve
 from etcdmesos.cluster.membership.departure import with_size_given
 from etcdmesos.cluster.migration.members import halved
 from etcdmesos.cluster.queries.new_cluster import awaits
+from etcdmesos.cluster.queries.protections import (
+    with_protections,
+)
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.safety.origin import with_origin
 from etcdmesos.cluster.state import commands as c
@@ -72,7 +75,7 @@ def take_record(context: Context) -> Context:
         record = with_origin(with_size_given(record, settings), settings)
     if settings.auto_compaction:
         record = evolve(record, auto_compaction=settings.auto_compaction)
-    record = with_usable_tls(record, settings)
+    record = with_protections(with_usable_tls(record, settings), context.model)
 
     # Of tasks that were never on record (their launch was not let out), nothing is remembered:
     # their names may be used now, for the first time.
@@ -284,6 +287,11 @@ def lose_leadership(context: Context) -> Context:
             c.Exit(status=1, reason=f"this scheduler is no longer active: {reason}")
         )
     return context.update(leadership=evolve(leadership, reason=reason))
+
+
+def note_schedulers(context: Context) -> Context:
+    """Keep the list of schedulers for the status."""
+    return context.update(schedulers=event_of(context, e.SchedulersSeen).schedulers)
 
 
 def note_holder(context: Context) -> Context:

@@ -13,6 +13,9 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import foreign_volume_role
 from etcdmesos.cluster.queries.members import dead_names, statuses
 from etcdmesos.cluster.queries.memo import memoised
+from etcdmesos.cluster.queries.protections import (
+    reseed_timeout,
+)
 from etcdmesos.cluster.queries.quorum import configurations, quorum_impossible
 from etcdmesos.cluster.queries.quorum_loss import quorum_gone
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
@@ -85,10 +88,10 @@ def awaited_until(model: Model, member: Member, now: float) -> float:
         return since + settings.member_timeout if restarts_in_place(model, member, now) else 0.0
     if has_data(model, member):
         since = now if model.quorum_watch is None else model.quorum_watch.waiting_since
-        return since + settings.reseed_timeout
+        return since + reseed_timeout(model)
     if restart is None or model.ended(member):
         return 0.0
-    return restart.at + settings.reseed_timeout
+    return restart.at + reseed_timeout(model)
 
 
 def members_awaited(model: Model, now: float) -> tuple[Member, ...]:
@@ -172,4 +175,4 @@ def start_blocked_until(model: Model, member: Member) -> float:
         return 0.0
     last = model.tasks[member.tasks[-1].id]
     blocked = last.state is TaskState.FAILED and last.source == "SOURCE_EXECUTOR"
-    return restart.again_at + model.settings.reseed_timeout if blocked else 0.0
+    return restart.again_at + reseed_timeout(model) if blocked else 0.0

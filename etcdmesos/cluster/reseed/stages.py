@@ -20,6 +20,9 @@ from etcdmesos.cluster.queries.members import (
     only_learners_reason,
     reachable_members,
 )
+from etcdmesos.cluster.queries.protections import (
+    reseed_timeout,
+)
 from etcdmesos.cluster.queries.quorum_loss import majority_reachable, quorum_gone
 from etcdmesos.cluster.queries.recovery_attempt import (
     awaiting_snapshot,
@@ -193,7 +196,7 @@ def _holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     if due.until is None and is_reading(model):
         return NotYet()  # a download has its own timeout
     # A living cluster is out of service for this: then there is nothing to wait for.
-    patience = 0.0 if reseed.living else model.settings.reseed_timeout
+    patience = 0.0 if reseed.living else reseed_timeout(model)
     ends_at = due.until or _ends_at(model, limit + patience)
     # Another attempt tries the newer copy again.
     if context.now < ends_at and due.reason.code not in (Code.COPY_NEWER, Code.COPY_JUST_LOST):

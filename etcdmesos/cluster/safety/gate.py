@@ -66,7 +66,7 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
-from etcdmesos.backups.retention import expired
+from etcdmesos.backups.retention import Retention, expired
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.agreement import all_voters_agree
 from etcdmesos.cluster.queries.alarms import CORRUPT
@@ -77,6 +77,9 @@ from etcdmesos.cluster.queries.leftovers import ignores_hold
 from etcdmesos.cluster.queries.members import down_reason, statuses
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.own_data import MAX_RESTARTS
+from etcdmesos.cluster.queries.protections import (
+    in_force,
+)
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.readiness import readiness_blocker
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, command_fields, seed_of
@@ -328,22 +331,32 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     needed |= {leftover.backup for leftover in model.record.leftovers}
     if (drilled := model.under_way(c.DrillBackup)) is not None:
         needed.add(drilled.manifest.name)
-    if model.settings.change_log:
+    protections = in_force(model)
+    if protections.change_log_interval:
         needed |= copies.log_holders(model)
     own_origin = origin_of(model.record.framework_id)
-    return _expired(catalogue, settings, own_origin, needed)
+    return _expired(catalogue, settings, protections.retentions, own_origin, needed)
 
 
 @memoised
 def _expired(
-    catalogue: Catalogue, settings: BackupSettings, own_origin: str, needed: set[str]
+    catalogue: Catalogue,
+    settings: BackupSettings,
+    retentions: tuple[Retention, ...],
+    own_origin: str,
+    needed: set[str],
 ) -> tuple[str, ...]:
     size = next(
         (backup.size for backup in catalogue.backups if origin_in(backup.name) == own_origin), 0
     )
-    apart = 2 * (settings.interval + settings.limit_of(size))
-    old = expired(catalogue, settings.keep, own_origin, apart, settings.interval)
-    return tuple(name for name in old if name not in needed)
+
+    def past(retention: Retention) -> tuple[str, ...]:
+        apart = 2 * (retention.interval + settings.limit_of(size))
+        return expired(catalogue, retention.keep, own_origin, apart, retention.interval)
+
+    old, *by_others = map(past, dict.fromkeys((settings.retention, *retentions)))
+    deletable = set(old).intersection(*by_others) - needed
+    return tuple(name for name in old if name in deletable)
 
 
 _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {

@@ -28,6 +28,10 @@ from etcdmesos.cluster.queries.own_data import (
     start_blocked_until,
     wait_for,
 )
+from etcdmesos.cluster.queries.protections import (
+    in_force,
+    reseed_timeout,
+)
 from etcdmesos.cluster.queries.quorum import (
     Configuration,
     configurations,
@@ -53,10 +57,10 @@ from etcdmesos.cluster.safety.seed_choice import (
     by_policy,
     recently_lost,
     unreadable_copy,
+    wait_for_unread_backups,
 )
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.protocol.orders import Seed
 from etcdmesos.statemachine.asking import doubling
@@ -93,7 +97,7 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return possible
     if watch is None:
         return Wait(Reason(Code.QUORUM_NOT_LOST))
-    if not settings.auto_reseed:
+    if in_force(model).manual_reseed:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if (intact := _intact_data_blocker(model, now, "reseed") or _down_with_data(model)) is not None:
         return Wait(intact)
@@ -106,7 +110,7 @@ def may_reseed(model: Model, now: float) -> Verdict:
     if newer is not None and newer.about["has"] > reachable_revision:
         return Wait(newer)
     may_be_newer = search or (backups_unreadable(model) and not change_log.followed(model))
-    if may_be_newer and settings.reseed_policy is not ReseedPolicy.TIMEOUT:
+    if may_be_newer and in_force(model).proven_reseed:
         return Wait(Reason(Code.BACKUPS_UNREADABLE, said=search.failure if search else ""))
     last_failure = model.record.reseed_setback
     if learners := only_learners(model):
@@ -123,10 +127,12 @@ def may_reseed(model: Model, now: float) -> Verdict:
     verdict = _waited_long_enough(model, watch.waiting_since, now)
     if isinstance(verdict, Wait):
         return verdict
+    if wait := wait_for_unread_backups(model, watch.waiting_since, now):
+        return wait
     # Each copy is waited for, and members that have just returned get time to elect a leader.
-    deadlines = [model.lost_at[m.name] + settings.reseed_timeout for m in recently_lost(model, now)]
+    deadlines = [model.lost_at[m.name] + reseed_timeout(model) for m in recently_lost(model, now)]
     if watch.majority_since is not None:
-        deadlines.append(watch.majority_since + min(ELECTION_SECONDS, settings.reseed_timeout))
+        deadlines.append(watch.majority_since + min(ELECTION_SECONDS, reseed_timeout(model)))
     until = max(deadlines, default=now)
     return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until) if now < until else verdict
 
@@ -134,7 +140,7 @@ def may_reseed(model: Model, now: float) -> Verdict:
 def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
     """Apply -reseed-policy and -reseed-timeout to voters that are neither dead nor reachable."""
     settings = model.settings
-    unproven = settings.reseed_policy is ReseedPolicy.TIMEOUT
+    unproven = not in_force(model).proven_reseed
     possible, ended = configurations(model.record), dead_names(model)
     if quorum_impossible(possible, ended, frozenset()):
         return Granted(Reason(Code.TOO_MANY_DEAD), unproven)
@@ -150,7 +156,7 @@ def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
         return Wait(Reason(Code.MESOS_STILL_VOUCHES, members=in_contact))
     # A reseed would stop members that are reading their data, and read the same data again.
     loaders = [member for member in model.record.members if is_loading(model, member)]
-    timeout = settings.reseed_timeout
+    timeout = reseed_timeout(model)
     if _complete_a_quorum(model, loaders, possible):
         timeout += max(model.restarted_intact.get(m.name, settings.load_limit) for m in loaders)
     if now < (at := since + timeout):
@@ -323,9 +329,11 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
         # Each is stopped, unless it has the newest copy.
         reason = Reason(Code.WAITING_FOR_END, members=tuple(sorted(strays)))
     if reason is None and (lost := recently_lost(model, now)):
-        until = max(model.lost_at[member.name] for member in lost) + settings.reseed_timeout
+        until = max(model.lost_at[member.name] for member in lost) + reseed_timeout(model)
         return Wait(Reason(Code.COPY_JUST_LOST, members=tuple(m.name for m in lost)), until)
-    return Granted() if reason is None else Wait(reason)
+    if reason is not None:
+        return Wait(reason)
+    return wait_for_unread_backups(model, model.phase_since, now) or Granted()
 
 
 def may_restore_over_living(model: Model, now: float) -> Verdict:

@@ -12,6 +12,11 @@ from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.members import STOPPED, last_report, reachable_members
 from etcdmesos.cluster.queries.own_data import has_data
+from etcdmesos.cluster.queries.protections import (
+    in_force,
+    reseed_timeout,
+    unread_backups,
+)
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of
 from etcdmesos.cluster.reason import Code, Reason
@@ -20,7 +25,6 @@ from etcdmesos.cluster.safety.acts import ChooseSeed, Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import Reseed
-from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.cluster.state.views import LogSearch
 from etcdmesos.etcd.raft_log import shared_revision
 from etcdmesos.protocol.orders import SavedSnapshot
@@ -44,6 +48,9 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     lost = tuple(m.name for m in recently_lost(model, now) if not _measured_below(model, m, act))
     if lost and not reseed.by_operator:
         return Wait(Reason(Code.COPY_JUST_LOST, members=lost))
+    # This wait is already over unless another scheduler began the reseed.
+    if not reseed.by_operator and (wait := wait_for_unread_backups(model, model.mesos.since, now)):
+        return wait
     if backup is None:
         doubt = _possibly_newer_copy(model, act)
     else:
@@ -195,10 +202,17 @@ def _measured_below(model: Model, member: Member, act: ChooseSeed) -> bool:
 
 def by_policy(model: Model, doubt: Reason, since: float, now: float) -> Verdict:
     """Apply -reseed-policy to the wait for an unreadable copy that may be newer."""
-    if model.settings.reseed_policy is not ReseedPolicy.TIMEOUT:
+    if in_force(model).proven_reseed:
         return Wait(doubt)
-    until = since + model.settings.reseed_timeout
+    until = since + reseed_timeout(model)
     return Wait(doubt, until) if now < until else Granted(doubt)
+
+
+def wait_for_unread_backups(model: Model, since: float, now: float) -> Wait | None:
+    """Apply -reseed-policy to backups that this scheduler is not configured to read."""
+    doubt = unread_backups(model)
+    verdict = doubt and by_policy(model, doubt, since, now)
+    return verdict if isinstance(verdict, Wait) else None
 
 
 def backups_unreadable(model: Model) -> bool:
@@ -209,7 +223,7 @@ def backups_unreadable(model: Model) -> bool:
 
 def recently_lost(model: Model, now: float) -> list[Member]:
     """Return the voters that may still have data and became unreachable within -reseed-timeout."""
-    reachable, since = reachable_members(model), now - model.settings.reseed_timeout
+    reachable, since = reachable_members(model), now - reseed_timeout(model)
     return [
         member
         for member in voters(model.record)

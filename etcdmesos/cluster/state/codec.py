@@ -42,6 +42,7 @@ _OPTIONAL_FIELDS: Mapping[type, tuple[str, ...]] = {
         "corrupt_removed",
         "suspect_logs",
         "closure",
+        "protections",
         "extensions",
     ),
 }
@@ -67,8 +68,9 @@ _converter = _make_converter()
 def encode(record: Record) -> bytes:
     """Return the bytes to store for `record`."""
     stored = _converter.unstructure(record)
-    if record.schema == 5 and _fits_schema_4(record, stored):
-        stored["schema"] = 4  # so that the scheduler can still be downgraded
+    if record.schema == 6 and "protections" not in stored:
+        # The oldest schema that fits, so that the scheduler can still be downgraded.
+        stored["schema"] = 4 if _fits_schema_4(record, stored) else 5
     return json.dumps(stored, sort_keys=True).encode()
 
 
@@ -206,11 +208,17 @@ def _unpack_why(restore: Stored) -> Stored:
     return {**restore, "why": why, "details": details}
 
 
+def _protecting(stored: Stored) -> Stored:
+    """Schema 5 had no protections.  The next active scheduler adds its own."""
+    return stored
+
+
 MIGRATIONS: Mapping[int, Callable[[Stored], Stored]] = {
     1: _uninstalling,
     2: _reseeding,
     3: _restoring,
     4: _unpack_texts,
+    5: _protecting,
 }
 
 

@@ -348,6 +348,8 @@ class CheckRestorable(Paced):
     with_log: bool = False
     stored: Extent | None = None
     """The run of segments that was stored after `newest`."""
+    public_keys: tuple[str, ...] = ()
+    """The keys that it should be encrypted for."""
 
 
 @frozen(kw_only=True)
@@ -378,6 +380,8 @@ class PrepareUpload(Command):
     forwarded: bool = False
     """Send it through the scheduler.  An executor in an image cannot see the agent's folders and
     CA certificates, which the target may need."""
+    public_keys: tuple[str, ...] = ()
+    """The snapshot is encrypted for these keys."""
 
 
 @frozen(kw_only=True)

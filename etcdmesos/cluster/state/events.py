@@ -23,6 +23,7 @@ from etcdmesos.change_log.model import LogOpened as LogOpened
 from etcdmesos.change_log.model import ReadingFailed as ReadingFailed
 from etcdmesos.change_log.model import SegmentStored as SegmentStored
 from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.views import Continuation, Defragmented
 from etcdmesos.etcd.hashes import DataHash, Position
@@ -63,6 +64,13 @@ class LeadershipLost(Event):
     """The session has expired: another scheduler may lead by now."""
 
     reason: str
+
+
+@frozen(kw_only=True)
+class SchedulersSeen(Event):
+    """These schedulers are running: the active one, then the standbys.  Empty if unknown."""
+
+    schedulers: tuple[Contender, ...]
 
 
 @frozen(kw_only=True)
@@ -453,7 +461,9 @@ class PauseAsked(OperatorAsked):
 
 @frozen(kw_only=True)
 class AcknowledgeAsked(OperatorAsked):
-    """The operator knows that a reseed or a restore may have lost writes."""
+    """The operator accepts a finding: a possible loss of writes, or weaker protections."""
+
+    finding: str = "data_loss"
 
 
 @frozen(kw_only=True)

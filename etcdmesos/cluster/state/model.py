@@ -14,6 +14,7 @@ from attrs import evolve, field, frozen
 from etcdmesos.change_log.model import Follower
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.availability import Availability
+from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.disk import Disk
 from etcdmesos.cluster.state.growth import Growth
 from etcdmesos.cluster.state.placement import AgentFailures, Attempts, Place
@@ -341,6 +342,8 @@ class Model(Stateful):
     """Nothing may be done by it until `store.loaded`; a standby only shows what it last read."""
     leadership: Leadership = Leadership()
     store: StoreLink = StoreLink()
+    schedulers: tuple[Contender, ...] = ()
+    """The active scheduler, then the standbys; empty if unknown.  No decision depends on it."""
     exposure: str = ""
     """Why the record could not be protected from other users of ZooKeeper."""
     uncertified: str = ""

@@ -15,12 +15,13 @@ from attrs import evolve, field, frozen
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.cluster.state.closure import Closure
 from etcdmesos.cluster.state.migration import LeftOutside, Move, MoveStage, Outside
+from etcdmesos.cluster.state.protections import UNPROTECTED, Protections
 from etcdmesos.cluster.state.reseed import Reseed, Reseeded
 from etcdmesos.cluster.state.restore import Restore, Restored
 from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.mesos.resources import Claim
 
-SCHEMA = 5
+SCHEMA = 6
 LONGEST_HISTORY = 10
 """How many reseeds, and how many restores, are remembered."""
 
@@ -409,6 +410,8 @@ class Record:
     """How long etcd keeps history, for its `--auto-compaction-retention`; "0", or "" in a record of
     an older version: for ever.  It is on record because all members need the same value: whichever
     leads compacts for all."""
+    protections: Protections = UNPROTECTED
+    """The strongest that any active scheduler has had since an operator accepted weaker ones."""
     extensions: Mapping[str, Any] = field(default={}, hash=False)
     """JSON values that later versions add for information.  A scheduler preserves the keys that it
     does not know, so nothing that it must obey belongs here."""

@@ -10,7 +10,7 @@ import math
 
 from attrs import field, frozen
 
-from etcdmesos.backups.retention import Keep
+from etcdmesos.backups.retention import Keep, Retention
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.constraints import Constraint
 from etcdmesos.protocol.orders import Tool
@@ -41,6 +41,7 @@ class BackupSettings:
     jitter: float = 0.1
     """The part of the interval by which clusters differ, so that not all back up at once."""
     keep: Keep = field(factory=lambda: Keep(count=48))
+    public_keys: tuple[str, ...] = ()
     drill_interval: float = 0.0
     """Between two restore drills; 0: there are none."""
     change_log_interval: float = 0.0
@@ -60,6 +61,10 @@ class BackupSettings:
     """Bytes per second."""
     look_again: float = 3600.0
     """How often the list of backups is read while nothing changes."""
+
+    @property
+    def retention(self) -> Retention:
+        return Retention(self.keep, self.interval)
 
     def limit_of(self, size: int) -> float:
         """How long a backup of `size` bytes may take."""
@@ -106,6 +111,7 @@ class RestoreSettings:
     another problem."""
 
 
+RESEED_TIMEOUT = 240.0
 AUTO_COMPACTION = "1h"
 """Without compaction, steady writes would fill etcd's quota with history."""
 
@@ -332,7 +338,7 @@ class Settings:
 
     auto_reseed: bool = True
     """Whether a cluster that has lost its quorum is reseeded automatically."""
-    reseed_timeout: float = 240.0
+    reseed_timeout: float = RESEED_TIMEOUT
     """How long quorum must be lost before a reseed (the original's default).  There is no wait if
     so many members are dead that no second cluster can serve."""
     load_limit: float = 1200.0

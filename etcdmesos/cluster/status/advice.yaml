@@ -108,6 +108,11 @@ findings:
     do: >-
       Read `etcd-mesos-ctl incidents`, and tell the cluster's users.  If former members return, you can [recover the
       writes](reseeding.md#recover-lost-writes).  Run `etcd-mesos-ctl acknowledge` to clear the warning
+  protection:
+    means: The active scheduler's settings protect the data less than an earlier scheduler's did
+    do: >-
+      Restart it with the flags that the message names.  If the change is intended, make it on all schedulers, then run
+      `etcd-mesos-ctl acknowledge protection`.  See [protections](operating.md#protections)
   no_quorum:
     means: A majority of the members is lost.  etcd accepts no writes, and no member can be replaced
     do: See [a majority is lost](#a-majority-is-lost)

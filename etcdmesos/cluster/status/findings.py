@@ -29,6 +29,9 @@ from etcdmesos.cluster.queries.health import (
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.mixed_versions import mixed_versions_warning
 from etcdmesos.cluster.queries.own_data import missing_etcd_blocker, volume_role_blocker
+from etcdmesos.cluster.queries.protections import (
+    weakened,
+)
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.versions import running_versions, version_blocker
@@ -92,6 +95,7 @@ class FindingKind(enum.Enum):
     LOST_WRITES = "lost_writes"
     MEMORY = "memory"
     DATA_LOSS = "data_loss"
+    PROTECTION = "protection"
 
 
 @frozen(kw_only=True)
@@ -314,6 +318,8 @@ def _of_the_term(model: Model, now: float) -> Iterator[Finding]:
 
 
 def _of_backups(model: Model, now: float) -> Iterator[Finding]:
+    if (reason := weakened(model)) is not None:
+        yield _finding(FindingKind.PROTECTION, reason)
     if (reason := check_trouble(model)) is not None:
         yield _finding(FindingKind.BACKUP, reason)
     if (reason := trouble(model)) is not None:

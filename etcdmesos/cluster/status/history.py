@@ -46,6 +46,7 @@ from etcdmesos.cluster.status.ignored_flags import flag_news
 from etcdmesos.cluster.status.leftovers import leftover_news
 from etcdmesos.cluster.status.progress import defrag_news, planned_work
 from etcdmesos.cluster.status.recovery import reseed_news, restore_news
+from etcdmesos.cluster.status.schedulers import scheduler_news
 from etcdmesos.cluster.status.timelines import timeline_news
 from etcdmesos.cluster.status.verdict import verdict_news
 from etcdmesos.cluster.status.why import reasons
@@ -90,6 +91,7 @@ def history_of(
         *_backed_up(before, step.model),
         *timeline_news(before, step.model),
         *flag_news(event, before, step.model),
+        *scheduler_news(before, step.model),
         *restore_news(known, step.model),
         *closure_news(before, step.model, now),
         *_of_newcomers(before, step.model),

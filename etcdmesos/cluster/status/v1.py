@@ -22,6 +22,7 @@ from etcdmesos.cluster.state.record import Step
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.backups import listed, s3_server
 from etcdmesos.cluster.status.forecast import forecast_stats
+from etcdmesos.cluster.status.schedulers import scheduler_list
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.units import iso
 from etcdmesos.version import VERSION
@@ -51,6 +52,7 @@ def status(model: Model, now: float) -> dict[str, Any]:
         "next": forecast_stats(model, now),
         "data_loss": _data_loss(model),
         "security": _security(model),
+        "schedulers": scheduler_list(model),
         "phase": told.pop("phase"),
         "phase_since": _moment(model, model.phase_since),
         "pause": _pause(model, now),

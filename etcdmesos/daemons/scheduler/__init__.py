@@ -1,6 +1,6 @@
 """The scheduler as a library.  docs/embedding.md shows how to use it."""
 
-from etcdmesos.adapters.zookeeper.election import Contender
+from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.daemons.scheduler.scheduler import Scheduler
 from etcdmesos.daemons.scheduler.storage import Election

@@ -38,9 +38,7 @@ class BackupServices:
         )
         self._following = None
         if backups.open_target is not None:
-            self._following = Following(
-                watcher(**setup.etcd_access), backups.open_target, recipients=backups.public_keys
-            )
+            self._following = Following(watcher(**setup.etcd_access), backups.open_target)
 
     def snapshots(self) -> Snapshots:
         """Open the backups for a restore, which may also name another target."""
@@ -57,13 +55,12 @@ class BackupServices:
     def ports(self, post: Post[Event], server: ArtifactPort) -> Iterator[CommandPort[Command]]:
         """Build the ports.  A cluster without a target needs only the one for restores."""
         cluster, cache, target = self._config.cluster_name, self._cache, self._backups.open_target
-        recipients, keys = self._backups.public_keys, self._backups.private_keys
+        keys = self._backups.private_keys
         if target is not None and self._following is not None:
             yield ForwardingBackupPort(
                 post,
                 target,
                 cluster,
-                recipients=recipients,
                 cache=cache,
                 intake=server.intake,
                 address=server.url,
@@ -71,7 +68,7 @@ class BackupServices:
             )
             yield DrillPort(post, target, cluster, self._tools, keys, cache=cache)
             over_http = self._config.backup_url.lower().startswith(("http:", "https:"))
-            checker = partial(Checker, recipients=recipients, keys=keys, lists_deleted=over_http)
+            checker = partial(Checker, keys=keys, lists_deleted=over_http)
             yield CheckPort(post, lambda: checker(target(), cluster, cache))
             yield ChangeLogPort(post, self._following)
             yield ChangesPort(

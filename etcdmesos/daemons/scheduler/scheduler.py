@@ -15,9 +15,9 @@ from attrs import evolve
 from etcdmesos.adapters.mesos.master_reading import Sandboxes
 from etcdmesos.adapters.mesos.scheduler import wall_clock
 from etcdmesos.adapters.stores.endings import StoreWithEndings
-from etcdmesos.adapters.zookeeper.election import Contender
 from etcdmesos.cluster.controller import Controller
-from etcdmesos.cluster.state.events import StopAsked
+from etcdmesos.cluster.state.contender import Contender
+from etcdmesos.cluster.state.events import SchedulersSeen, StopAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Artifacts, RunMode
@@ -27,6 +27,7 @@ from etcdmesos.config.programs import find_programs
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.config.scheduler_warnings import unencrypted_connections, warnings
+from etcdmesos.config.shared_settings import shared_settings
 from etcdmesos.daemons.adapter import Adapter, attach
 from etcdmesos.daemons.daemon import Daemon
 from etcdmesos.daemons.scheduler.address_check import AddressCheck
@@ -109,10 +110,17 @@ class Scheduler(Daemon):
             runtime.attach(port)
 
         address = urlsplit(url).netloc
-        if (election := storage.election) is not None:
-            election.start(
-                post, Contender(host=socket.gethostname(), pid=os.getpid(), admin=address)
-            )
+        contender = Contender(
+            host=socket.gethostname(),
+            pid=os.getpid(),
+            admin=address,
+            version=VERSION,
+            settings=shared_settings(config, settings),
+        )
+        if (election := storage.election) is None:
+            post(SchedulersSeen(schedulers=(contender,)))
+        else:
+            election.start(post, contender)
             resources.callback(election.close)
         resources.callback(self._admin.stop_recording)
         self._address_check = AddressCheck(addresses, detector, self.stop)

@@ -18,7 +18,9 @@ from etcdmesos.adapters.stores.memory import (
 from etcdmesos.adapters.stores.zookeeper import RecordGuard, ZooKeeperStore
 from etcdmesos.adapters.zookeeper import election as zookeeper
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession
+from etcdmesos.adapters.zookeeper.contenders import ContenderWatch
 from etcdmesos.adapters.zookeeper.sessions import ZooKeeperSessions
+from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.errors import BadUsage
@@ -31,12 +33,12 @@ _HISTORY = "history"
 class Election(Protocol):
     """Chooses the one scheduler of a cluster that acts.  The others are standbys."""
 
-    def start(self, post: Post[Event], contender: zookeeper.Contender, /) -> None:
+    def start(self, post: Post[Event], contender: Contender, /) -> None:
         """Join the election, and return at once.
 
         Post LeadershipGained when this scheduler is elected, LeadershipSuspended while that cannot
         be confirmed, and LeadershipLost once another may be elected.  On a standby, post LeaderSeen
-        with the `str` of the elected contender.
+        with the `str` of the elected contender.  SchedulersSeen is optional.
         """
         ...
 
@@ -52,7 +54,7 @@ class ZooKeeperElection:
         self._session, self._path, self._guarded = session, path, guarded
         self._resources = ExitStack()
 
-    def start(self, post: Post[Event], contender: zookeeper.Contender, /) -> None:
+    def start(self, post: Post[Event], contender: Contender, /) -> None:
         if self._guarded:
             guard = RecordGuard(self._session, self._path, post)
             self._resources.callback(guard.close)
@@ -62,6 +64,7 @@ class ZooKeeperElection:
         )
         self._resources.callback(self._election.close)
         self._election.start()
+        self._resources.callback(ContenderWatch(self._session, self._path, post).close)
 
     def close(self) -> None:
         self._resources.close()

@@ -8,8 +8,9 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
+from etcdmesos.cluster.queries.protections import in_force
 from etcdmesos.cluster.queries.quorum import voters
-from etcdmesos.cluster.safety import seed_choice
+from etcdmesos.cluster.safety import recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Granted
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.model import Context, Model, ProgressView
@@ -116,7 +117,11 @@ def does_not_wait_for_the_time_out() -> Cores:
 @planted("reseeds_only_when_quorum_is_gone")
 def reseeds_unasked() -> Cores:
     """The scheduler ignores -auto-reseed=false."""
-    return _believing(lambda model, _: {"settings": evolve(model.settings, auto_reseed=True)})
+    return replacing(
+        scheduler_with(),
+        recovery,
+        in_force=lambda model: evolve(in_force(model), manual_reseed=False),
+    )
 
 
 @planted("reseeds_only_when_quorum_is_gone")

@@ -123,7 +123,6 @@ class Scheduler:
             lambda _command, _after, deliver, _ttls: Watch(cluster, deliver),
             lambda: site.target,
             LogClock(lambda: site.now, lambda: site.now),
-            recipients=self._recipients,
         )
 
     def write(self, count: int) -> None:
@@ -179,7 +178,14 @@ class Scheduler:
         """Open the last backup's folder.  A process that has no watch yet starts one at `after`."""
         *earlier, base = self.cluster.backups
         previous = next(filter(self.site.is_complete, reversed(earlier)), None)
-        self._following.carry_out(OpenLog(cluster_id=self.cluster.id, base=base, previous=previous))
+        self._following.carry_out(
+            OpenLog(
+                cluster_id=self.cluster.id,
+                base=base,
+                previous=previous,
+                public_keys=self._recipients,
+            )
+        )
         if not self.stored_revision:
             self.stored_revision = after
             self._watch(restart_at=after)

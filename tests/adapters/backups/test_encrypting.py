@@ -56,7 +56,14 @@ class Stand:
     port: int
 
     def prepare(self, size: int = len(SNAPSHOT), seconds: float = 60.0) -> UploadPrepared:
-        asked = PrepareUpload(origin=ORIGIN, generation=1, epoch=1, size=size, seconds=seconds)
+        asked = PrepareUpload(
+            origin=ORIGIN,
+            generation=1,
+            epoch=1,
+            size=size,
+            seconds=seconds,
+            public_keys=(KEY.public, SECOND.public),
+        )
         prepared = self.backing_up.asks(asked)
         assert isinstance(prepared, UploadPrepared), prepared
         return prepared
@@ -95,11 +102,9 @@ def stand(target: Target, patience: Patience = ANSWERS) -> Iterator[Stand]:
         "address": f"http://127.0.0.1:{server.port}",
         "certificate": identity.certificate,
     }
-    recipients, keys = (KEY.public, SECOND.public), age.PrivateKeys(read=lambda: private)
+    keys = age.PrivateKeys(read=lambda: private)
     tools = Tools(etcd=Path("/nonexistent"), restorer=None)
-    backups = ForwardingBackupPort(
-        said.put, recipients=recipients, intake=intake, **place, **common
-    )
+    backups = ForwardingBackupPort(said.put, intake=intake, **place, **common)
     snapshots = Snapshots(tools=tools, keys=keys, **place)
     restores = RestorePort(said.put, relay=relay, snapshots=snapshots, **common)
     with contextlib.closing(server), contextlib.closing(backups), contextlib.closing(restores):

@@ -230,6 +230,20 @@ def test_nothing_is_green_until_data_loss_is_acknowledged(window):
         assert (window.texts("#loss"), window.run(GREEN)) == ([""], True)
 
 
+@needs_browser
+def test_standbys_are_listed_and_weaker_settings_can_be_accepted(window):
+    story = "given healthy backups=yes\nstart size=3\nrecord stored\nsubscribed fw-1\n"
+    story += "running etcd-1 etcd-2 etcd-3 reconciled\nschedulers node1 node2:backup-url=s3://b"
+    with opened(window, story):
+        window.wait(SHOWN.format("schedulers"), "Standby: node2 (a:1), version 1")
+        assert window.texts("#schedulers li") == ["Has -backup-url=s3://b (active: not set)."]
+        window.wait(SHOWN.format("findings"), "Backups have stopped")
+        window.press("Accept the weaker settings")
+        window.fill("#action [type=password]", TOKEN)
+        window.click("button.do")
+        window.wait(SHOWN.format("dialog"), "no longer has -backup-url=s3://bucket/etcd")
+
+
 def outage(shown):
     """325 s without writes, noticed after 85 s.  There were 40 writes per second before it, and 12
     after it."""

@@ -65,6 +65,7 @@ export function ofMember(member, { status, acts }, redraw) {
 
 /** The command that fixes a finding, if there is one. */
 export function remedy(finding, { status, acts }, redraw) {
+  if (acts && finding.name === "protection") return button("acknowledge", redraw, { finding: "protection" }, "Accept the weaker settings");
   if (!acts || !status.serving) return null;
   if (["nospace", "quota"].includes(finding.name)) return button("defrag", redraw);
   if (finding.name === "backup") return button("backup", redraw);
@@ -88,7 +89,7 @@ export function remedies({ status, acts }, redraw) {
 
 export const backUp = ({ status, acts }, redraw) => acts && status.serving && button("backup", redraw);
 
-export const acknowledge = ({ acts }, redraw) => acts && button("acknowledge", redraw);
+export const acknowledge = ({ acts }, redraw) => acts && button("acknowledge", redraw, { finding: "data_loss" });
 
 /** What restores a backup.  An undo backup needs its log, which has the writes until the members were stopped. */
 export const sourceOf = ({ name, undo, cluster_id }, status) => ({ source: name, at: undo && cluster_id !== status.cluster_id ? "end" : "" });
@@ -134,6 +135,7 @@ export function dialog({ status }, redraw) {
     send(status, redraw);
   } },
     h("p", {}, `${operation.summary}.`),
+    status.findings.filter(({ name }) => name === given.finding).map(({ text }) => h("p", {}, sentence(text))),
     fields.map(([name, schema]) => field(name, schema, status, redraw)),
     h("ul", { class: `preview${refused ? " refused" : ""}` }, preview?.lines.map((line) => h("li", {}, capital(line))),
       changesLeases() && h("li", {}, leaseList(preview.leases))),

@@ -9,6 +9,7 @@ import { login } from "./login.js";
 import { logs } from "./logs.js";
 import { members } from "./members.js";
 import { progress } from "./progress.js";
+import { schedulers } from "./schedulers.js";
 import { active, follow, isStandby, own } from "./source.js";
 import { findings, identity, loss, masthead, state, tiles } from "./state.js";
 import { statechart } from "./statechart.js";
@@ -17,7 +18,7 @@ import { urgency, verdictOf } from "./verdict.js";
 import { duration } from "./words.js";
 
 const SECTIONS = {
-  masthead, login, loss, state, findings, progress, tiles, members, timeline, incidents, events,
+  masthead, login, loss, state, findings, progress, tiles, members, timeline, incidents, events, schedulers,
   backups, actions, past, statechart, identity, dialog, logs,
 };
 const STALE_SECONDS = 13;

@@ -1,0 +1,51 @@
+"""Clears the findings that stay until an operator acknowledges them."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.cluster.data_loss import unacknowledged
+from etcdmesos.cluster.observe.operator import accepted, not_now, refused
+from etcdmesos.cluster.queries.protections import missing_flags, weakened
+from etcdmesos.cluster.state.events import AcknowledgeAsked
+from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.protections import Protections
+from etcdmesos.statemachine.context import event_of
+
+
+def take_acknowledge(context: Context) -> Context:
+    """Clear only the named finding, so that nobody turns encryption off by accident."""
+    if blocker := not_now(context):
+        return refused(context, blocker)
+    match event_of(context, AcknowledgeAsked).finding:
+        case "data_loss":
+            return _accept_data_loss(context)
+        case "protection":
+            return _accept_protections(context)
+        case other:
+            return refused(
+                context, f"cannot acknowledge '{other:.40}': use data_loss or protection"
+            )
+
+
+def _accept_data_loss(context: Context) -> Context:
+    record = context.model.record
+    if not (losses := unacknowledged(record)):
+        hint = f", but {reason}" if (reason := weakened(context.model)) else ""
+        return accepted(context, f"there is no data loss to acknowledge{hint}")
+    context = context.update_record(
+        reseeds=tuple(evolve(reseed, unacknowledged=False) for reseed in record.reseeds),
+        restores=tuple(evolve(restore, unacknowledged=False) for restore in record.restores),
+    )
+    which = " and ".join(f"the {loss.about['operation']} at {loss.about['at']}" for loss in losses)
+    return accepted(context, f"acknowledged that {which} may have lost writes")
+
+
+def _accept_protections(context: Context) -> Context:
+    model = context.model
+    if not (flags := missing_flags(model)):
+        return accepted(context, "this scheduler has all of the cluster's protections")
+    context = context.update_record(protections=Protections.of(model.settings))
+    # The check requests a new backup if the keys have changed.
+    context = context.update(checks=evolve(model.checks, due_at=context.now, outdated=True))
+    return accepted(context, f"acknowledged that the cluster no longer has {' '.join(flags)}")

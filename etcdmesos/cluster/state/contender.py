@@ -1,0 +1,46 @@
+"""What a scheduler tells the others about itself."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+
+from attrs import asdict, field, frozen
+
+from etcdmesos.mesos import json_text
+
+
+@frozen(kw_only=True)
+class Contender:
+    """A scheduler that takes part in the election."""
+
+    host: str
+    pid: int
+    admin: str
+    """The address of its admin interface, host:port."""
+    version: str = ""
+    settings: Mapping[str, str] = field(default={}, hash=False)
+    """The settings that should be the same on all schedulers, without secrets.  Earlier versions
+    publish neither these nor their version."""
+
+    def __str__(self) -> str:
+        """The name that standbys show, and take the admin address from."""
+        return f"{self.host}, process {self.pid}, admin {self.admin}"
+
+    def to_bytes(self) -> bytes:
+        return json.dumps(asdict(self)).encode()
+
+    @classmethod
+    def from_bytes(cls, data: bytes) -> Contender | None:
+        """Return the contender that `data` describes, or None if it is unreadable."""
+        try:
+            stored = json_text.loads(data)
+            return cls(
+                host=str(stored["host"]),
+                pid=int(stored["pid"]),
+                admin=str(stored["admin"]),
+                version=str(stored.get("version", "")),
+                settings={name: str(value) for name, value in stored.get("settings", {}).items()},
+            )
+        except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError):
+            return None

@@ -1,0 +1,68 @@
+"""The settings that protect a cluster's data.  The record holds them, so that a scheduler with
+other flags cannot weaken them unnoticed."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from etcdmesos.backups.retention import Retention
+from etcdmesos.cluster.state.settings import RESEED_TIMEOUT, ReseedPolicy, Settings
+
+
+@frozen(kw_only=True)
+class Protections:
+    """Each default is the weakest value."""
+
+    target: str = ""
+    s3_endpoint: str = ""
+    public_keys: tuple[str, ...] = ()
+    keys_unknown: bool = False
+    """The cluster may have backups from before the record held protections.  The keys of the
+    newest one have yet to be added."""
+    retentions: tuple[Retention, ...] = ()
+    """A backup stays if any of them keeps it."""
+    change_log_interval: float = 0.0
+    """0 if there is no change log."""
+    manual_reseed: bool = False
+    proven_reseed: bool = False
+    reseed_timeout: float = 0.0
+    """0 unless it is longer than the default."""
+
+    @classmethod
+    def of(cls, settings: Settings) -> Protections:
+        """Return the protections that one scheduler is configured with."""
+        backups, timeout = settings.backups, settings.reseed_timeout
+        endpoint = backups.s3_endpoint if backups and backups.target.startswith("s3:") else ""
+        return cls(
+            target=backups.target if backups else "",
+            s3_endpoint=endpoint.rstrip("/"),
+            public_keys=backups.public_keys if backups else (),
+            retentions=(backups.retention,) if backups else (),
+            change_log_interval=settings.change_log,
+            manual_reseed=not settings.auto_reseed,
+            proven_reseed=settings.reseed_policy is not ReseedPolicy.TIMEOUT,
+            reseed_timeout=timeout if timeout > RESEED_TIMEOUT else 0.0,
+        )
+
+    def merged(self, other: Protections) -> Protections:
+        """Return the stronger value of each protection.  A target is never replaced."""
+        first = self if self.target else other
+        retentions = self.retentions
+        for new in other.retentions:
+            if not any(old.covers(new) for old in retentions):
+                retentions = (*(old for old in retentions if not new.covers(old)), new)
+        intervals = filter(None, (self.change_log_interval, other.change_log_interval))
+        return Protections(
+            target=first.target,
+            s3_endpoint=first.s3_endpoint,
+            public_keys=tuple(dict.fromkeys((*self.public_keys, *other.public_keys))),
+            keys_unknown=self.keys_unknown or other.keys_unknown,
+            retentions=retentions,
+            change_log_interval=min(intervals, default=0.0),
+            manual_reseed=self.manual_reseed or other.manual_reseed,
+            proven_reseed=self.proven_reseed or other.proven_reseed,
+            reseed_timeout=max(self.reseed_timeout, other.reseed_timeout),
+        )
+
+
+UNPROTECTED = Protections()

@@ -1,0 +1,56 @@
+"""The running schedulers, and how their settings differ from each other's and the cluster's."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from etcdmesos.cluster.queries.protections import weakened
+from etcdmesos.cluster.state.contender import Contender
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
+
+
+def scheduler_list(model: Model) -> list[dict[str, Any]]:
+    """Return the field `schedulers` of /v1/status."""
+    return [
+        {
+            "host": scheduler.host,
+            "pid": scheduler.pid,
+            "admin": scheduler.admin,
+            "version": scheduler.version,
+            "active": place == 0,
+            "differences": list(_differences(scheduler, model.schedulers[0])),
+        }
+        for place, scheduler in enumerate(model.schedulers)
+    ]
+
+
+def _differences(scheduler: Contender, active: Contender) -> Iterator[dict[str, str]]:
+    """A setting that only one of two versions has is no difference."""
+    for name, value in sorted(scheduler.settings.items()):
+        expected = active.settings.get(name, value)
+        if value == expected:
+            continue
+        text = (
+            f"has -{name}={value} (active: {expected or 'not set'})" if value else f"lacks -{name}"
+        )
+        yield {"setting": name, "value": value, "active_value": expected, "text": text}
+
+
+def scheduler_news(before: Model, after: Model) -> Iterator[HistoryEntry]:
+    """Yield the events for weakened protections, and for standbys that have stopped."""
+    if not after.in_charge:
+        return
+    if after.record.protections is not before.record.protections or not before.in_charge:
+        reason = weakened(after)
+        if reason is not None and not (before.in_charge and reason == weakened(before)):
+            text, code = str(reason), str(reason.code)
+            yield HistoryEntry(kind=HistoryKind.RECORD, text=text, warning=True, reason=code)
+    if after.schedulers is before.schedulers or not after.schedulers:
+        return
+    alone = len(after.schedulers) == 1
+    for standby in before.schedulers[1:]:
+        if standby not in after.schedulers:
+            text = f"{'the only' if alone else 'a'} standby has stopped: {standby}"
+            yield HistoryEntry(kind=HistoryKind.LEADERSHIP, text=text, warning=alone)

@@ -1,0 +1,46 @@
+"""The settings that should be the same on all schedulers of a cluster, as they are published."""
+
+from __future__ import annotations
+
+from attrs import asdict
+
+from etcdmesos.backups.source import shown
+from etcdmesos.cluster.state.settings import Settings
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.config.secrets import masked
+
+_LOCAL = ("address", "_port", "_dir", "_bin", "_weburi", "master", "_persist")
+"""How the names of fields end that may differ between machines."""
+
+
+def shared_settings(config: SchedulerConfig, settings: Settings) -> dict[str, str]:
+    """Return the values by flag name.  Anybody may read them, so a file is only "(set)"."""
+    values = {
+        name: "(set)" if value and name.endswith("_file") else value
+        for name, value in asdict(config, recurse=False).items()
+        if not name.endswith(_LOCAL)
+    }
+    values["restore_from"] = shown(config.restore_from)
+    values["adopt"] = tuple(map(masked, config.adopt))
+    values["mesos_user"] = settings.task_user
+    values["etcd_bin"] = f"(etcd {settings.artifacts.etcd_version})"
+    if settings.tls is not None:
+        values["ca_cert_file"] = f"(CA {' '.join(settings.tls.authorities)})"
+    if (backups := settings.backups) is not None:
+        values["backup_url"], values["backup_keep"] = backups.target, backups.keep
+        values["backup_public_key"] = backups.public_keys
+    return {name.replace("_", "-"): _text(value) for name, value in values.items()}
+
+
+def _text(value: object) -> str:
+    match value:
+        case None:
+            return ""
+        case bool():
+            return str(value).lower()
+        case float():
+            return str(value).removesuffix(".0")
+        case tuple() | list():
+            return ",".join(sorted(value))
+        case _:
+            return str(value)

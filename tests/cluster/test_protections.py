@@ -1,0 +1,82 @@
+"""The record holds the cluster's protections, and only an operator weakens them."""
+
+import json
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from etcdmesos.backups.retention import Keep
+from etcdmesos.cluster.queries.protections import in_force, missing_flags, reseed_timeout
+from etcdmesos.cluster.state.codec import decode, encode
+from etcdmesos.cluster.state.events import AcknowledgeAsked, RecordLoaded, TimerFired
+from etcdmesos.cluster.state.settings import BackupSettings, ReseedPolicy
+from tests.cluster import make
+
+
+def backups(keep="48", target="s3://b/etcd", **fields):
+    return {"backups": BackupSettings(target=target, tool="test", keep=Keep.parse(keep), **fields)}
+
+
+def after(*schedulers):
+    """The model of the last of these schedulers, each of which takes over from the one before."""
+    stored = None
+    for fields in schedulers:
+        model = make.CONTROLLER.start(make.settings(**fields))
+        model = make.CONTROLLER.step(model, TimerFired(), 0).model
+        step = make.CONTROLLER.step(model, RecordLoaded(record=stored), 0)
+        stored = decode(encode(step.save))
+    return step.model
+
+
+CHANGES = [
+    (backups(), {}, "-backup-url=s3://b/etcd"),
+    (backups(), backups(target="file:///tmp"), "-backup-url=s3://b/etcd"),
+    (backups(s3_endpoint="http://a:1"), backups(), "-backup-s3-endpoint=http://a:1"),
+    (backups(public_keys=("a", "b")), backups(public_keys=("b", "c")), "-backup-public-key=a"),
+    (backups("30d"), backups(), "-backup-keep=30d"),
+    (backups("1d1h1m"), backups(), "-backup-keep=90060s"),
+    (backups("48,monthly=12"), backups("90d"), "-backup-keep=48,monthly=12"),
+    (backups(), backups(interval=60.0), "-backup-interval=30m"),
+    (backups(change_log_interval=10.0), backups(), "-change-log-interval=10s"),
+    (backups(change_log_interval=1.0), backups(change_log_interval=9.0), "-change-log-interval=1s"),
+    ({"auto_reseed": False}, {}, "-auto-reseed=false"),
+    ({"reseed_policy": ReseedPolicy.PROVEN}, {}, "-reseed-policy=proven"),
+    ({"reseed_timeout": 3600.0}, {}, "-reseed-timeout=1h"),
+    ({}, backups(), ""),
+    (backups(), backups("7d"), ""),
+    (backups("daily=7"), backups("7d"), ""),
+    (backups("7d"), backups("7d", interval=60.0), ""),
+    (backups(public_keys=("a",)), backups(public_keys=("b", "a")), ""),
+    (backups(change_log_interval=9.0), backups(change_log_interval=1.0), ""),
+]
+
+
+@pytest.mark.parametrize(("first", "second", "flags"), CHANGES)
+def test_weaker_settings_are_named_also_after_another_restart(first, second, flags):
+    assert " ".join(missing_flags(after(first, second))) == flags
+    assert " ".join(missing_flags(after(first, second, second))) == flags
+
+
+@given(st.lists(st.sampled_from([s for change in CHANGES for s in change[:2]]), min_size=1))
+def test_no_takeover_loses_a_protection_and_an_acknowledgement_starts_afresh(schedulers):
+    model = after(*schedulers)
+    enforced = in_force(model)
+    for settings in (make.settings(**fields) for fields in schedulers):
+        assert settings.auto_reseed or enforced.manual_reseed
+        assert settings.reseed_policy is ReseedPolicy.TIMEOUT or enforced.proven_reseed
+        assert reseed_timeout(model) >= settings.reseed_timeout
+        if settings.backups:
+            assert set(settings.backups.public_keys) <= set(enforced.public_keys)
+            assert any(kept.covers(settings.backups.retention) for kept in enforced.retentions)
+    if missing_flags(model):
+        step = make.CONTROLLER.step(model, AcknowledgeAsked(number=1, finding="protection"), 0)
+        assert not missing_flags(step.model)
+        assert step.save.protections == after(schedulers[-1]).record.protections
+
+
+def test_only_a_record_with_protections_needs_schema_6():
+    example = (Path(__file__).parents[1] / "data/records/schema-6.json").read_bytes()
+    assert json.loads(encode(decode(example))) == json.loads(example)
+    assert json.loads(encode(after({}).record))["schema"] == 4

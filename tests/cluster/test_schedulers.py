@@ -1,0 +1,60 @@
+"""The list of schedulers, and the events about them."""
+
+from attrs import evolve
+
+from etcdmesos.cluster.state.contender import Contender
+from etcdmesos.cluster.status.schedulers import scheduler_list, scheduler_news
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.config.shared_settings import shared_settings
+from tests.cluster import make
+from tests.cluster.stage import Stage
+
+
+def news(stage, directive):
+    before = stage.model
+    stage.play(directive)
+    return [(entry.text, entry.warning) for entry in scheduler_news(before, stage.model)]
+
+
+def test_the_loss_of_the_last_standby_is_a_warning_but_an_unknown_list_is_not():
+    stage = Stage()
+    stage.play("given healthy\nschedulers a b c")
+    assert news(stage, "schedulers") == news(stage, "schedulers a b c") == []
+    assert [warning for _, warning in news(stage, "schedulers a b")] == [False]
+    assert news(stage, "schedulers a") == [
+        ("the only standby has stopped: b, process 1, admin a:1", True)
+    ]
+
+
+def test_weaker_settings_are_one_event():
+    stage = Stage()
+    stage.play("given healthy backups=yes\nstart size=3")
+    [(text, warning)] = news(stage, "record stored")
+    assert (text.startswith("backups have stopped"), warning) == (True, True)
+    assert news(stage, "subscribed fw-1") == news(stage, "tick 5") == []
+
+
+def published(**fields):
+    settings = shared_settings(SchedulerConfig(**{"master": "m:1", **fields}), make.settings())
+    return Contender(host="h", pid=1, admin="h:1", settings=settings).to_bytes()
+
+
+def test_only_shared_settings_differ_and_none_has_a_secret():
+    active = published(admin_token_file="/a", backup_private_key_file="/key")
+    zookeeper = "zk://user:hunter2@zk:2181/path"
+    standby = published(
+        master=zookeeper,
+        zk_framework_persist=zookeeper,
+        admin_port=1,
+        admin_token_file="/b",
+        auto_reseed=False,
+    )
+    assert b"hunter2" not in standby
+    released = b'{"host": "old", "pid": 1, "admin": "old:1"}'
+    schedulers = tuple(map(Contender.from_bytes, (active, standby, released)))
+    rows = scheduler_list(evolve(make.CONTROLLER.start(make.settings()), schedulers=schedulers))
+    assert [[item["text"] for item in row["differences"]] for row in rows] == [
+        [],
+        ["has -auto-reseed=false (active: true)", "lacks -backup-private-key-file"],
+        [],
+    ]
