@@ -99,13 +99,16 @@ class ListOf:
 
 
 _TRUE, _FALSE = ("1", "t", "true"), ("0", "f", "false")
+"""The values of Go's flag package.  Only these may follow a switch where a word is also possible,
+because `no` may be the name of a cluster."""
 
 
 def boolean(value: str) -> bool:
-    """true or false, as Go's flag package reads them."""
-    if value.lower() in _TRUE:
+    """true or false, yes or no, on or off."""
+    word = value.strip().lower()
+    if word in (*_TRUE, "y", "yes", "on"):
         return True
-    if value.lower() in _FALSE:
+    if word in (*_FALSE, "n", "no", "off"):
         return False
     raise ValueError(f"'{value}' is neither true nor false")
 
@@ -139,6 +142,10 @@ class Flag:
     """What -help calls the value, if its kind does not say that."""
     required: bool = False
     """Marked in -help.  The program checks it, so that the error can say what to set."""
+    usual_minimum: float = 0.0
+    """Seconds.  A smaller number without a unit causes a warning."""
+    exact: bool = False
+    """Whether it cannot be abbreviated, so that abbreviations of older flags stay unambiguous."""
 
     @property
     def key(self) -> str:
@@ -166,6 +173,7 @@ CONFIG = Flag(
     "YAML file whose keys are the names of flags; flags and variables override it",
     takes="FILE",
     once=True,
+    exact=True,
 )
 ReadFile = Callable[[str, Mapping[str, Setting]], Mapping[str, Setting]]
 """Takes the path of -config and the settings that override the file.  Returns the file's."""
@@ -243,8 +251,8 @@ def parse(
         count = "?" if word.endswith("?") else "+" if word.endswith("...") else None
         parser.add_argument(named(word), metavar=named(word).upper(), nargs=count)
     arguments = _with_negative_values(flags, arguments)
-    if read_file:
-        arguments = [re.sub("^-config(?==|$)", "--config", argument) for argument in arguments]
+    exact = {f"-{flag.name}" for flag in flags if flag.exact}
+    arguments = [f"-{word}" if word.partition("=")[0] in exact else word for word in arguments]
     if words:
         arguments = _apart_from_words(flags, arguments)
     parsed = vars(parser.parse_intermixed_args(list(arguments)))
@@ -334,8 +342,8 @@ def _add(parser: argparse.ArgumentParser, flag: Flag) -> None:
         options["action"] = "append"
     elif flag.kind is boolean:
         options |= {"nargs": "?", "const": "true"}
-    # argparse accepts abbreviations after one dash, and -config must not make -c or -con ambiguous.
-    names = ["--config"] if flag.name == CONFIG.name else flag.written
+    # Despite allow_abbrev, argparse accepts abbreviations of the names with one dash.
+    names = [f"--{flag.name}"] if flag.exact else flag.written
     parser.add_argument(*names, **options)
 
 
@@ -347,7 +355,8 @@ def _convert(flag: Flag, setting: Setting) -> Any:
         try:
             values.append(flag.kind(value))
         except ValueError as error:
-            raise BadUsage(f"{setting.origin(value)}: {without_logins(str(error))}") from None
+            problem = setting.with_cause(without_logins(str(error)))
+            raise BadUsage(f"{setting.origin(value)}: {problem}") from None
     return tuple(values) if flag.repeatable else values[0]
 
 

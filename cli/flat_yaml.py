@@ -58,7 +58,8 @@ def entries(document: str) -> Iterator[Entry]:
 def _events(document: str) -> Iterator[yaml.Event]:
     try:
         # PyYAML rejects tabs even where YAML allows them.  Without nesting, they are unambiguous.
-        yield from yaml.parse(document.replace("\t", " "), yaml.BaseLoader)
+        # No-break spaces come from text that was copied from a web page.
+        yield from yaml.parse(document.replace("\t", " ").replace("\xa0", " "), yaml.BaseLoader)
     except yaml.reader.ReaderError as error:
         line = document.count("\n", 0, error.position) + 1
         raise Malformed(line, "the line contains a control character: remove it") from None

@@ -158,7 +158,7 @@ def run(arguments: list[str]) -> int:
             idle = flags.without_effect((*OWN_FLAGS, *PASSED_ON), values, os.environ)
             master = values["zk"] or mesos.master
             config = f.to_config(SchedulerConfig, {**values, "master": master})
-            for warning in (*idle, *scheduler_flags.warnings(config), *warnings(config)):
+            for warning in (*idle, *scheduler_flags.warnings(config, values), *warnings(config)):
                 say(f"warning: {warning}")
             return _run_scheduler([*scheduler, f"-master={master}"], values, work_dir)
     finally:

@@ -12,7 +12,7 @@ from etcdmesos.daemons.proxy import Proxy, ProxyConfig
 from etcdmesos.daemons.proxy.step_log import log
 from etcdmesos.proxy.model import FrontKind
 
-from . import config_file, master_flags, tls_flags
+from . import config_file, master_flags, tls_flags, value_warnings
 from . import flags as f
 from .daemon import exit_after, stop_on_signals
 from .logs import LOG_DIR, LOG_FORMAT, log_to
@@ -101,7 +101,9 @@ def _run(values: FlagValues) -> int:
     log_to(PROGRAM, values["log_dir"], values["log_format"])
     for warning in (
         *f.without_effect(FLAGS, values, os.environ),
-        *password_warnings("master", config.master),
+        *value_warnings.about_values(FLAGS, values),
+        *value_warnings.about_file(values),
+        *([] if "master" in values.from_file else password_warnings("master", config.master)),
     ):
         log.warning(warning)
     _raise_open_file_limit()

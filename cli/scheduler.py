@@ -61,7 +61,10 @@ def _print_adoption_plan(config: SchedulerConfig, values: FlagValues) -> int:
 def _start_logging(config: SchedulerConfig, values: FlagValues) -> None:
     log_to(PROGRAM, values["log_dir"], values["log_format"])
     _print_stacks_on(signal.SIGUSR1)
-    for warning in (*without_effect(FLAGS, values, os.environ), *scheduler_flags.warnings(config)):
+    for warning in (
+        *without_effect(FLAGS, values, os.environ),
+        *scheduler_flags.warnings(config, values),
+    ):
         log.warning(warning)
 
 

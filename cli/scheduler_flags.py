@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from etcdmesos.adapters import moments
-from etcdmesos.cli import backup_flags, config_file, master_flags, tls_flags
+from etcdmesos.certificates.contents import DAY
+from etcdmesos.cli import backup_flags, config_file, master_flags, tls_flags, value_warnings
 from etcdmesos.cluster.state.settings import (
     ReseedPolicy,
     RollingUpdate,
@@ -93,7 +94,8 @@ FLAGS = (
               "compact all history when etcd rejects writes (NOSPACE); if false, run "
               "etcd-mesos-ctl defrag yourself"),
         _flag("compare-interval", f.duration, "how often to compare the members' data to detect "
-              "corruption; 0 disables all comparisons, including those made for backups"),
+              "corruption; 0 disables all comparisons, including those made for backups",
+              usual_minimum=60),
         _flag("plain-metrics", f.boolean, "give new members an extra port that serves only "
               "/metrics and /health, without TLS or client certificates"),
         _flag("rolling-update", f.OneOf(tuple(mode.value for mode in RollingUpdate)),
@@ -110,7 +112,7 @@ FLAGS = (
         _flag("tls-optional", f.boolean, "let new members also accept clients without TLS; use "
               "this while you move a running cluster to or from TLS"),
         _flag("certificate-lifetime", f.duration, "how long member certificates are valid; they "
-              "are renewed after a third of this time", needs="ca-cert-file"),
+              "are renewed after a third of this time", needs="ca-cert-file", usual_minimum=DAY),
         _flag("certificate-domain", syntax.domain, "DNS domain of the members, such as "
               "etcd-mycluster.mesos; their certificates include it", needs="ca-cert-file"),
     ),
@@ -138,7 +140,7 @@ FLAGS = (
               "change log; 0 disables the change log", needs="backup-url"),
         _flag("backup-drill-interval", f.duration, "time between restore drills, which test the "
               "newest backup by restoring it on this machine; 0 disables drills",
-              needs="backup-url"),
+              needs="backup-url", usual_minimum=600),
         _flag("backup-keep", syntax.retention, "what stays restorable: the period that a number of "
               "scheduled backups cover (48), an age (7d), or one backup per period (hourly=24, "
               "daily=7, weekly=4, monthly=12); a list such as 48,daily=7 keeps what any entry "
@@ -254,9 +256,18 @@ def read_config(path: str, environment: Mapping[str, str]) -> tuple[SchedulerCon
         return f.to_config(SchedulerConfig, values), values
 
 
-def warnings(config: SchedulerConfig) -> list[str]:
-    """Return the warnings that apply only if `config` comes from a command line."""
-    return [
-        *password_warnings("master", config.master),
-        *password_warnings("zk-framework-persist", config.zk_framework_persist),
+def warnings(config: SchedulerConfig, values: FlagValues | None = None) -> list[str]:
+    """Return the warnings about how `config` was typed.  Most of them need its flags' `values`."""
+    values = values or FlagValues({}, {})
+    lines = [
+        *value_warnings.about_values(FLAGS, values),
+        *value_warnings.about_retention(values),
+        *value_warnings.about_file(values),
     ]
+    for flag, url in (
+        ("master", config.master),
+        ("zk-framework-persist", config.zk_framework_persist),
+    ):
+        if flag not in values.from_file:
+            lines += password_warnings(flag, url)
+    return lines

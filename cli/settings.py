@@ -12,8 +12,13 @@ from attrs import field, frozen
 from etcdmesos.errors import BadUsage
 
 _FLAG = re.compile(r"(?<![\w/-])-([a-z][\w-]*)")
-_LOGIN = re.compile(r"(?<=://)(?!\[)\S*@")
+_LOGIN = re.compile(r"(?<=://)(?!\[)\S*@|(?<=['=])[\w.-]+:[^\s/,]+@")
 """The user and password of a URL.  A bracket starts the description of a URL's syntax."""
+_STRAY_SYNTAX = {
+    r"(^|\s)#|#\s": "the comment after # is part of the value: put comments on their own lines",
+    r"""^["'\u2018-\u201e]|^[^"']*["']$""": "a quotation mark is part of the value: remove it",
+    r"\$\{\w+\}|(^|/)\$[A-Z_]+": "a $VARIABLE in the value was not expanded: write its value",
+}
 
 
 @frozen
@@ -27,6 +32,20 @@ class Setting:
     line: int = 0
     value_lines: tuple[int, ...] = ()
     """The line of each of `texts`."""
+
+    @property
+    def text(self) -> str:
+        return " ".join(self.texts).strip()
+
+    @property
+    def stray_syntax(self) -> str:
+        """Describes shell syntax that stayed in the value, as it does in an EnvironmentFile."""
+        causes = (cause for form, cause in _STRAY_SYNTAX.items() if re.search(form, self.text))
+        return next(causes, "")
+
+    def with_cause(self, error: str) -> str:
+        """Return `error` about this setting, followed by its `stray_syntax` if it has any."""
+        return error if self.stray_syntax in error else f"{error}; {self.stray_syntax}"
 
     def place(self, text: str | None = None) -> str:
         """Return FILE:LINE of one of the texts, or of the key."""
@@ -47,13 +66,15 @@ class FlagValues(dict[str, Any]):
         self.from_file = {name: setting for name, setting in settings.items() if setting.file}
 
     def located(self, message: str) -> str:
-        """Add the file and the line to `message`, if it names a flag or a path from the file."""
+        """Add the file, the line and the likely cause to a message that names a flag or a path."""
         names = _FLAG.findall(message)
         names += [
             name
             for name, setting in self.from_file.items()
             if any(text.startswith("/") and message.startswith(text) for text in setting.texts)
         ]
+        if names and names[0] in self.settings:
+            message = self.settings[names[0]].with_cause(message)
         name = next((name for name in names if name in self.from_file), None)
         if name is None:
             return message
@@ -71,7 +92,8 @@ class FlagValues(dict[str, Any]):
             yield
         except BadUsage as error:
             message = str(error)
-            if not any(f"{setting.file}:" in message for setting in self.from_file.values()):
+            files = {re.escape(setting.file) for setting in self.from_file.values()}
+            if not any(re.search(rf"{file}:\d", message) for file in files):
                 error.args = (self.located(message),)
             raise
 

@@ -114,8 +114,9 @@ This page lists every program and its flags.  `make statecharts` generates it fr
 - `-NAME=VALUE`, `--NAME=VALUE` and `--NAME VALUE` are equivalent.  A boolean flag needs no value:
   `-auto-defrag`.
 - You can set any flag in the environment: `{ENVIRONMENT_PREFIX}CLUSTER_NAME=mycluster` means
-  `-cluster-name=mycluster`.  The command line takes precedence.
-- A TIME is `30s`, `5m`, `1h30m` or `7d`.  A plain number means seconds, or minutes for `-minutes`.
+  `-cluster-name=mycluster`.  The command line takes precedence, and a
+  [configuration file](configuration.md) comes last.
+- A TIME is `30s`, `1h30m`, `7d` or `1y`.  A plain number means seconds, or minutes for `-minutes`.
 - A SIZE is `256MB` or `1GiB`, where 1 KB has 1024 bytes, as in Mesos.  A plain number means MiB.
 - `-help` prints the flags in the terminal, and `-version` prints the version.
 

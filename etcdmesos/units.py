@@ -7,8 +7,13 @@ import re
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 
+_LONG_TIMES = (
+    # These are read, but never shown.
+    (365 * 86400.0, "y", "yr", "yrs", "year", "years"),
+    (30 * 86400.0, "mo", "month", "months"),
+    (7 * 86400.0, "w", "week", "weeks"),
+)
 _TIMES = (
-    (604800.0, "w", "week", "weeks"),
     (86400.0, "d", "day", "days"),
     (3600.0, "h", "hr", "hrs", "hour", "hours"),
     (60.0, "m", "min", "mins", "minute", "minutes"),
@@ -31,7 +36,7 @@ def _by_name(units: Iterable[tuple[float, *tuple[str, ...]]]) -> dict[str, float
     return {name: size for size, *names in units for name in names}
 
 
-SECONDS: Mapping[str, float] = _by_name(_TIMES)
+SECONDS: Mapping[str, float] = _by_name((*_LONG_TIMES, *_TIMES))
 BYTES: Mapping[str, float] = _by_name(_SIZES)
 _PART = re.compile(r"\s*([0-9]*\.?[0-9]+)\s*([A-Za-zµ]+)")
 
@@ -61,7 +66,7 @@ def size(text: str, bare: str) -> float:
 
 def shown_seconds(value: float) -> str:
     """A time in the largest unit that it is a whole number of, from days on."""
-    fitting = ((unit, names[0]) for unit, *names in _TIMES[1:] if value and value % unit == 0)
+    fitting = ((unit, names[0]) for unit, *names in _TIMES if value and value % unit == 0)
     unit, name = next(fitting, (1.0, "s"))
     return f"{value / unit:.15g}{name}"
 
@@ -108,6 +113,12 @@ _LAST = int(datetime.max.replace(tzinfo=UTC, microsecond=0).timestamp())
 
 YEAR_10000 = 253402300800.0
 """Unix time.  No date can be shown from here on."""
+
+
+def as_unix_time(number: float) -> int:
+    """Return the seconds if `number` looks like a Unix time in s, ms, µs or ns, and otherwise 0."""
+    candidates = (int(number) // 1000**power for power in range(4))
+    return next((value for value in candidates if 1.5e9 <= value < 4e9), 0)  # 2017 to 2096
 
 
 def iso(unix_time: float) -> str:

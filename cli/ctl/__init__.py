@@ -19,7 +19,7 @@ from functools import partial
 from attrs import evolve
 
 from etcdmesos.cli import flags as f
-from etcdmesos.cli import tls_flags
+from etcdmesos.cli import tls_flags, value_warnings
 from etcdmesos.cli.settings import Setting
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -44,6 +44,12 @@ def _where(text: str) -> str:
     from etcdmesos.client.connection import admin_address
 
     return admin_address(text)
+
+
+def _start_time(text: str) -> float:
+    from etcdmesos.adapters.moments import start_time
+
+    return start_time(text)
 
 
 FLAGS = (
@@ -128,8 +134,8 @@ _INVESTIGATE = (
     Command("events", _STATUS, "show the events of the last month",
             flags=(
                 f.Flag("follow", f.boolean, False, "keep printing new events", short="f"),
-                f.Flag("since", f.duration, 0.0, "only events newer than this, such as 2h; 0 "
-                       "means all events"),
+                f.Flag("since", _start_time, None, "only events newer than this, such as 2h, 14:02 "
+                       "or a date; 0 means all events", takes="TIME", usual_minimum=60),
                 f.Flag("type", f.OneOf(KINDS), "", "only events of this type"),
                 f.Flag("member", f.text, "", "only events that mention this member"),
             ),
@@ -177,7 +183,7 @@ _MAINTAIN = (
     Command("pause", _OPERATIONS, "stop the scheduler from changing the cluster",
             flags=(
                 f.Flag("for", f.duration, 0.0, "length of the pause, such as 2h; 0 means until "
-                       "you resume"),
+                       "you resume", usual_minimum=60),
                 f.Flag("reason", f.text, "", "the reason to show in status; a second pause keeps "
                        "it"),
                 WAIT,
@@ -320,11 +326,11 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
         raise BadUsage(f"{_unknown(arguments)} (-help lists them)")
     command = _BY_NAME[arguments[named]]
     rest = [*arguments[:named], *arguments[named + 1 :]]
+    flags = (*f.group(f"Flags of {command.name}", *command.own_flags()), *_OF_EVERY_COMMAND)
     values = f.parse(
         f"{PROGRAM} {command.name}",
         textwrap.fill(command.help, WIDTH, break_on_hyphens=False),
-        # What is special about this one comes first.
-        (*f.group(f"Flags of {command.name}", *command.own_flags()), *_OF_EVERY_COMMAND),
+        flags,
         rest,
         environment,
         command.words,
@@ -333,9 +339,13 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     )
     values["arguments"] = tuple(arguments)  # for advice that repeats the command
     values["from_file"] = frozenset(values.from_file)
+    from etcdmesos.cli.logs import complain
+
     from .connection import admin_client
     from .output import Output
 
+    for warning in value_warnings.about_values(flags, values, value_warnings.IF_EMPTY):
+        complain(f"warning: {warning}")
     output = Output(values["output"], environment)
     with values.locating_errors(), admin_client(values, environment, output) as client:
         command.function()(client, values, output)

@@ -76,7 +76,9 @@ def backup(client: Client, values: Values, output: Output) -> None:
 
 def _list(client: Client, values: Values, output: Output) -> None:
     """The backups, newest first."""
-    body = backups.list_backups(client.connection, f.to_config(RepositoryConfig, values))
+    body = backups.list_backups(
+        client.connection, target.repository_config(RepositoryConfig, client, values)
+    )
     output.show(body, _lines(body, output.width))
     # On stderr, as scripts and shell completion read every line of the table as a backup.
     if output.form != "table":
@@ -128,7 +130,10 @@ def _whose(backup: Mapping[str, Any]) -> str:
 
 
 def _select(client: Client, values: Values, *, snapshot_alone: bool) -> Selection:
-    location, name = Location(f.to_config(RepositoryConfig, values)), values["backup"]
+    location, name = (
+        Location(target.repository_config(RepositoryConfig, client, values)),
+        values["backup"],
+    )
     return select(client.connection, location, name, values["at"], snapshot_alone=snapshot_alone)
 
 

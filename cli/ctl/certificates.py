@@ -13,7 +13,7 @@ from etcdmesos.certificates.contents import CLOCKS_APART, DAY, of_application, s
 from etcdmesos.cli import flags as f
 from etcdmesos.client.admin import Client
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.units import iso
+from etcdmesos.units import YEAR_10000, iso
 
 from .output import Line, Output
 
@@ -28,12 +28,19 @@ AUTHORITY_FLAGS = (
 )
 CA_FLAGS = (
     *AUTHORITY_FLAGS,
-    f.Flag("valid-for", f.duration, 3650 * DAY, "how long the CA certificate is valid"),
+    f.Flag(
+        "valid-for",
+        f.duration,
+        3650 * DAY,
+        "how long the CA certificate is valid",
+        usual_minimum=DAY,
+    ),
 )
 CLIENT_FLAGS = (
     *AUTHORITY_FLAGS,
     f.Flag("into", f.text, ".", "directory for NAME.crt and NAME.key"),
-    f.Flag("valid-for", f.duration, 365 * DAY, "how long the certificate is valid"),
+    f.Flag("valid-for", f.duration, 365 * DAY, "how long the certificate is valid",
+           usual_minimum=DAY),
     f.Flag("serves", f.text, "", "comma-separated host names and addresses to include in a server "
            "certificate; move-out prints the value for an external member"),
     f.Flag("as-user", f.boolean, False, "also authenticate as etcd user NAME, without a password; "
@@ -61,7 +68,9 @@ def ca(_client: Client, values: Values, output: Output) -> None:
         if path.exists():
             raise BadUsage(f"{path} exists: members that trust it would not trust a new CA")
     now = _now()
-    made = new_authority(now - CLOCKS_APART, now + _valid_for(values))
+    if (until := now + _valid_for(values)) >= YEAR_10000:
+        raise BadUsage("-valid-for must end before the year 10000")
+    made = new_authority(now - CLOCKS_APART, until)
     _write_both(certificate, key, made)
     told = {"ca_cert_file": str(certificate), "ca_key_file": str(key)}
     lines = [

@@ -40,7 +40,9 @@ def changes(client: Client, values: Values, output: Output) -> None:
     if values["limit"] < 0:
         raise BadUsage("-limit must not be negative")
     period = _period(client, values)
-    history = open_history(client.connection, f.to_config(RepositoryConfig, values), period)
+    history = open_history(
+        client.connection, target.repository_config(RepositoryConfig, client, values), period
+    )
     count, last = 0, None
     for item in history.changes(os.fsencode(values["prefix"])):
         if not isinstance(item, Change):

@@ -22,6 +22,8 @@ ACCESS_FLAGS = (
     f.Flag("ca-cert-file", f.text, "", "the CA certificate, if the members use TLS"),
     f.Flag("cert-file", f.text, "", "a client certificate, as created by client-cert"),
     f.Flag("key-file", f.text, "", "the private key of -cert-file"),
+    f.Flag("ca-key-file", f.text, "", "the CA's private key; without -cert-file, it signs a "
+           "temporary client certificate", exact=True),
 )  # fmt: skip
 """Where the backups are, and how to reach etcd."""
 

@@ -19,6 +19,7 @@ from etcdmesos.untrusted_text import printable
 from .confirmation import confirm, must_confirm
 from .keys import ACCESS_FLAGS, ProgressPrinter, keys_json, named_keys
 from .output import Line, Output, Values
+from .target import repository_config
 
 FLAGS = (
     f.Flag("key", f.text, (), "only this key", repeatable=True),
@@ -47,7 +48,7 @@ def lost_writes(client: Client, values: Values, output: Output) -> None:
             overwrite=values["overwrite"],
             skip_leased=values["skip_leased"],
             snapshot=values["snapshot"],
-            config=f.to_config(KeysConfig, values),
+            config=repository_config(KeysConfig, client, values),
         ) as plan:
             if values["put_back"]:
                 _put_back(plan, values, output)

@@ -26,7 +26,7 @@ from .confirmation import confirm, must_confirm
 from .keys import ACCESS_FLAGS, ProgressPrinter, keys_json, named_keys
 from .operations import show_dry_run, show_operation
 from .output import Line, Output, Values
-from .target import with_advice
+from .target import repository_config, with_advice
 
 SOURCES = (LATEST,)
 """What the shell offers as the first word."""
@@ -101,7 +101,7 @@ def _dry_run(client: Client, request: RestoreRequest, values: Values, output: Ou
     if request.at is None:
         show_dry_run(preview, output)
         return
-    config, at = f.to_config(KeysConfig, values), request.at.moment
+    config, at = repository_config(KeysConfig, client, values), request.at.moment
     document = cluster_restore.with_revision(
         client.connection, config, preview.document, request.source, at
     )
@@ -159,7 +159,7 @@ def _restore_keys(client: Client, values: Values, output: Output) -> None:
         delete_newer=values["delete_newer"],
         overwrite_leased=values["overwrite_leased"],
         skip_leased=values["skip_leased"],
-        config=f.to_config(KeysConfig, values),
+        config=repository_config(KeysConfig, client, values),
     ) as plan:
         if must_confirm(values):
             loss = "Keys that are overwritten or deleted lose their current values."

@@ -9,7 +9,7 @@ import re
 import tarfile
 import time
 from collections.abc import Callable, Iterator, Mapping
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -129,13 +129,12 @@ def events(client: Client, values: Mapping[str, Any], output: Output) -> None:
 
 def _wanted(values: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], bool]:
     """Whether an event is one of those that were asked for."""
-    since = datetime.now(UTC) - timedelta(seconds=values["since"])
     # Its tasks are called etcd-1-1 and so on.
     member = re.compile(rf"(?<![\w-]){re.escape(values['member'])}(?![0-9])")
 
     def wanted(event: Mapping[str, Any]) -> bool:
         last_time = event.get("last_time", event["time"])
-        late = not values["since"] or datetime.fromisoformat(last_time) >= since
+        late = datetime.fromisoformat(last_time).timestamp() >= (values["since"] or 0)
         return (
             late
             and values["type"] in ("", event["kind"])

@@ -5,14 +5,22 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import TypeVar
 
+from attrs import evolve
+
+from etcdmesos.adapters.backups.target_url import TargetUrl
 from etcdmesos.cli import backup_flags
 from etcdmesos.cli import flags as f
-from etcdmesos.client.errors import NoBackup
+from etcdmesos.client.admin import Client
+from etcdmesos.client.errors import NoAnswer, NoBackup, Refused
 from etcdmesos.client.location import RepositoryConfig
+from etcdmesos.config.target import target_url
 
 from . import PROGRAM
 from .output import Values
+
+Config = TypeVar("Config", bound=RepositoryConfig)
 
 _flag = f.FlagsOf(RepositoryConfig)
 
@@ -29,6 +37,38 @@ READING_FLAGS = (
     _flag("work-dir", f.text, "directory to restore in", unset="a temporary directory"),
 )  # fmt: skip
 """For commands that read a backup on this machine."""
+
+
+def repository_config(config_class: type[Config], client: Client, values: Values) -> Config:
+    """Return the config for reading backups.  Raises BadUsage.
+
+    A `backup_url` bypasses the scheduler, which alone knows of the last seconds of the change log.
+    So the one from -config is dropped if the scheduler responds and uses the same folder.
+    """
+    config = f.to_config(config_class, values)
+    url = target_url(config) if "backup-url" in values["from_file"] else None
+    if url is None:
+        return config
+    source = values.get("source", "")
+    if "backup-credentials-file" in values["from_file"] and _is_elsewhere(source, url):
+        config = evolve(config, backup_credentials_file="")  # never sent to another host
+    return evolve(config, backup_url="") if _scheduler_uses(client, url, config) else config
+
+
+def _is_elsewhere(source: str, url: TargetUrl) -> bool:
+    is_remote = "://" in source and not source.startswith("file:")
+    return is_remote and not url.same_place(TargetUrl.parse(source.rpartition("/")[0]))
+
+
+def _scheduler_uses(client: Client, url: TargetUrl, config: RepositoryConfig) -> bool:
+    try:
+        status = client.get("status")
+    except (NoAnswer, Refused) as error:
+        client.connection.reporter.warning(f"{error}; reading {url} without a scheduler")
+        return False
+    folder = (status["backups"] or {}).get("target"), status["cluster_name"]
+    same_owner = config.framework_name in ("", status.get("framework_name"))
+    return same_owner and folder == (str(url), config.cluster_name)
 
 
 @contextmanager

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import re
 import time
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 
 from attrs import frozen
 
 from etcdmesos import units
+from etcdmesos.adapters.date_formats import standard_form
 from etcdmesos.backups.moment import END, Moment
 
-FORMS = "a revision, -10m, 14:02:30, '2026-12-24 14:02:30' (also with Z or an offset), or end"
+FORMS = (
+    "a revision, -10m, 14:02:30, '2026-12-24 14:02:30' (also with Z or an offset), @UNIXTIME, "
+    "or end"
+)
 
 _TIME = re.compile(
     r"(?:(?P<date>\d{4}-\d\d-\d\d)(?:T|\s+))?"
@@ -20,6 +25,8 @@ _TIME = re.compile(
     re.ASCII | re.IGNORECASE,
 )
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
+_AGO = re.compile(r"-?(.+)\sago|-(.+)", re.IGNORECASE)
+_UNIX_TIME = re.compile(r"@(\d{1,19}(?:\.\d+)?)", re.ASCII)
 _OFFSET = re.compile(r"([+-])(\d\d?):?(\d\d)?(?!\d)")
 _LARGEST_REVISION = 2**63 - 1
 
@@ -38,6 +45,10 @@ class Typed:
         if self.moment.revision:
             return str(self.moment.revision)
         return units.iso_ms(self.moment.time) if self.moment.time else "end"
+
+
+class UnknownForm(ValueError):
+    """A text has none of the forms of a moment."""
 
 
 class ClockChange(ValueError):
@@ -60,15 +71,17 @@ def moment(text: str, *, now: float | None = None, zone: tzinfo | None = None) -
         if len(text) > 19 or not 0 < int(text) <= _LARGEST_REVISION:
             raise ValueError(f"there is no revision {text:.40}: the first one is 1")
         return Typed(moment=Moment(revision=int(text)))
-    if text.startswith("-") and (seconds := _duration(text[1:])) is not None:
-        return _typed(text, now - seconds, "before now")
-    if match := _TIME.fullmatch(text):
+    if (match := _AGO.fullmatch(text)) and (seconds := _duration(match[1] or match[2])) is not None:
+        return _typed(f"-{match[1] or match[2]}", now - seconds, "before now")
+    if match := _UNIX_TIME.fullmatch(text):
+        return _typed(text, float(match[1]), "as a Unix time")
+    if match := _TIME.fullmatch(text) or _TIME.fullmatch(standard_form(text, local=zone is None)):
         return _clock_time(match, now, zone)
     if _duration(text) is not None:
         raise ValueError(f"'{text:.40}' is a duration: for a time in the past, write -{text:.40}")
     if _DATE.fullmatch(text):
         raise ValueError(f"'{text}' has no time of day: write '{text} 14:02:30'")
-    raise ValueError(f"'{text:.60}' is not a point in time: use {FORMS}")
+    raise UnknownForm(f"'{text:.60}' is not a point in time: use {FORMS}")
 
 
 def bound(text: str, *, now: float | None = None) -> Typed:
@@ -77,6 +90,20 @@ def bound(text: str, *, now: float | None = None) -> Typed:
     if _DATE.fullmatch(text):
         text += " 00:00"
     return moment(text if _duration(text) is None else f"-{text}", now=now)
+
+
+def start_time(text: str) -> float:
+    """Return the Unix time of a `bound` where there are no revisions.  Raises ValueError.
+
+    A plain number means seconds before now.  A duration of 0 means no limit, and returns 0.
+    """
+    with suppress(ValueError):
+        seconds = units.seconds(text)
+        return time.time() - seconds if seconds else 0.0  # noqa: TID251
+    with suppress(UnknownForm):
+        if unix_time := bound(text).moment.time:
+            return unix_time
+    raise UnknownForm(f"'{text:.60}' is not a time: use 2h, 14:02, 2026-12-24 or @UNIXTIME")
 
 
 def _duration(text: str) -> float | None:

@@ -291,7 +291,9 @@ def not_covered(
     windows = [window for log in reversed(logs) for window in log.windows(unusable, SHOWN_BACKUPS)]
     partial = any(len(log.backups) > SHOWN_BACKUPS for log in logs)
     more = "; `backup list` also shows the older part" if partial else ""
-    return NoSuchBackup(f"{moment} cannot be restored: {history.described(windows)}{more}")
+    return NoSuchBackup(
+        f"{moment} cannot be restored: {history.described(windows)}{more}{moment.unix_time_hint}"
+    )
 
 
 def _require_no_gap(pasts: Sequence[_Past], at: float, refusal: str) -> None:

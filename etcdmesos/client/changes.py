@@ -11,12 +11,14 @@ from etcdmesos.adapters.etcd.database import entry_in
 from etcdmesos.backups.browsing import Excerpt, Gap, Period, Start, browse, excerpts
 from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.keys import Entry
+from etcdmesos.backups.log import Log
 from etcdmesos.backups.manifest import origin_in
-from etcdmesos.backups.moment import END
+from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.plan import latest_origin
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import NoBackup
 from etcdmesos.client.location import Location, RepositoryConfig
+from etcdmesos.client.reporter import Reporter
 from etcdmesos.client.repository import open_folder
 
 
@@ -65,10 +67,35 @@ def open_history(connection: Connection, config: RepositoryConfig, period: Perio
     """Find the change log of `period`.  Raises EtcdMesosError."""
     future = period.until is None or period.until.time > time.time()  # noqa: TID251
     folder = open_folder(connection, Location(config), END if future else period.until)
-    parts = excerpts(folder.view, latest_origin(folder.view, folder.request), period)
+    origin = latest_origin(folder.view, folder.request)
+    parts = excerpts(folder.view, origin, period)
     if not parts:
         raise NoBackup(
             "these backups have no change log: it needs a scheduler of this version, with a "
             "-change-log-interval above 0"
         )
+    logs = [folder.view.log(timeline) for timeline in folder.view.lineage(origin)]
+    for bound in (period.since, period.until):
+        if bound and bound.revision:
+            _check_revision(bound, logs, connection.reporter)
+    if period.since and period.since.time > time.time():  # noqa: TID251
+        connection.reporter.warning(
+            f"warning: {period.since} is in the future: check the time zone"
+        )
     return History(period, parts)
+
+
+def _check_revision(bound: Moment, logs: Sequence[Log], reporter: Reporter) -> None:
+    """Raise NoBackup for a revision beyond the log.  The next revision is allowed, for polling."""
+    spans = [
+        (min(backup.revision for backup in log.backups), log.end().revision)
+        for log in logs
+        if log.backups
+    ]
+    end, hint = max(last for _, last in spans), bound.unix_time_hint
+    if bound.revision > end + 1:
+        hint = hint or "; for a time, write 10m, 2026-12-24 or @UNIXTIME"
+        raise NoBackup(f"{bound} is beyond the change log, which ends at revision {end}{hint}")
+    # Each restore raises the revision by a billion, so a Unix time may also be below the end.
+    if hint and not any(first <= bound.revision <= last + 1 for first, last in spans):
+        reporter.warning(f"warning: the change log does not contain {bound}{hint}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -11,7 +12,7 @@ from typing import Self
 
 from attrs import frozen
 
-from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
+from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider, of_files
 from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import GatewayError
@@ -19,6 +20,7 @@ from etcdmesos.adapters.etcd.keys import Keys
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.secret_file import read_user
 from etcdmesos.backups.keys import Kind, Names, Progress
+from etcdmesos.certificates.contents import DAY, of_application
 from etcdmesos.client.errors import KeyRestoreFailed
 from etcdmesos.client.location import RepositoryConfig
 from etcdmesos.client.status import Status
@@ -40,6 +42,7 @@ class KeysConfig(RepositoryConfig):
     ca_cert_file: str = ""
     cert_file: str = ""
     key_file: str = ""
+    ca_key_file: str = ""
 
 
 @frozen
@@ -135,6 +138,20 @@ def _tls_identity(config: KeysConfig) -> IdentityProvider | None:
     files = config.ca_cert_file, config.cert_file, config.key_file
     if not any(files):
         return None
+    if config.ca_key_file and not (config.cert_file or config.key_file):
+        return _temporary_identity(config)
     if not all(files):
         raise BadUsage("-ca-cert-file, -cert-file and -key-file must be set together")
     return of_files(*files)
+
+
+def _temporary_identity(config: KeysConfig) -> IdentityProvider:
+    """Issue a client certificate whose key stays in memory.  Raises BadUsage."""
+    from etcdmesos.adapters.certificates.authority import Authority  # slow to import
+
+    authority = Authority.read(config.ca_cert_file, config.ca_key_file)
+    issued = authority.issue(of_application("etcd-mesos-ctl", time.time(), DAY))  # noqa: TID251
+    identity = Identity(
+        authorities=authority.certificates, certificate=issued.certificate, key=issued.key
+    )
+    return lambda: identity

@@ -301,7 +301,7 @@ def test_how_it_is_said(text: str, keep: Keep) -> None:
 
 
 @pytest.mark.parametrize("text", [
-    "", "0", "x", "-1", "0d", "1,2", "1d,2d", "1y", "1,", "1.5",
+    "", "0", "x", "-1", "0d", "1,2", "1d,2d", "1q", "1,", "1.5",
     "daily", "daily=", "daily=0", "daily=-1", "daily=7d", "daily=1,daily=2", "yearly=1", "count=3",
 ])  # fmt: skip
 def test_what_says_nothing_is_refused(text: str) -> None:

@@ -45,9 +45,10 @@ def parse(file):
         SAMPLE.replace("\n", "\r\n").encode("utf-8-sig"),
         SAMPLE.replace("\n", "\r\n").encode("utf-16"),
         SAMPLE.replace(": ", ":\t").replace("  ", "\t").replace("\n", "\t\n"),
+        SAMPLE.replace(" ", "\xa0"),
         f"---\n{SAMPLE}---\n",
     ],
-    ids=["plain", "bom", "utf-16", "tabs", "markers"],
+    ids=["plain", "bom", "utf-16", "tabs", "no-break spaces", "markers"],
 )
 def test_a_file_means_the_same_as_flags_however_it_was_saved(parse, content):
     assert to_config(SchedulerConfig, parse(content)) == SchedulerConfig(
@@ -117,6 +118,7 @@ def test_an_empty_file_sets_nothing(parse, text):
         ("cluster-size: three", "2: cluster-size: 'three' is not a whole number"),
         ("constraints:\n- hostname:UNIQUE\n- a:b", "4: constraints: "),
         ("admin-port: http://a:hunter2@b", "2: admin-port: 'http://***@b'"),
+        ("adopt: root:hunter2@b:1", "2: adopt: '***@b:1'"),
         ("cluster-size: 9", "2: -cluster-size=9: must be 1 to 7"),
         ("etcd-option:\n- log-level=warn\n- name=a", "4: -etcd-option"),
         ("zk-framework-persist: zk://a:hunter2@b", "2: -zk-framework-persist: a path"),

@@ -422,7 +422,7 @@ def test_how_long_history_is_kept(given: str, kept: str) -> None:
     assert settings().auto_compaction == ""
 
 
-@pytest.mark.parametrize("given", ["1y", "-1h", "1h30", "h", "1ms", "٣", "9" * 12, "1M"])
+@pytest.mark.parametrize("given", ["300y", "-1h", "1h30", "h", "1ms", "٣", "9" * 12, "1M"])
 def test_what_etcd_takes_for_no_time(given: str) -> None:
     """Or every member would end at its start."""
     assert "is neither 0 nor a time" in refused(f"-auto-compaction-retention={given}")

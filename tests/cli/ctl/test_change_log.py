@@ -147,7 +147,9 @@ def test_the_log_of_a_deleted_backup_continues_the_one_before(fetch, stored, fir
         assert fetch() == (12, first.states[12])
 
 
-def test_the_scheduler_knows_its_backups_and_that_the_cluster_was_idle(fetch, stored, histories):
+def test_the_scheduler_knows_its_backups_and_that_the_cluster_was_idle(
+    fetch, stored, histories, tmp_path
+):
     first = histories[0]
     stored.add(evolve(histories[1], framework="staging"), 2, (2, 4))
     window = {"cluster_id": first.cluster_id, "last_revision": 12, "until": iso(at(30))}
@@ -158,7 +160,7 @@ def test_the_scheduler_knows_its_backups_and_that_the_cluster_was_idle(fetch, st
         "cluster_id": first.cluster_id,
         "serving": False,
         "members": [],
-        "backups": {"change_log": log},
+        "backups": {"change_log": log, "target": f"file://{stored.folder.parent}"},
     }
     backups = {"target": f"file://{stored.folder.parent}"}
     with closing(Server({"/stats": LEADER, "/v1/status": status, "/v1/backups": backups})) as one:
@@ -167,6 +169,22 @@ def test_the_scheduler_knows_its_backups_and_that_the_cluster_was_idle(fetch, st
         assert fetch(f"-at={when(29)}", flags=flags) == (12, first.states[12])
         assert fetch(f"-at={when(10.7)}", flags=flags) == (10, first.states[10])
         assert f"to {when(30)}" in refusal(fetch, f"-at={when(31)}", flags=flags)
+        # A target in the file of -config does not bypass the scheduler, but works without it.
+        file = tmp_path / "s.yaml"
+        file.write_text(f"backup-url: {backups['target']}/\ncluster-name: {logged.CLUSTER}")
+        assert fetch(f"-at={when(29)}", f"-config={file}", flags=flags)[0] == 12
+    assert fetch(first.name(2), flags=[f"-config={file}", "-admin=127.0.0.1:1"])[0] == 2
+
+
+def test_a_unix_time_needs_its_sign(run, fetch):
+    seconds = int(at(11))
+    assert numbers(listed(run, f"-since=@{seconds}")) == numbers(listed(run, f"-since={when(11)}"))
+    for flag in (f"-since={seconds}", f"-until={seconds}", f"-since={seconds}000"):
+        error = refusal(run, "changes", flag)
+        assert error.endswith(f"revision 12; for the Unix time {iso(seconds)}, write @{seconds}")
+    assert f"write @{seconds}" in refusal(fetch, f"-at={seconds}")
+    assert listed(run, "-since=13") == []
+    assert "revision 14 is beyond the change log" in refusal(run, "changes", "-since=14")
 
 
 # Damage

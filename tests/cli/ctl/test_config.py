@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
 import pytest
 
 from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.file_settings import KEYS
 from etcdmesos.errors import BadUsage, EtcdMesosError
+from tests.adapters.locator.servers import Server
 from tests.admin_stand import TOKEN, scheduler
 from tests.tls_front import tls_front
 
@@ -65,6 +68,27 @@ def test_the_ca_is_created_where_the_file_expects_it(run, tmp_path):
     text = "admin-port: 0\nadmin-tls: true\nca-cert-file: a.crt\nca-key-file: a.key"
     run(text, "ca", "init")
     assert f"--cacert={tmp_path}/a.crt" in run(text, "client-cert", "app", f"-into={tmp_path}")
+
+
+@pytest.mark.parametrize("same_host", [True, False])
+def test_the_targets_credentials_go_to_no_other_host(run, tmp_path, same_host):
+    (tmp_path / "secret").write_text("Bearer hunter2")
+    member = {"client_url": "http://127.0.0.1:1", "serving": True}
+    status = {
+        "role": "leader",
+        "why": "",
+        "cluster_name": "c",
+        "backups": None,
+        "members": [member],
+    }
+    with closing(Server({"/stats": status, "/v1/status": status})) as server:
+        host = server.address if same_host else "127.0.0.1:1"
+        text = f"{file_of(server)}backup-url: http://{host}/b\nbackup-credentials-file: secret"
+        source = f"http://{server.address}/b/c/20261224T124500Z-0a0b0c0d-g1-e4"
+        with pytest.raises(EtcdMesosError):
+            run(text, "restore", source, "-prefix=/", "-dry-run")
+        reads = [request for request in server.requests if request.path.startswith("/b/")]
+    assert {"hunter2" in str(request.headers) for request in reads} == {same_host}
 
 
 @pytest.mark.parametrize("key", ["yes", "force", "over-living", "dry-run", "prefix", "at"])

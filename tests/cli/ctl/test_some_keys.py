@@ -46,6 +46,13 @@ def test_on_the_way_to_tls(tmp_path, monkeypatch):
             source = f"file://{tmp_path}/last%20week.db"
             ctl.run([f"-admin={scheduler.address}", "restore", source, "-prefix=/", *flags], {})
             assert ask("get", "/a", "--print-value-only") == "1\n"
+            ask("del", "/a")
+            # The scheduler's file has the CA's key instead of a client certificate.
+            (tmp_path / "s.yaml").write_text("ca-cert-file: ca.crt\nca-key-file: ca.key")
+            flags = [f"-admin={scheduler.address}", "-config=s.yaml"]
+            member["client_url"] = secure
+            ctl.run(["restore", source, "-prefix=/", *flags], {})
+            assert ask("get", "/a", "--print-value-only") == "1\n"
         finally:
             etcd.kill()
 

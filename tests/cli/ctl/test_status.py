@@ -220,6 +220,9 @@ def test_programs_get_what_the_api_says(capsys, command, path, form, load):
     ("flags", "shown"),
     [
         ((), ["etcd-12 is voter", "etcd-1-3 ended", "etcd-12 leads"]),
+        (("-since=7200",), ["etcd-1-3 ended", "etcd-12 leads"]),
+        (("-since=2 hours ago",), ["etcd-1-3 ended", "etcd-12 leads"]),
+        (("-since=9000-01-01",), []),
         (("-since=2h",), ["etcd-1-3 ended", "etcd-12 leads"]),
         (("-member=etcd-1",), ["etcd-1-3 ended"]),
         (("-member=etcd-12", "-type=leader"), ["etcd-12 leads"]),

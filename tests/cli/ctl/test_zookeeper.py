@@ -48,7 +48,7 @@ def answers(*arguments):
     return True
 
 
-def test_schedulers_are_found_beside_the_record(capsys):
+def test_schedulers_are_found_beside_the_record(capsys, tmp_path):
     """By what -zk-framework-persist says; where several clusters are, one is to be named."""
     url = shared(1).url(f"/ctl-{uuid.uuid4().hex}")
     with pytest.raises(NoAnswer, match="no scheduler is running: none is registered at zk://"):
@@ -59,6 +59,8 @@ def test_schedulers_are_found_beside_the_record(capsys):
             until(lambda: not answers(*asked(url)), "there are two")
             with pytest.raises(BadUsage, match="add the /NAME of one: etcd-c, etcd-d"):
                 status(url)
+            (tmp_path / "s.yaml").write_text(f"zk-framework-persist: {url}\ncluster-name: c")
+            assert answers(f"-config={tmp_path}/s.yaml", "status")
             capsys.readouterr()
             status(f"{url}/etcd-c")
     assert capsys.readouterr().out.startswith("c: unknown")

@@ -1,0 +1,63 @@
+"""Rewrites the dates that other programs print as `2026-12-28 10:25:00 ZONE`.
+
+The standard library's parsers guess where they should refuse: they ignore PM or an unknown zone.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+
+_MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
+_WEEKDAY = r"(?:(?:mon|tue|wed|thu|fri|sat|sun),? )?"
+_YEAR, _MONTH, _DAY = r"(?P<year>\d{4})", f"(?P<month>{'|'.join(_MONTHS)})", r"(?P<day>\d\d?)"
+_SECOND = r"(?P<second>\d\d(?:[.,]\d+)?)"
+_CLOCK = rf"(?P<hour>\d\d?):(?P<minute>\d\d)(?::{_SECOND})?(?: ?(?P<half>[ap]m))?"
+_ZONE = r"(?: ?(?P<zone>[a-z]{1,5}|[+-][\d:]+))?"
+_FORMATS = (
+    # ISO 8601's basic format, as in the names of backups
+    rf"{_YEAR}(?P<month>\d\d)(?P<day>\d\d)T(?P<hour>\d\d)(?P<minute>\d\d){_SECOND}?{_ZONE}",
+    # date in the C, American and British locales
+    f"{_WEEKDAY}{_MONTH} {_DAY} {_CLOCK}{_ZONE} {_YEAR}",
+    f"{_WEEKDAY}{_DAY} {_MONTH} {_CLOCK}{_ZONE} {_YEAR}",
+    # date -R, and HTTP
+    f"{_WEEKDAY}{_DAY} {_MONTH} {_YEAR} {_CLOCK}{_ZONE}",
+    # git log
+    f"{_WEEKDAY}{_MONTH} {_DAY} {_CLOCK} {_YEAR}{_ZONE}",
+    # systemctl status
+    rf"{_WEEKDAY}{_YEAR}-(?P<month>\d\d)-{_DAY} {_CLOCK}{_ZONE}",
+)
+
+
+def standard_form(text: str, *, local: bool) -> str:
+    """Return `text` in the standard form, or "" if its format is unknown.  Raises ValueError.
+
+    If `local` is true, the text may use the abbreviations of this machine's time zone.
+    """
+    text = " ".join(text.split())
+    matches = (re.fullmatch(form, text, re.ASCII | re.IGNORECASE) for form in _FORMATS)
+    if (match := next(filter(None, matches), None)) is None:
+        return ""
+    month, hour = match["month"].lower(), int(match["hour"])
+    if month in _MONTHS:
+        month = f"{_MONTHS.index(month) + 1:02}"
+    if half := match.groupdict().get("half"):
+        if not 1 <= hour <= 12:
+            return ""
+        hour = hour % 12 + (12 if half.lower() == "pm" else 0)
+    clock = f"{hour:02}:{match['minute']}:{match['second'] or '00'}"
+    zone = _zone((match["zone"] or "").upper(), local=local)
+    return f"{match['year']}-{month}-{int(match['day']):02} {clock} {zone}".strip()
+
+
+def _zone(name: str, *, local: bool) -> str:
+    if not name.isalpha() or name in ("Z", "UTC", "GMT"):
+        return name
+    # Abbreviations are not unique: CST is used in both Chicago and Shanghai.
+    if not (local and name in time.tzname):
+        raise ValueError(
+            f"the time zone {name} is unknown here: use UTC, or an offset as in +01:00"
+        )
+    west = time.timezone if name == time.tzname[0] else time.altzone
+    hours, minutes = divmod(abs(west) // 60, 60)
+    return f"{'-' if west > 0 else '+'}{hours:02}:{minutes:02}"
