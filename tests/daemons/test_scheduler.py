@@ -46,7 +46,8 @@ def stats(scheduler):
 
 def test_the_config_has_the_flags_and_their_defaults():
     keys = {flag.key for flag in scheduler_flags.FLAGS if not flag.without_effect}
-    assert keys ^ set(fields_dict(SchedulerConfig)) == {"log_dir", "log_format", "adopt_dry_run"}
+    only_flags = {"config", "log_dir", "log_format", "adopt_dry_run"}
+    assert keys ^ set(fields_dict(SchedulerConfig)) == only_flags
     values = scheduler_flags.parse(["-master=m:1"], {})
     assert flags.to_config(SchedulerConfig, values) == SchedulerConfig(master="m:1")
 
