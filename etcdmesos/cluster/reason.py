@@ -556,6 +556,10 @@ class Code(enum.Enum):
     WAITING_TO_DEFRAGMENT = "waiting for all members to answer before defragmenting[ {members}]"
     DISARMING_ALARM = "freeing space: disarming {alarm}"
     MEMBER_DEFRAGMENTED = "{member} freed {freed}: its database went from {before} to {after}"
+    MEMBER_GREW = (
+        "{member} freed no space: its database grew from {before} to {after}, which includes any "
+        "new writes"
+    )
     DEFRAG_DONE = (
         "defragmentation freed {freed} in total[; {alarm} is disarmed, and etcd accepts writes "
         "again]"

@@ -26,6 +26,13 @@ def blocks(text: str) -> Iterator[tuple[str, str | None]]:
         yield head, expected.strip("\n") if rule else None
 
 
+def opening(name: str, count: int) -> str:
+    """Return the directives of the first `count` blocks of the script `name`."""
+    (text,) = (path.read_text(encoding="utf-8") for path in SCRIPTS if path.stem == name)
+    heads = [head for head, expected in blocks(text) if expected is not None][:count]
+    return "\n".join(line for line in "\n".join(heads).splitlines() if not line.startswith("#"))
+
+
 def played(text: str) -> str:
     """The script `text` with what its directives lead to now."""
     stage, parts = Stage(), []

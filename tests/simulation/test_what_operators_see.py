@@ -93,7 +93,7 @@ def world(tmp_path):
 @pytest.mark.parametrize("name", ["etcd-1", "etcd-2", "etcd-3"])
 def test_a_lost_member_is_a_risk_and_is_replaced_when_forecast(world, name):
     """One of them is the leader, and the scheduler sends its test writes to one."""
-    lost_at = world.unix
+    lost_at, host = world.unix, world.scheduler.model.record.member(name).hostname
     world.switch_off(name)
     assert all(status["verdict"]["writable"] for status in world.statuses(20))
     status, (first, second, *_) = world.status(), world.screen()
@@ -111,7 +111,7 @@ def test_a_lost_member_is_a_risk_and_is_replaced_when_forecast(world, name):
     assert removed_at == pytest.approx(unix(status["next"]["at"]), abs=PROBE)
     assert (incident["severity"], incident["seconds_without_writes"]) == ("at_risk", 0)
     assert (incident["data"], incident["data_lost"]) == ("No data was lost.", False)
-    assert name in incident["cause"]
+    assert f"- Cause: {name} on {host} " in incident["report"]
 
 
 def test_an_outage_is_forecast_and_recorded_as_clients_saw_it(world):
@@ -161,6 +161,30 @@ def test_an_incident_admits_a_loss_whose_event_was_never_stored(world):
     (incident,) = incidents(stored, world.books.durable, world.unix)
     assert incident["data_lost"]
     assert [incident["data"]] == [one["data"] for one in world.incidents()]
+
+
+def test_a_planned_restore_is_the_cause_of_its_incident(tmp_path):
+    world = Watched(tmp_path, restore_from=True)
+    world.operator.restore(over_living=True)
+    world.run(90.0)
+    assert [(incident["cause"], incident["data_lost"]) for incident in world.incidents()] == [
+        (
+            (
+                "a backup was restored because -restore-from is set; "
+                "the new cluster starts with one member"
+            ),
+            True,
+        ),
+        ("an operator restored a backup over the running cluster", True),
+    ]
+
+
+def test_a_scheduler_that_takes_over_a_resize_blames_no_member(tmp_path):
+    world = Watched(tmp_path, agents=3)
+    world.operator.resize(5)
+    world.fail_over()
+    (incident,) = world.incidents()
+    assert incident["cause"] == "the cluster is growing from 3 to 5 members"
 
 
 def test_no_time_is_promised_if_an_operator_must_act(tmp_path):

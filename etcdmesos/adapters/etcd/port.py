@@ -304,9 +304,10 @@ class EtcdMaintenance(_ToMembers):
         """Raises GatewayError and BadUsage."""
         patient = self._gateway(command, self._seconds)
         quick = self._gateway(command, self._timeout)
-        before = quick.status().db_size
         if command.revision:
             patient.compact(command.revision)
+        # A compaction never shrinks the file, and clients may enlarge it in the meantime.
+        before = quick.status().db_size
         patient.defragment()
         return Defragmented(
             member=command.member,

@@ -142,7 +142,7 @@ def _disarm(context: Context, run: DefragRun, state: Assessment) -> Context:
 
 
 def _done(context: Context, run: DefragRun) -> Context:
-    freed = mebibytes(sum(one.before - one.after for one in run.done))
+    freed = mebibytes(sum(sizes.freed for sizes in run.done))
     alarm = NOSPACE if run.disarmed else ""
     return _over(context, run, Reason(Code.DEFRAG_DONE, freed=freed, alarm=alarm))
 

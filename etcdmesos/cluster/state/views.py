@@ -262,6 +262,12 @@ class Defragmented:
     quota: int
     """The size at which etcd refuses writes; 0 if it is not known."""
 
+    @property
+    def freed(self) -> int:
+        """The file shrank by this many bytes.  It may grow instead, because the member applies the
+        writes that it missed before it reports its size."""
+        return max(0, self.before - self.after)
+
 
 @frozen(kw_only=True)
 class DefragRun:

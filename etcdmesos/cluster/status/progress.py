@@ -308,7 +308,7 @@ def dry_run_of_defrag(model: Model, now: float) -> dict[str, Any]:
     for member in members:
         latest = model.view(member.name).latest
         if latest is not None:
-            unused = mebibytes(latest.db_size - latest.db_size_in_use)
+            unused = mebibytes(max(0, latest.db_size - latest.db_size_in_use))
             last = " (the leader, so it comes last)" if member.id == state.leader else ""
             size = mebibytes(latest.db_size)
             lines.append(f"{member.name}{last} has {size}, of which {unused} are already unused")
@@ -340,10 +340,12 @@ def _told(one: Defragmented) -> dict[str, Any]:
     return {"member": one.member, **sizes, "text": str(_freed(one))}
 
 
-def _freed(one: Defragmented) -> Reason:
-    sizes = {"before": mebibytes(one.before), "after": mebibytes(one.after)}
-    freed = mebibytes(one.before - one.after)
-    return Reason(Code.MEMBER_DEFRAGMENTED, member=one.member, freed=freed, **sizes)
+def _freed(sizes: Defragmented) -> Reason:
+    before, after = mebibytes(sizes.before), mebibytes(sizes.after)
+    if not sizes.freed and before != after:
+        return Reason(Code.MEMBER_GREW, member=sizes.member, before=before, after=after)
+    amounts = {"freed": mebibytes(sizes.freed), "before": before, "after": after}
+    return Reason(Code.MEMBER_DEFRAGMENTED, member=sizes.member, **amounts)
 
 
 def defrag_news(before: Model, after: Model) -> Iterator[tuple[Reason, bool]]:

@@ -6,15 +6,15 @@ from collections.abc import Iterator
 from typing import Any
 
 from etcdmesos.cluster.corruption.comparing import disagree
-from etcdmesos.cluster.health.availability import availability, failed, is_up, seed_serves, unseen
+from etcdmesos.cluster.health.availability import availability, is_up, seed_serves, unseen
 from etcdmesos.cluster.queries.health import assess, fresh_view
 from etcdmesos.cluster.queries.members import refuses_status, silent_for
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.status.cause import cause
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind, label_of
-from etcdmesos.cluster.status.findings import trouble_of
 from etcdmesos.units import iso, iso_ms
 
 
@@ -101,20 +101,6 @@ def verdict_news(before: Model, after: Model, now: float) -> Iterator[HistoryEnt
     if found.writable is not None:
         about["serving"] = found.commits
     if warning := found.state in (State.AT_RISK, State.DOWN):
-        about["cause"] = _cause(after, now)
+        about["cause"] = cause(after, now) or _explanation(after, now)
     text = f"{label_of(found.state.value)}.  {_text(after, now)}"
     yield HistoryEntry(kind=HistoryKind.AVAILABILITY, text=text, warning=warning, about=about)
-
-
-def _cause(model: Model, now: float) -> str:
-    reseed = model.record.reseed
-    if reseed is not None and reseed.is_rollback:
-        return "an operator restored a backup over the running cluster"
-    if assess(model, now).alarms:
-        return _explanation(model, now)
-    gone = [m for m in voters(model.record) if model.ended(m) or silent_for(model, m, now)]
-    causes = (
-        f"{m.name} is corrupt" if m.corrupt else trouble_of(model, m, now).text
-        for m in gone or failed(model, now)
-    )
-    return " ".join("; ".join(causes).split()) or _explanation(model, now)

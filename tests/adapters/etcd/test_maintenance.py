@@ -6,6 +6,8 @@ import queue
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from http.client import HTTPConnection, parse_headers
+from pathlib import Path
 
 import pytest
 
@@ -52,6 +54,29 @@ def test_a_member_gives_space_back(etcd: str) -> None:
         assert event.sizes.after <= event.sizes.before
         assert (event.sizes.member, event.sizes.quota) == ("m0", 50_000_000)
     assert gateway.status().db_size < 100_000
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_writes_during_the_compaction_do_not_count_as_growth(version: str, tmp_path: Path) -> None:
+    with etcd_cluster(version, 1, tmp_path) as cluster:
+        etcd = cluster.members[0].client_url
+
+        def relay(connection: socket.socket) -> None:
+            with connection.makefile("rb") as request:
+                method, path, _ = request.readline().decode().split()
+                body = request.read(int(parse_headers(request).get("Content-Length", 0)))
+            if path.endswith("/compaction"):
+                etcdctl(version, etcd, "put", "key", "x" * 100_000)
+            with closing(HTTPConnection(*host_and_port(etcd), timeout=PATIENCE)) as behind:
+                behind.request(method, path, body)
+                answer = behind.getresponse().read()
+            head = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n"
+            connection.sendall(head % len(answer) + answer)
+
+        with peer(relay) as url:
+            event = outcome(Defragment(member="m0", client_url=url, revision=1))
+    assert isinstance(event, MemberDefragmented)
+    assert event.sizes.before >= event.sizes.after > 100_000
 
 
 def test_nobody_answers() -> None:
