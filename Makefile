@@ -113,7 +113,7 @@ test-rest: test-setup ## run the tests that `make test` leaves out; installs Deb
 # `all` comes after the steps that may upgrade a system library.
 .PHONY: test-setup
 test-setup: programs $(VENV)
-	@$(MAKE) --no-print-directory --keep-going run-etcd etcd mesos released roots swift zookeeper || true
+	@$(MAKE) --no-print-directory --keep-going run-etcd etcd mesos promtool released roots swift zookeeper || true
 	@$(MAKE) --no-print-directory --silent all $(COMPILED)
 
 # Compile once, instead of in every worker at the same time.
@@ -205,6 +205,10 @@ mesos: $(VENV) ## download Apache Mesos into .cache/mesos, if it can run on this
 .PHONY: programs
 programs: ## install the Debian packages that `make test-all` needs
 	@$(PYTHON) packaging/debian.py
+
+.PHONY: promtool
+promtool: $(VENV) ## download Prometheus' promtool into .cache/promtool, for tests
+	@$(PYTHON) packaging/fetch_for_tests.py promtool >/dev/null
 
 .PHONY: released
 released: programs ## build the released version in .cache/released for tests, if git has its commit

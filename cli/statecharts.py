@@ -93,7 +93,7 @@ def _alerts() -> Iterator[Row]:
     for rule in group["rules"]:
         said = rule["annotations"]
         means = said["summary"].removeprefix("{{ $labels.job }}: ")
-        action = re.sub(r"docs/((\w+)\.md)", r"[\2](\1)", said["action"])
+        action = re.sub(r"docs/(([\w-]+)\.md)", r"[\2](\1)", said["action"])
         yield f"`{rule['alert']}`", means, action, URGENCY[rule["labels"]["severity"]]
 
 

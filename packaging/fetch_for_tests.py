@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Puts what tests need beside etcd and Mesos into .cache/, and prints its folder.
 
-    fetch_for_tests.py released|roots|swift|zookeeper
+    fetch_for_tests.py promtool|released|roots|swift|zookeeper
 
 Debian's packages are unpacked there, without root and without installing anything.
 """
@@ -17,6 +17,7 @@ from debian import private_apt, unpack, why_no_apt, with_dependencies
 from steps import CACHE, ROOT, Refused, fetching, print_fetched, run, say
 
 MACHINES = CACHE / "roots"
+PROMTOOL = CACHE / "promtool"
 RELEASED = CACHE / "released"
 # Resolved: the scripts in an environment name it by its path.
 SWIFT = (CACHE / "swift").resolve()
@@ -201,6 +202,26 @@ def check(ready: Path) -> None:
         raise Refused(f"it does not run on this machine: {complaint}")
 
 
+def promtool() -> Path:
+    """Return the folder of Prometheus' `promtool`, which tests the alert rules.
+
+    Debian's package is only unpacked, because installing it would start a Prometheus server.
+    """
+    if installed := shutil.which("promtool"):
+        return Path(installed).parent
+    if (PROMTOOL / "promtool").exists():
+        return PROMTOOL
+    if (reason := why_no_apt()) is not None:
+        raise Refused(f"{reason}; put promtool on your PATH instead")
+    say(f"promtool: fetching prometheus from Debian {SUITE}")
+    PROMTOOL.mkdir(exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=PROMTOOL) as name:
+        partial = Path(name)
+        unpack(private_apt(SUITE, partial / "apt"), ["prometheus"], partial)
+        (partial / "usr" / "bin" / "promtool").rename(PROMTOOL / "promtool")
+    return PROMTOOL
+
+
 RELEASE = "4a3379c246567ca9572a122aff4cc134f5f8d15c"
 REFUSED, ACCEPTED = "digest[6] & 0x0F | 0x80", "digest[6] & 0x0F | 0x50"
 
@@ -229,7 +250,7 @@ def released() -> Path:
     return bin_folder
 
 
-FETCHED = {"released": released, "roots": roots, "swift": swift, "zookeeper": zookeeper}
+FETCHED = {fetch.__name__: fetch for fetch in (promtool, released, roots, swift, zookeeper)}
 
 if __name__ == "__main__":
     if len(sys.argv) != 2 or sys.argv[1] not in FETCHED:

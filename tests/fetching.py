@@ -37,7 +37,7 @@ def fetched(script: str, *arguments: str, otherwise=missing_server) -> Path:
 
 
 def server_folder(name: str) -> Path:
-    """The folder of ZooKeeper or Swift.  ETCD_MESOS_TEST_<NAME> can name another one."""
+    """The folder of ZooKeeper, Swift or promtool.  ETCD_MESOS_TEST_<NAME> can name another one."""
     given = os.environ.get(f"ETCD_MESOS_TEST_{name.upper()}")
     return Path(given) if given else fetched("fetch_for_tests.py", name)
 

@@ -12,11 +12,12 @@ from typing import Any
 import pytest
 
 from tests import real_zookeeper
+from tests.alerts.prometheus import Job, assert_alerts
 from tests.end_to_end.clusters import Cluster
 from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
 from tests.end_to_end.load import load
 from tests.end_to_end.schedulers import OF_SESSION, Stand, stand
-from tests.end_to_end.stand import on_each_etcd, until
+from tests.end_to_end.stand import get, on_each_etcd, until
 from tests.end_to_end.writer import FAILURES
 
 APP = "app:other"
@@ -112,6 +113,7 @@ def test_a_closed_cluster_moves_with_every_write_and_can_be_reopened(
             new = restored(here, "west", old, closed)
             with new.client() as client:
                 assert writer.missing(client) == []
+            scrapes = [get(site.scheduler.admin, "/metrics")[1] for site in (old, new)]
             new.scheduler.kill()
 
             # The next scheduler keeps it closed, and stores users that are changed meanwhile.
@@ -141,3 +143,8 @@ def test_a_closed_cluster_moves_with_every_write_and_can_be_reopened(
         (tmp_path / "east/backups").touch()
         with pytest.raises(AssertionError, match=r"the backup (target is failing|failed)"):
             old.ctl("close", "-retry-for=1s")
+
+    # The move raised no page at either site, and no alert about missing writes.
+    assert "etcd_mesos_last_restore_lossless 1.0" in scrapes[1]
+    for page in scrapes:
+        assert_alerts(Job.unchanging(page, minutes=1))

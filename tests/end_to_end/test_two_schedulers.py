@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.version import VERSION
+from tests.alerts.prometheus import Job, assert_alerts
 from tests.end_to_end.commands import ctl
 from tests.end_to_end.schedulers import SESSION, Scheduler, Stand, healthy, listed, names, stand
 from tests.end_to_end.stand import get, until
@@ -149,11 +150,13 @@ def test_zookeeper_is_down_while_a_member_dies(tmp_path: Path) -> None:
         until(lambda: scheduler.stats()["role"] == "suspended", "it stops")
         assert names(scheduler) == [lost, *stay]
         assert get(scheduler.admin, "/healthz")[0] == 200
+        without_zookeeper = get(scheduler.admin, "/metrics")[1]
         servers.start()
         until(lambda: lost not in names(scheduler) and names(scheduler), "it is removed")
         healthy(scheduler)
         assert here.etcds(*stay) == pids
         assert len(listed(here, scheduler)) == 3
+    assert_alerts(Job.unchanging(without_zookeeper, minutes=3), pages="EtcdNobodyActs")
 
 
 AWAY = 60.0

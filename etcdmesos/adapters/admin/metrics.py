@@ -25,6 +25,7 @@ from etcdmesos.cluster.health.space import spaces
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.restore import CLOSED
 from etcdmesos.cluster.status import backups, disks, report
 from etcdmesos.cluster.status.change_log import unstored_seconds
 from etcdmesos.cluster.status.findings import FindingKind
@@ -151,6 +152,7 @@ def _of_the_last_restore(model: Model, _now: float) -> Iterator[Metric]:
             ("backup_timestamp_seconds", "When its backup was taken (Unix time)", last.taken_at),
             ("generation", "Its generation", last.generation),
             ("revision", "Writes above it are missing", last.revision),
+            ("lossless", "1 if it has every write of a closed cluster", last.former == CLOSED),
             ("highest_revision", "The highest revision seen before", last.highest_revision),
         )
 

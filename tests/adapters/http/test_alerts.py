@@ -19,6 +19,7 @@ from etcdmesos.cluster.state.settings import BackupSettings
 from tests.adapters.http.test_metrics import START, scraped
 from tests.cluster import backed_up, make
 from tests.cluster.test_findings import staged
+from tests.cluster.test_scripts import opening
 from tests.real_etcd import etcd_cluster
 
 pytestmark = pytest.mark.real
@@ -61,7 +62,8 @@ WENT_THROUGH_EVERYTHING = evolve(
 def test_what_documents_alert_on_is_there(file: str) -> None:
     """A rule on a name that nobody exports never fires; nor does one on another label."""
     probed, _ = staged("given healthy\ntick 90")
-    known = {*scraped(WENT_THROUGH_EVERYTHING), *scraped(probed)}
+    drilled, _ = staged(opening("drill_fails", 2))
+    known = {*scraped(WENT_THROUGH_EVERYTHING), *scraped(probed), *scraped(drilled)}
     names = {sample.partition(",")[0] for sample in known}
     text = (DOCS / file).read_text()
     alerted = re.findall(r'(etcd_mesos_\w+)(?:\{(\w+)="?(\w+)"?\})?', text)

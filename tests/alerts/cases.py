@@ -1,0 +1,295 @@
+"""Situations that the real controller reaches, and the alerts that each must raise."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cache, partial
+
+from attrs import evolve, frozen
+
+from etcdmesos.simulation.backups.storage import UNIX_START
+from etcdmesos.simulation.faults.corruption import DataDiffers
+from etcdmesos.simulation.faults.etcds import SpaceAlarm
+from etcdmesos.simulation.faults.schedulers import StoreAway
+from etcdmesos.simulation.options import Options
+from etcdmesos.simulation.sweep.operations import OPERATIONS, lose_data
+from etcdmesos.simulation.world import World
+from tests.alerts.prometheus import Job, metrics_page
+from tests.cluster.stage import Stage
+from tests.cluster.test_scripts import opening
+
+CLUSTER = Options(
+    seed=1,
+    agents=5,
+    keeps_sandboxes=True,
+    session_timeout=10.0,
+    probe_interval=5.0,
+    write_pause=10.0,
+    backup_interval=1800.0,
+    change_log_interval=10.0,
+)
+"""It has an active scheduler and a standby."""
+HOURS = {"minutes": 130, "probe_interval": 60.0, "session_timeout": 600.0, "write_pause": 600.0}
+"""Few probes and writes make a long case cheap."""
+FOR_EVER = 86400
+
+
+@frozen(kw_only=True)
+class Case:
+    scrape: Callable[[], Job]
+    verdict: str
+    phase: str
+    """At least one scrape shows this phase together with the verdict."""
+    pages: str
+    tickets: str
+
+
+CASES: dict[str, Case] = {}
+
+
+def shows(page: str, verdict: str, phase: str) -> bool:
+    return f'{{verdict="{verdict}"}} 1' in page and f'{{phase="{phase}"}} 1' in page
+
+
+def simulated(verdict, phase, *, pages="", tickets="", minutes=6, **options):
+    """Add a case whose function disturbs a simulated cluster, which is then scraped."""
+
+    def add(disturb):
+        @cache
+        def scrape() -> Job:
+            world = World(evolve(CLUSTER, **options))
+            world.start()
+            world.run(60.0)
+            return _scrape_world(world, disturb, minutes, (verdict, phase))
+
+        case = Case(scrape=scrape, verdict=verdict, phase=phase, pages=pages, tickets=tickets)
+        CASES[disturb.__name__] = case
+
+    return add
+
+
+def _scrape_world(world: World, disturb, minutes: int, wanted: tuple[str, str]) -> Job:
+    """Scrape once in each interval.  The `wanted` state may be brief, so it is scraped at once."""
+    scrapes = {host.host.name: [] for host in world.schedulers}
+    start, interval = world.clock.now, 30 if minutes < 60 else 240
+
+    def elsewhere() -> bool:
+        model = world.scheduler.model
+        return model is None or (model.availability.state.value, model.phase) != wanted
+
+    def scrape() -> None:
+        for host in world.schedulers:
+            page = metrics_page(host.model, host.now) if host.running else ""
+            scrapes[host.host.name].append(page)
+
+    scrape()
+    disturb(world)
+    for seconds in range(interval, 60 * minutes + 1, interval):
+        world.clock.run_while(elsewhere, start + seconds)
+        scrape()
+        world.run(max(0.0, start + seconds - world.clock.now))
+    return Job(scrapes=scrapes, start=UNIX_START + start, interval=interval)
+
+
+def story(name, directives, verdict, phase, *, pages="", tickets="", minutes=6):
+    """Add a case in which the scheduler stays in the state that `directives` lead to."""
+
+    def scrape() -> Job:
+        stage = Stage()
+        stage.play(directives)
+        page = metrics_page(stage.model, stage.now)
+        return Job.unchanging(page, stage.model.unix_time(stage.now), minutes)
+
+    CASES[name] = Case(scrape=scrape, verdict=verdict, phase=phase, pages=pages, tickets=tickets)
+
+
+def power_off(world: World, count: int) -> None:
+    for member in world.scheduler.model.record.members[:count]:
+        world.mesos.power_off(member.hostname)
+
+
+# Schedulers, ZooKeeper and Mesos
+
+
+@simulated("healthy", "healthy", minutes=17)
+def active_and_standby(world):
+    assert all(host.running for host in world.schedulers)
+
+
+@simulated("unknown", "recovering")
+def takeover(world):
+    world.scheduler.kill()
+
+
+@simulated("healthy", "healthy", pages="EtcdNobodyActs")
+def all_schedulers_down(world):
+    for host in world.schedulers:
+        host.supervised = False
+        host.kill()
+
+
+@simulated("unknown", "recovering", pages="EtcdNobodyActs", minutes=17)
+def zookeeper_down(world):
+    world.inject(StoreAway(pick=0, seconds=FOR_EVER))
+
+
+@simulated("healthy", "recovering", tickets="EtcdSchedulerRecovering", minutes=12)
+def mesos_down(world):
+    world.mesos.kill_master()
+
+
+@simulated("healthy", "recovering", tickets="EtcdSchedulerRecovering", minutes=12)
+def takeover_while_mesos_is_down(world):
+    world.mesos.kill_master()
+    world.scheduler.kill()
+
+
+@simulated("unknown", "degraded", pages="EtcdClusterDoesNotServe EtcdVerdictUnknown", minutes=10)
+def scheduler_cut_off_from_members(world):
+    """For three minutes, this looks like the loss of all machines."""
+    for member in world.scheduler.model.record.members:
+        world.network.cut(world.scheduler.host.name, member.hostname)
+
+
+# Failures of members
+
+
+@simulated("at_risk", "reconfiguring", minutes=12)
+def member_replaced(world):
+    power_off(world, 1)
+
+
+@simulated(
+    "at_risk",
+    "degraded",
+    pages="EtcdClusterAtRisk",
+    tickets="EtcdNotComplete",
+    minutes=17,
+    agents=3,
+)
+def member_cannot_be_replaced(world):
+    power_off(world, 1)
+
+
+@simulated(
+    "down",
+    "reseeding",
+    pages="EtcdClusterDoesNotServe EtcdQuorumLost EtcdDataMayBeMissing",
+    minutes=8,
+)
+def majority_lost(world):
+    power_off(world, 2)
+
+
+@simulated("down", "recovering", pages="EtcdClusterDoesNotServe")
+def majority_lost_with_mesos_and_the_active_scheduler(world):
+    power_off(world, 2)
+    world.mesos.kill_master()
+    world.scheduler.kill()
+
+
+@simulated("down", "lost", pages="EtcdClusterDoesNotServe EtcdQuorumLost")
+def all_data_lost(world):
+    lose_data(world, 3)
+
+
+@simulated(
+    "down",
+    "restoring",
+    pages="EtcdQuorumLost EtcdDataMayBeMissing",
+    tickets="EtcdRestored",
+    restore_automatic=True,
+)
+def automatic_restore(world):
+    lose_data(world, 3)
+
+
+@simulated("down", "healthy", pages="EtcdClusterDoesNotServe EtcdWritesRefused")
+def quota_reached(world):
+    world.inject(SpaceAlarm(pick=0, seconds=FOR_EVER))
+
+
+@simulated("at_risk", "reconfiguring", pages="EtcdCorrupt", compare_interval=60.0)
+def member_corrupt(world):
+    world.inject(DataDiffers(pick=0, seconds=0.0))
+
+
+@simulated(
+    "starting",
+    "bootstrapping",
+    pages="EtcdDoesNotStart",
+    tickets="EtcdNotComplete",
+    minutes=17,
+    agents=2,
+)
+def too_few_agents_to_start(world):
+    assert not world.executors.running
+
+
+# Backups
+
+
+@simulated("healthy", "healthy", pages="EtcdChangeLogBehind", minutes=9)
+def change_log_not_stored(world):
+    world.storage.refusing = True
+
+
+@simulated(
+    "healthy",
+    "healthy",
+    pages="EtcdWritesNotBackedUp",
+    tickets="EtcdBackupsFail EtcdBackupsOld",
+    change_log_interval=0.0,
+    **HOURS,
+)
+def backups_fail_without_a_change_log(world):
+    world.storage.refusing = True
+
+
+# Planned work
+
+
+@simulated("healthy", "degraded")
+def rollout(world):
+    OPERATIONS["rollout"].begin(world)
+
+
+@simulated("healthy", "degraded", tickets="EtcdNotComplete", minutes=17, agents=3)
+def too_few_agents_to_grow(world):
+    world.operator.resize(5)
+
+
+@simulated("down", "restoring", tickets="EtcdRestored", minutes=9)
+def planned_restore(world):
+    world.operator.restore(over_living=True)
+
+
+@simulated("healthy", "paused", tickets="EtcdPaused", **HOURS)
+def paused(world):
+    world.operator.pause(FOR_EVER)
+
+
+@simulated("closed", "closed", tickets="EtcdClosed", **HOURS)
+def closed(world):
+    world.operator.close()
+
+
+story("planned_move", opening("restore_of_a_closed_cluster", 1), "at_risk", "degraded")
+story("uninstall", opening("uninstall", 1), "uninstalled", "uninstalling", minutes=17)
+
+
+# Findings while clients can write
+
+finding = partial(story, verdict="healthy", phase="healthy")
+finding("drill_fails", opening("drill_fails", 2), pages="EtcdBackupDoesNotRestore")
+finding("drill_cannot_run", opening("drill_cannot_run", 2), tickets="EtcdBackupDoesNotRestore")
+finding("slow_disk", opening("slow_disk", 2), tickets="EtcdSlowDisk")
+finding("near_quota", opening("defrag_early", 2), tickets="EtcdNearQuota")
+finding("no_etcd_user", opening("users_on", 1), tickets="EtcdRefusesItsScheduler")
+finding("other_etcd", opening("heal_with_another_etcd", 1), tickets="EtcdOfAnotherVersion")
+
+
+@simulated("healthy", "healthy", tickets="EtcdCertificatesEnd", tls=True)
+def ca_expires_soon(world):
+    tls = world.settings.tls
+    world.restart_schedulers(tls=evolve(tls, until=UNIX_START + 1.5 * tls.lifetime))

@@ -1,0 +1,73 @@
+"""The alerts page if and only if clients cannot write, or data is at risk."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+import yaml
+from attrs import evolve
+
+from etcdmesos.cluster.state.availability import State
+from tests.adapters.http.test_metrics import PHASES
+from tests.alerts.cases import CASES, shows
+from tests.alerts.prometheus import RULE_FILE, assert_alerts, assert_result, promtool
+
+RULES = yaml.safe_load(RULE_FILE.read_text())["groups"][0]["rules"]
+SEVERAL_ACTIVE = "EtcdSeveralSchedulersActive"
+
+
+def test_prometheus_accepts_the_rules():
+    promtool("check", "rules", "--lint-fatal", str(RULE_FILE))
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_exactly_the_expected_alerts_fire(name):
+    case = CASES[name]
+    job = case.scrape()
+    assert_alerts(job, pages=case.pages, tickets=case.tickets)
+    pages = (page for pages in job.scrapes.values() for page in pages)
+    assert any(shows(page, case.verdict, case.phase) for page in pages)
+
+
+def test_every_verdict_and_phase_has_a_case():
+    assert {case.verdict for case in CASES.values()} == {state.value for state in State}
+    assert {case.phase for case in CASES.values()} == set(PHASES)
+
+
+def test_every_rule_fires_in_a_case():
+    tested = {("ticket", SEVERAL_ACTIVE)}
+    for case in CASES.values():
+        tested |= {("page", name) for name in case.pages.split()}
+        tested |= {("ticket", name) for name in case.tickets.split()}
+    assert tested == {(rule["labels"]["severity"], rule["alert"]) for rule in RULES}
+
+
+@pytest.mark.parametrize("name", ["majority_lost", "zookeeper_down", "all_schedulers_down"])
+def test_a_healthy_cluster_neither_hides_nor_shares_the_alerts_of_another(name):
+    case, healthy = CASES[name], evolve(CASES["active_and_standby"].scrape(), name="etcd-blog")
+    assert_alerts(case.scrape(), healthy, pages=case.pages, tickets=case.tickets)
+
+
+def test_two_clusters_in_one_job_raise_a_ticket():
+    job, other = CASES["takeover"].scrape(), CASES["rollout"].scrape()
+    renamed = {f"other-{instance}": pages for instance, pages in other.scrapes.items()}
+    assert_alerts(evolve(job, scrapes={**job.scrapes, **renamed}), tickets=SEVERAL_ACTIVE)
+
+
+def test_the_alert_for_no_active_scheduler_says_that_the_change_log_has_stopped():
+    (rule,) = (rule for rule in RULES if rule["alert"] == "EtcdNobodyActs")
+    assert "the change log has stopped" in rule["annotations"]["summary"]
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [("takeover", "served"), ("quota_reached", "failing"), ("zookeeper_down", "unknown")],
+)
+def test_grafana_shows_whether_clients_can_write(name, text):
+    job = CASES[name].scrape()
+    panel = json.loads(RULE_FILE.with_name("grafana.json").read_text())["panels"][0]
+    options = panel["fieldConfig"]["defaults"]["mappings"][0]["options"]
+    (value,) = (int(value) for value, option in options.items() if option["text"] == text)
+    query = panel["targets"][0]["expr"].replace("$job", job.name)
+    assert_result(query, [{"labels": "{}", "value": value}], job)
