@@ -101,8 +101,24 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a backup has failed the last restore drill"
           action: "`etcd-mesos-ctl status` says why (docs/corruption.md, restore drills)"
+      - alert: EtcdProtectionWeakened
+        expr: max by (job) (etcd_mesos_findings{name="protection"}) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }}: the active scheduler's settings weaken the backups, their encryption or the reseed policy"
+          action: "restart it with the flags that `etcd-mesos-ctl status` names, or run `etcd-mesos-ctl acknowledge protection` (docs/operating.md, protections)"
 
       # Tickets.
+      - alert: EtcdNoStandby
+        expr: sum by (job) (etcd_mesos_role{role="standby"}) == 0
+          and sum by (job) (etcd_mesos_role{role="leader"}) == 1
+          and count by (job) (up) > 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: the job lists several schedulers, but only the active one is running"
+          action: "start a standby; `etcd-mesos-ctl status` lists the running schedulers"
       - alert: EtcdBackupDoesNotRestore
         expr: max by (job) (etcd_mesos_findings{name="drill"}
           unless on (job, instance) etcd_mesos_last_drill_passed == 0) > 0

@@ -121,6 +121,13 @@ def takeover(world):
     world.scheduler.kill()
 
 
+@simulated("healthy", "healthy", tickets="EtcdNoStandby")
+def standby_down(world):
+    (standby,) = (host for host in world.schedulers if host is not world.scheduler)
+    standby.supervised = False
+    standby.kill()
+
+
 @simulated("healthy", "healthy", pages="EtcdNobodyActs")
 def all_schedulers_down(world):
     for host in world.schedulers:
@@ -244,6 +251,11 @@ def change_log_not_stored(world):
 )
 def backups_fail_without_a_change_log(world):
     world.storage.refusing = True
+
+
+@simulated("healthy", "healthy", pages="EtcdProtectionWeakened")
+def next_scheduler_takes_no_backups(world):
+    world.restart_schedulers(backups=None)
 
 
 # Planned work

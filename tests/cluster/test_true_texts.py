@@ -9,6 +9,8 @@ import pytest
 from tests.cluster.test_orders import ToldStage
 from tests.cluster.test_scripts import opening
 
+RESTARTING = "given healthy\nrunning etcd-2 sandbox=/b\nrestart etcd-2\nkilled etcd-2"
+
 
 def events(story: str) -> list[dict]:
     stage = ToldStage()
@@ -31,7 +33,7 @@ def events(story: str) -> list[dict]:
             r"etcd-3 on host-c is dead \(.*\); etcd-2 on host-b is being defragmented",
         ),
         (
-            "given healthy\nrestart etcd-2\ntick 10\nkilled etcd-2\nfailed etcd-3",
+            f"{RESTARTING}\nfailed etcd-3",
             r"etcd-3 on host-c is dead \(.*\); etcd-2 on host-b is being restarted as planned",
         ),
     ],
@@ -47,8 +49,8 @@ def test_a_database_that_grew_has_freed_nothing() -> None:
     story = "given healthy" + "".join(f"\n{step}\ntick 4" for step in steps)
     assert [event["text"] for event in events(story) if event["kind"] == "defrag"][1:] == [
         (
-            "etcd-2 freed no space: its database grew from 8.0 MiB to 120.0 MiB, which includes any "
-            "new writes"
+            "etcd-2 freed no space: its database grew from 8.0 MiB to 120.0 MiB, which includes "
+            "any new writes"
         ),
         "etcd-3 freed 0.0 MiB: its database went from 8.0 MiB to 8.0 MiB",
         "etcd-1 freed 7.0 MiB: its database went from 8.0 MiB to 1.0 MiB",

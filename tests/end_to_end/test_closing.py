@@ -78,6 +78,16 @@ def expiring_leases(site: Cluster) -> Iterator[None]:
             thread.join()
 
 
+def metrics_when(site: Cluster, verdict: str) -> str:
+    """Return the first page of /metrics that shows `verdict`."""
+
+    def scrape() -> str:
+        page = get(site.scheduler.admin, "/metrics")[1]
+        return page if f'{{verdict="{verdict}"}} 1' in page else ""
+
+    return until(scrape, f"the verdict is {verdict}")
+
+
 def restored(here: Stand, name: str, old: Cluster, closed: dict[str, Any]) -> Cluster:
     """A new site that has the old one's keys, says so, and takes writes."""
     source = f"-restore-from={closed['restore_from']}"
@@ -113,7 +123,7 @@ def test_a_closed_cluster_moves_with_every_write_and_can_be_reopened(
             new = restored(here, "west", old, closed)
             with new.client() as client:
                 assert writer.missing(client) == []
-            scrapes = [get(site.scheduler.admin, "/metrics")[1] for site in (old, new)]
+            scrapes = [metrics_when(old, "closed"), metrics_when(new, "healthy")]
             new.scheduler.kill()
 
             # The next scheduler keeps it closed, and stores users that are changed meanwhile.
