@@ -140,6 +140,7 @@ OF_ANY_PROGRAM = (
     "seeds",
     "serve-when-drained",
     "serves",
+    "service-user",
     "since",
     "single-instance-per-slave",
     "skip-leased",

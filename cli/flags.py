@@ -130,6 +130,8 @@ class Flag:
     """Giving it twice is an error.  Otherwise the last value counts."""
     without_effect: bool = False
     """Taken because scripts give it; -help does not show it."""
+    hidden: bool = False
+    """-help omits it, because the help of another program describes it."""
     needs: str = ""
     """The flag without which this one has no effect; or "one or -another"."""
     unset: str = ""
@@ -441,7 +443,7 @@ def help_text(
     example: str | None = None,
 ) -> str:
     """The whole help.  `about` is printed as it is; `example` is the arguments of a typical run."""
-    told = [flag for flag in flags if not flag.without_effect]
+    told = [flag for flag in flags if not (flag.without_effect or flag.hidden)]
     required = [f"-{flag.name}={wanted(flag)}" for flag in told if flag.required]
     lines = [
         f"usage: {' '.join([program, *required, '[FLAG]...', *map(shown, words)])}",

@@ -246,16 +246,6 @@ def parse(arguments: Sequence[str], environment: Mapping[str, str]) -> FlagValue
     )
 
 
-def read_config(path: str, environment: Mapping[str, str]) -> tuple[SchedulerConfig, FlagValues]:
-    """Return the config of a scheduler that is started with only -config=`path`.  Raises BadUsage.
-
-    The values can add the file and the line to later errors.
-    """
-    values = parse([f"-config={path}"], environment)
-    with values.locating_errors():
-        return f.to_config(SchedulerConfig, values), values
-
-
 def warnings(config: SchedulerConfig, values: FlagValues | None = None) -> list[str]:
     """Return the warnings about how `config` was typed.  Most of them need its flags' `values`."""
     values = values or FlagValues({}, {})

@@ -207,7 +207,7 @@ def _commands() -> list[str]:
         lines += [f"| {_code(c.usage)} | {_text(c.help)} |" for c in commands]
     lines += ["", " ".join(ctl.EXIT_STATUSES.split())]
     for command in ctl.COMMANDS:
-        if own := command.own_flags():
+        if own := [flag for flag in command.own_flags() if not flag.hidden]:
             lines += ["", f"### {ctl.PROGRAM} {command.name}", *_table(own)]
     return lines
 

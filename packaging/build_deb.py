@@ -6,6 +6,7 @@ No service starts by itself: each needs to be told first where Mesos and ZooKeep
 
 import argparse
 import re
+import runpy
 import shutil
 import subprocess
 import sys
@@ -15,6 +16,7 @@ from pathlib import Path
 from steps import ROOT, Refused, run, say
 
 SOURCE = ROOT / "packaging" / "deb"
+UNITS = ROOT / "etcdmesos" / "deployment" / "systemd.py"
 PROGRAMS = ("scheduler", "executor", "proxy", "ctl")
 CONTROL = """\
 Package: etcd-mesos
@@ -59,8 +61,11 @@ def fill(tree: Path) -> None:
             tree / "usr/bin" / f"etcd-mesos-{program}",
             0o755,
         )
-    for unit in SOURCE.glob("*.service"):
-        put(unit, tree / "lib/systemd/system" / unit.name)
+    units = tree / "lib/systemd/system"
+    units.mkdir(parents=True)
+    for name, text in runpy.run_path(str(UNITS))["debian_units"]().items():
+        (units / name).write_text(text)
+        (units / name).chmod(0o644)
     put(SOURCE / "default", tree / "etc/default/etcd-mesos")
     put(SOURCE / "postinst", tree / "DEBIAN/postinst", 0o755)
     put(ROOT / "LICENSE", tree / "usr/share/doc/etcd-mesos/copyright")

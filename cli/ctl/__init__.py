@@ -80,12 +80,14 @@ RETRY_FOR = f.Flag(
 
 _BACKUP = "etcdmesos.cli.ctl.backup"
 _CERTIFICATES = "etcdmesos.cli.ctl.certificates"
+_CHECK = "etcdmesos.cli.ctl.check"
 _CLOSING = "etcdmesos.cli.ctl.closing"
 _CHANGES = "etcdmesos.cli.ctl.changes"
 _CLUSTERS = "etcdmesos.cli.ctl.clusters"
 _COMPLETION = "etcdmesos.cli.ctl.completion"
 _EXPLAIN = "etcdmesos.cli.ctl.explain"
 _INCIDENTS = "etcdmesos.cli.ctl.incidents"
+_INIT = "etcdmesos.cli.ctl.init"
 _LOST_WRITES = "etcdmesos.cli.ctl.lost_writes"
 _OPERATIONS = "etcdmesos.cli.ctl.operations"
 _RESTORE = "etcdmesos.cli.ctl.restore"
@@ -265,6 +267,18 @@ _MIGRATE = (
 )  # fmt: skip
 
 _SET_UP = (
+    Command("init", _INIT, "create a cluster's configuration, secrets and units", ("dir",),
+            more_flags=lambda module: module.FLAGS, reads_file=lambda module: module.read_file,
+            details="The cluster gets TLS and encrypted backups, and with -mesos-role also "
+            "persistent volumes.  -master and -backup-url are required.  Any other flag of the "
+            "scheduler is written to the configuration.  No file is overwritten.",
+            example="/etc/etcd-mesos/shop -cluster-name=shop -master=zk://zk1:2181/mesos "
+            "-backup-url=s3://backups/etcd", offline=True),
+    Command("check", _CHECK, "test a scheduler's configuration without starting it",
+            more_flags=lambda module: module.FLAGS, reads_file=lambda module: module.read_file,
+            details="Run it on the scheduler's machine, as the scheduler's user.  It accepts the "
+            "scheduler's flags, and is safe while the cluster runs.",
+            example="-config=/etc/etcd-mesos/shop/scheduler.yaml", offline=True),
     Command("ca", _CERTIFICATES, "create a certificate authority (CA) for TLS", ("action",),
             more_flags=lambda module: module.CA_FLAGS, offers=lambda module: (module.INIT,),
             details="ACTION must be init.", example="init", offline=True),
@@ -335,7 +349,7 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
         environment,
         command.words,
         example=command.example,
-        read_file=partial(_read_file, command, environment),
+        read_file=command.own_file_reader() or partial(_read_file, command, environment),
     )
     values["arguments"] = tuple(arguments)  # for advice that repeats the command
     values["from_file"] = frozenset(values.from_file)
@@ -344,8 +358,9 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     from .connection import admin_client
     from .output import Output
 
-    for warning in value_warnings.about_values(flags, values, value_warnings.IF_EMPTY):
-        complain(f"warning: {warning}")
+    if command.module != _CHECK:  # which has these warnings in its report
+        for warning in value_warnings.about_values(flags, values, value_warnings.IF_EMPTY):
+            complain(f"warning: {warning}")
     output = Output(values["output"], environment)
     with values.locating_errors(), admin_client(values, environment, output) as client:
         command.function()(client, values, output)

@@ -9,7 +9,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from etcdmesos.certificates.contents import CLOCKS_APART, DAY, of_application, serving
+from etcdmesos.certificates.contents import (
+    CA_LIFETIME,
+    CLIENT_LIFETIME,
+    CLOCKS_APART,
+    DAY,
+    of_application,
+    serving,
+)
 from etcdmesos.cli import flags as f
 from etcdmesos.client.admin import Client
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -31,7 +38,7 @@ CA_FLAGS = (
     f.Flag(
         "valid-for",
         f.duration,
-        3650 * DAY,
+        CA_LIFETIME,
         "how long the CA certificate is valid",
         usual_minimum=DAY,
     ),
@@ -39,7 +46,7 @@ CA_FLAGS = (
 CLIENT_FLAGS = (
     *AUTHORITY_FLAGS,
     f.Flag("into", f.text, ".", "directory for NAME.crt and NAME.key"),
-    f.Flag("valid-for", f.duration, 365 * DAY, "how long the certificate is valid",
+    f.Flag("valid-for", f.duration, CLIENT_LIFETIME, "how long the certificate is valid",
            usual_minimum=DAY),
     f.Flag("serves", f.text, "", "comma-separated host names and addresses to include in a server "
            "certificate; move-out prints the value for an external member"),

@@ -32,6 +32,8 @@ class Command:
     """Gets the flags that the module defines."""
     offers: Callable[[ModuleType], Iterable[str]] | None = None
     """Gets the possible first words from the module, for completion."""
+    reads_file: Callable[[ModuleType], f.ReadFile] | None = None
+    """Gets the reader of -config from the module, if the command has its own."""
     listed_by: str = ""
     """The command that lists more first words, in its first column."""
     example: str = field(kw_only=True)
@@ -52,6 +54,10 @@ class Command:
     def own_flags(self) -> tuple[f.Flag, ...]:
         """Its flags, without those that every command has."""
         return (*self.flags, *(self.more_flags(self._imported()) if self.more_flags else ()))
+
+    def own_file_reader(self) -> f.ReadFile | None:
+        """Return the command's own reader of -config, if it has one."""
+        return self.reads_file(self._imported()) if self.reads_file else None
 
     def first_words(self) -> Iterable[str]:
         """The possible first words that are known without asking a scheduler."""

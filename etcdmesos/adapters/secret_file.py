@@ -204,8 +204,13 @@ def checked_token(text: str, origin: str) -> str:
     return token
 
 
+def new_token() -> str:
+    """Return a random token."""
+    return secrets.token_urlsafe(32)
+
+
 def make_token(path: Path) -> None:
     """Write a new token to the file `path`, which only its owner may read."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with os.fdopen(descriptor, "w") as file:
-        file.write(secrets.token_urlsafe(32) + "\n")
+        file.write(new_token() + "\n")

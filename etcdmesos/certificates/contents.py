@@ -20,6 +20,8 @@ from etcdmesos.untrusted_text import decoded
 DAY = 24 * 3600.0
 CLOCKS_APART = 2 * 3600.0
 """A certificate is good from so long before it was signed, for machines whose clocks are late."""
+CA_LIFETIME = 3650 * DAY
+CLIENT_LIFETIME = 365 * DAY
 LIFETIME = 30 * DAY
 """Of members' certificates."""
 RENEWED_AFTER = 1 / 3

@@ -73,6 +73,8 @@ class MasterState:
     """How much our role could still get of the resources for which it has a limit."""
 
 
+GPUS = "GPUs"
+"""By default, masters keep agents with GPUs for the frameworks that use them."""
 _LISTS = frozenset({"slaves", "frameworks"})
 _OF_FRAMEWORKS = frozenset({"id", "name", "active", "connected", "webui_url", "user"})
 _CURRENT, _COMPLETED = ("tasks", "unreachable_tasks"), "completed_tasks"
@@ -173,7 +175,7 @@ class StateReading:
     def _piece(self, path: Path, value: Any) -> None:
         match path:
             case ("slaves", _):
-                if _is_connected(value):
+                if is_connected(value):
                     self._registered.add(value["id"])
                     if why := _withheld(value, self._role):
                         self._withheld[value["id"]] = why
@@ -305,7 +307,7 @@ class LabelledFrameworks:
                     self._values[at] = labels[self._label]
 
 
-def _is_connected(agent: Mapping[str, Any]) -> bool:
+def is_connected(agent: Mapping[str, Any]) -> bool:
     """Whether the master still hears of it.  One that operators drain or deactivate is not active
     either, and its tasks run on."""
     return bool(agent.get("active", True) or agent.get("deactivated"))
@@ -316,7 +318,7 @@ def _withheld(agent: Mapping[str, Any], role: str) -> str:
     if agent.get("deactivated"):
         return "deactivation"
     if agent.get("resources", {}).get("gpus"):
-        return "GPUs"  # which masters keep for frameworks that use them
+        return GPUS
     others = agent.get("reserved_resources", {})
     ours = any(is_offered(role, other) for other in others)
     taken = others and not (ours or agent.get("unreserved_resources", {}).get("cpus"))
@@ -416,7 +418,7 @@ class AgentReading:
         self._is_list = self._is_list or (path == ("slaves",) and not is_object)
 
     def _piece(self, path: Path, value: Any) -> None:
-        if path[:1] == ("slaves",) and value["id"] == self._agent_id and _is_connected(value):
+        if path[:1] == ("slaves",) and value["id"] == self._agent_id and is_connected(value):
             address, _, port = str(value["pid"]).rpartition("@")[2].rpartition(":")
             host = value.get("hostname") if self._by_name else ""
             self._found = f"{host or address}:{port}"

@@ -137,7 +137,7 @@ def test_an_error_names_the_line_and_no_secret(file, text, error):
 def test_the_file_is_named_only_if_it_is_involved(file):
     file.write_text(f"{MASTER}restore-from: latest\ncluster-size: 3")
     with pytest.raises(BadUsage, match=r"^-adopt and .*s.yaml:2 sets restore-from\)$"):
-        scheduler_flags.read_config(str(file), {"ETCD_MESOS_ADOPT": "http://127.0.0.1:1"})
+        scheduler.run([f"-config={file}", "-adopt=http://127.0.0.1:1"])
     with pytest.raises(BadUsage, match=r"^-cluster-size=9: must be 1 to 7$"):
         scheduler.run([f"-config={file}", "-cluster-size=9"])
 

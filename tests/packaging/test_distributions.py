@@ -18,10 +18,8 @@ import pytest
 
 from tests import real_mesos
 from tests.charts.test_refusals import GOOD
-from tests.end_to_end import diagnosis
-from tests.end_to_end.stand import Daemon, processes_below, stats, until
-from tests.free_ports import free_port
-from tests.real_etcd import binary
+from tests.end_to_end.stand import processes_below
+from tests.packaging.readme import follow_the_readme
 
 ROOT = Path(__file__).parents[2]
 OLDEST_PROTOBUF = "protobuf==3.20.3"
@@ -156,13 +154,13 @@ def seen_by_few(folder: Path) -> Iterator[tuple[str, ...]]:
         holder.stdin.close()
 
 
-@pytest.mark.long
 @real_mesos.needed
 @pytest.mark.real
 @pytest.mark.parametrize(
-    ("kind", "protobuf"), [("etcd_mesos-*.whl", ""), ("*.tar.gz", OLDEST_PROTOBUF)]
+    ("kind", "protobuf"),
+    [("etcd_mesos-*.whl", ""), pytest.param("*.tar.gz", OLDEST_PROTOBUF, marks=pytest.mark.long)],
 )
-def test_a_cluster_runs_on_agents_that_see_nothing_of_the_installation(
+def test_the_readme_starts_a_safe_cluster_on_agents_that_see_nothing_of_the_installation(
     dist: Path, tmp_path: Path, kind: str, protobuf: str
 ) -> None:
     """With the dependencies as locked; with the oldest protobuf, too, as applications share it."""
@@ -187,24 +185,5 @@ def test_a_cluster_runs_on_agents_that_see_nothing_of_the_installation(
         subprocess.run([*inside, *pip, next(dist.glob(kind))], cwd="/", check=True)
         assert list(environment.iterdir()) == []
         with real_mesos.mesos(tmp_path / "mesos", agents=3) as mesos:
-            admin = free_port()
-            scheduler = Daemon(
-                str(environment / "bin" / "etcd-mesos-scheduler"),
-                f"-log_dir={tmp_path}/log",
-                f"-master={mesos.master.address}",
-                "-cluster-name=mycluster",
-                "-cluster-size=3",
-                f"-etcd-bin={binary('3.5.30')}",
-                f"-zk-framework-persist=file://{tmp_path}/record",
-                f"-admin-port={admin}",
-                "-artifact-port=0",
-                prefix=inside,
-            )
-            try:
-                until(lambda: stats(f"127.0.0.1:{admin}")["phase"] == "healthy", "healthy")
-            except BaseException:
-                diagnosis.tell([scheduler], tmp_path)
-                raise
-            finally:
-                scheduler.end()
+            follow_the_readme(tmp_path, mesos.master.address, inside, environment / "bin")
     assert processes_below(tmp_path) == []

@@ -42,6 +42,12 @@ def public_key(text: str) -> str:
         raise BadUsage("is not an age public key (age1…, 62 characters)") from None
 
 
+def new_key_file() -> str:
+    """Return a new private key, in the format of age-keygen."""
+    key = pyrage.x25519.Identity.generate()
+    return f"# public key: {key.to_public()}\n{key}\n"
+
+
 def public_key_of(private: str) -> str:
     """The public key that belongs to a private one.  Raises BadUsage."""
     try:

@@ -149,6 +149,11 @@ class DirectoryTarget:
                 _make_durable(folder.parent)
 
 
+def nearest_existing(path: Path) -> Path:
+    """Return `path` if it exists, or else its nearest parent that exists."""
+    return next(filter(os.path.lexists, (path, *path.absolute().parents)))
+
+
 def _make_durable(folder: Path) -> None:
     descriptor = os.open(folder, os.O_RDONLY)
     try:

@@ -82,7 +82,7 @@ class HttpTarget:
     def abandon(self, file: str, upload: UploadTarget) -> None:
         """It stays in the index, and is deleted once more with the old ones: an executor that can't
         be reached may still send it."""
-        self._remove(file)
+        self.remove_unlisted(file)
 
     def files(self) -> tuple[str, ...]:
         damaged = False
@@ -112,13 +112,13 @@ class HttpTarget:
         return download(get, what, seconds)
 
     def write(self, file: str, content: bytes) -> None:
-        self._put(file, content)
+        self.put_unlisted(file, content)
         if self._prefix:
             self._recent.append((self._prefix, file))
         self._index_with(file)
 
     def delete(self, file: str) -> None:
-        self._remove(file)
+        self.remove_unlisted(file)
         self._forget(file)
         with self._index_lock:
             names = self.files()
@@ -133,10 +133,10 @@ class HttpTarget:
     def delete_folder(self, folder: str) -> None:
         """The index goes last, so that another attempt finds what is left."""
         below = self.below(folder)
-        delete_each(sorted({*below.files(), *below._written()}), below._remove)
+        delete_each(sorted({*below.files(), *below._written()}), below.remove_unlisted)
         below._forget(*below._written())
         for index in (COPY, INDEX):
-            below._remove(index)
+            below.remove_unlisted(index)
         self._list_folder(folder, exists=False)
 
     def _list_folder(self, folder: str, *, exists: bool) -> None:
@@ -159,7 +159,7 @@ class HttpTarget:
             return True
         return False
 
-    def _remove(self, file: str) -> None:
+    def remove_unlisted(self, file: str) -> None:
         url, what = self._url(file), f"deleting {file}"
         retried(partial(call, "DELETE", url, what, headers=self._headers, welcome=_GONE))
 
@@ -177,9 +177,9 @@ class HttpTarget:
     def _write_index(self, names: tuple[str, ...]) -> None:
         content = json.dumps({"files": sorted(names)}, indent=0).encode()
         for index in (INDEX, COPY):
-            self._put(index, content)
+            self.put_unlisted(index, content)
 
-    def _put(self, file: str, content: bytes) -> None:
+    def put_unlisted(self, file: str, content: bytes) -> None:
         url, what = self._url(file), f"writing {file}"
         put = partial(call, "PUT", url, what, headers=self._headers, body=content)
         retried(put, writing(len(content)))

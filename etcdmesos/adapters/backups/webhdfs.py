@@ -210,6 +210,17 @@ class WebHdfsTarget:
         below._folder = f"{self._folder}/{quote(subfolder(folder))}"
         return below
 
+    def nearest_existing(self) -> WebHdfsTarget:
+        """Return the target for this folder if it exists, or else for its nearest parent."""
+        target = copy.copy(self)
+        while target._folder and not retried(target._exists):
+            target._folder = target._folder.rpartition("/")[0]
+        return target
+
+    def _exists(self, limits: Limits) -> bool:
+        with self._asked("GET", "", _LISTING, (200, 404), limits, op="LISTSTATUS") as answer:
+            return answer.status == 200
+
     def delete_folder(self, folder: str) -> None:
         query = {"op": "DELETE", "recursive": "true"}
         retried(partial(self._call, "DELETE", subfolder(folder), f"deleting {folder}", query))

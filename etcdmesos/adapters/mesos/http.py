@@ -210,6 +210,29 @@ def call(
         raise AnswerLost(reason)
 
 
+def try_credentials(
+    address: MasterAddress, credentials: Credentials | None, tls_identity: IdentityProvider | None
+) -> None:
+    """Test the login to the scheduler API without subscribing.  Raises NotSent and AnswerLost.
+
+    The call is empty.  A master authenticates it, and only then rejects or redirects it.
+    """
+    login = {"Authorization": credentials.authorization()} if credentials else {}
+    with (
+        calling(address),
+        request(
+            "POST",
+            f"{address.url}/api/v1/scheduler",
+            limits=Limits(total=20.0),
+            headers={**_JSON, **login},
+            body=b"{}",
+            tls_identity=tls_identity,
+        ) as answer,
+    ):
+        if answer.status not in (307, 400):
+            raise NotSent(f"{address} answered {answer.told()}{remedy(answer.status)}")
+
+
 # One request to a Mesos master, as programs written for an earlier release make it.
 #
 # Nothing else needs it: `etcdmesos.adapters.http.client` does the work.

@@ -38,7 +38,14 @@ from etcdmesos.adapters.mesos.http import (
 from etcdmesos.cluster.state.commands import Command, ReadLastWords
 from etcdmesos.cluster.state.events import Event, LastWordsRead
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.mesos.master_state import AgentReading, last_words, sandbox_of
+from etcdmesos.mesos.master_state import (
+    AgentReading,
+    MasterState,
+    QuotaReading,
+    StateReading,
+    last_words,
+    sandbox_of,
+)
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
@@ -49,13 +56,15 @@ STATE_PATHS = ("/state", "/master/state", "/state.json")
 """In this order: masters before 1.8 have the last one, and proxies may pass on only the second."""
 SCHEDULE_PATHS = ("/maintenance/schedule", "/master/maintenance/schedule")
 ROLES_PATHS = ("/roles", "/master/roles")
+AGENTS_PATHS = ("/slaves", "/master/slaves")
+FLAGS_PATHS = ("/flags", "/master/flags")
 _REDIRECTS_MAX = 3
 
 
 def agent_paths(agent_id: str) -> tuple[str, ...]:
     """Where a master shows that agent."""
     query = urlencode({"slave_id": agent_id})
-    return f"/slaves?{query}", f"/master/slaves?{query}"
+    return tuple(f"{path}?{query}" for path in AGENTS_PATHS)
 
 
 class Unreadable(EtcdMesosError):
@@ -124,6 +133,15 @@ class MasterReader:
             raise Unreadable(str(error)) from error
         except (AttributeError, KeyError, RecursionError, TypeError, ValueError) as error:
             raise Unreadable(f"the master's state cannot be read: {error!r:.200}") from error
+
+    def state(self, framework_name: str, role: str) -> MasterState:
+        """Read the master's state, and the quota of `role`.  Raises Unreadable."""
+        state = self.read(STATE_PATHS, StateReading(framework_name, role))
+        if role != "*":  # which has no quota
+            with contextlib.suppress(Unreadable):  # it only explains what happens
+                left = self.read(ROLES_PATHS, QuotaReading(role))
+                state = evolve(state, quota_left=left)
+        return state
 
     def close(self) -> None:
         """Give up what is under way, and what may come.  Does not block."""

@@ -9,7 +9,6 @@ unasked is only to decline inverse offers that cannot be read, and to acknowledg
 from __future__ import annotations
 
 import base64
-import contextlib
 import logging
 import threading
 import time
@@ -17,17 +16,13 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
-from attrs import evolve
-
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.mesos.connection import Limits, Subscription
 from etcdmesos.adapters.mesos.events import SubscriptionEvents
 from etcdmesos.adapters.mesos.framework import FrameworkDescription, MasterDetector
 from etcdmesos.adapters.mesos.http import AnswerLost, Credentials, NotSent
 from etcdmesos.adapters.mesos.master_reading import (
-    ROLES_PATHS,
     SCHEDULE_PATHS,
-    STATE_PATHS,
     MasterReader,
     StateLimits,
     Unreadable,
@@ -58,7 +53,7 @@ from etcdmesos.cluster.state.events import (
     MaintenanceRead,
     MasterStateRead,
 )
-from etcdmesos.mesos.master_state import CapabilitiesReading, QuotaReading, StateReading
+from etcdmesos.mesos.master_state import CapabilitiesReading
 from etcdmesos.mesos.offers import ScheduleReading
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import Task, TaskStatus, task_info
@@ -419,9 +414,5 @@ class MasterStateReader(Port):
             machines = self._reader.read(SCHEDULE_PATHS, ScheduleReading())
             return MaintenanceRead(machines=machines, wall_clock=wall_clock())
         assert isinstance(command, ReadMasterState)
-        state = self._reader.read(STATE_PATHS, StateReading(self._framework_name, self._role))
-        if self._role != "*":  # which has no quota
-            with contextlib.suppress(Unreadable):  # it only explains what happens
-                left = self._reader.read(ROLES_PATHS, QuotaReading(self._role))
-                state = evolve(state, quota_left=left)
+        state = self._reader.state(self._framework_name, self._role)
         return MasterStateRead(state=state, subscription=command.subscription)

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -65,6 +66,7 @@ log = logging.getLogger(__name__)
 RECORD_BYTES_MAX = 1_000_000
 """A server drops the connection at a request of 1 MiB (jute.maxbuffer); some is left for the rest
 of the request."""
+_NO_SUCH_VERSION = 2**31 - 1
 
 
 class ZooKeeperStore:
@@ -142,6 +144,24 @@ class ZooKeeperStore:
         # A create answers with the path, a set with the new state.
         self._seen = 0 if seen is None else results[0].version
         self._framework_id_seen = record.framework_id
+
+    def try_writing(self) -> None:
+        """Test the permission to save, and change nothing.  Raises StoreUnavailable, SaveUnknown.
+
+        ZooKeeper checks the operations of a transaction in order, and the last one here must fail.
+        """
+        parent, exists = self._folder, self._is_there(self._record)
+        while parent and not self._is_there(parent):
+            parent = parent.rpartition("/")[0]
+
+        def rehearse(transaction: TransactionRequest) -> None:
+            transaction.create(f"{parent}/etcd-mesos-check", acl=self._session.acl)
+            if exists:
+                transaction.set_data(self._record, b"", version=_NO_SUCH_VERSION)
+            transaction.check("/", _NO_SUCH_VERSION)
+
+        with suppress(SaveConflict):
+            self._commit(rehearse)
 
     def delete(self) -> None:
         """Remove the record that this object last saw, and the framework id; what others keep in

@@ -191,6 +191,11 @@ def first_violated(
     return None
 
 
+def is_region_aware(constraints: Sequence[Constraint]) -> bool:
+    """Return whether the framework asks for agents outside the master's region."""
+    return any(constraint.field == "@region" for constraint in constraints)
+
+
 def tally(by_agent: Mapping[str, str]) -> str:
     """Describe how many agents each constraint excludes, given the constraint for each agent."""
     counts = sorted(Counter(by_agent.values()).items())

@@ -12,6 +12,7 @@ from etcdmesos.adapters.mesos.framework import (
 )
 from etcdmesos.adapters.mesos.master_reading import LastWordsReader, Sandboxes
 from etcdmesos.adapters.mesos.scheduler import MasterStateReader, MesosScheduler
+from etcdmesos.cluster.state.constraints import is_region_aware
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.config.scheduler import failover_timeout
 from etcdmesos.config.scheduler_setup import SchedulerSetup
@@ -34,7 +35,7 @@ def mesos_ports(
         user=setup.task_user,
         failover_timeout_seconds=failover_timeout(config),
         roles=() if config.mesos_role == "*" else (config.mesos_role,),
-        region_aware=any(constraint.field == "@region" for constraint in settings.constraints),
+        region_aware=is_region_aware(settings.constraints),
         principal=config.mesos_authentication_principal,
         hostname=socket.gethostname(),
         webui_url=config.framework_weburi or admin_url,

@@ -14,6 +14,7 @@ from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.adapters.backups.target_url import Access, opener
+from etcdmesos.adapters.backups.trial_write import try_writing
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.events import BackupDamaged
@@ -375,3 +376,11 @@ def test_a_manifest_that_the_index_names_and_nobody_has_hides_no_other(tmp_path:
         told = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
         assert [one.name for one in told.backups] == [new.name]
         assert [name for name, _ in told.unfinished] == [old.name]
+
+
+@pytest.mark.parametrize("kind", sorted(PLACES))
+def test_a_trial_write_leaves_no_file_folder_or_index(kind: str, tmp_path: Path) -> None:
+    with PLACES[kind](tmp_path) as place:
+        try_writing(place, "demo")
+        assert target_of(place).files() == ()
+    assert list(tmp_path.iterdir()) == []

@@ -1,0 +1,112 @@
+"""etcd-mesos-ctl init: creates the configuration, secrets and systemd units of a cluster."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from etcdmesos.cli import flags as f
+from etcdmesos.cli import scheduler_flags
+from etcdmesos.cli.logs import BOLD
+from etcdmesos.cli.settings import FlagValues, Setting
+from etcdmesos.client.admin import Client
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.deployment.account import Account
+from etcdmesos.deployment.config_text import FlagTexts
+from etcdmesos.deployment.folder import ClusterFolder, create
+from etcdmesos.errors import BadUsage
+from etcdmesos.units import iso
+
+from . import PROGRAM
+from .check import of_the_scheduler
+from .output import Line, Output
+
+FLAGS = (
+    *of_the_scheduler(shown=("master", "cluster-name", "backup-url", "mesos-role")),
+    f.Flag("service-user", f.text, "", "user who runs the systemd units and owns the secrets",
+           unset="etcd-mesos if it exists and you are root, otherwise you"),
+)  # fmt: skip
+
+
+def read_file(_path: str, overrides: Mapping[str, Setting]) -> Mapping[str, Setting]:
+    """Ignore the variable for -config: a new cluster must not inherit another one's secrets."""
+    if overrides[f.CONFIG.name].name != f.CONFIG.variable:
+        raise BadUsage("init reads no -config: pass the settings as flags")
+    return {}
+
+
+def init(_client: Client, values: FlagValues, output: Output) -> None:
+    """Create the folder, and say what to do with it."""
+    if not values["dir"]:
+        raise BadUsage("DIR is empty: name the folder for the cluster's files")
+    account = Account.for_services(values["service_user"])
+    folder = create(Path(values["dir"]), dict(_chosen(values)), account, _parse)
+    document = {
+        "folder": str(folder.path),
+        "files": list(folder.files),
+        "keep_off_site": list(folder.off_site),
+        "proxy_files": list(folder.proxy_files),
+        "record": folder.record_url,
+        "service_user": account.name,
+    }
+    output.show(document, [*_summary(folder, account), *_next_steps(folder, account)])
+
+
+def _chosen(values: FlagValues) -> Iterator[tuple[str, str | tuple[str, ...]]]:
+    """Yield the scheduler's flags that are set, as they were typed but with absolute paths."""
+    for flag in scheduler_flags.FLAGS:
+        setting = values.settings.get(flag.name)
+        if setting is None or flag.without_effect or flag.name == f.CONFIG.name:
+            continue
+        texts = [os.path.abspath(text) if flag.is_path else text for text in setting.texts if text]
+        if texts:
+            yield flag.name, tuple(texts) if flag.repeatable else texts[0]
+
+
+def _parse(texts: FlagTexts) -> SchedulerConfig:
+    settings = {
+        name: Setting(f"-{name}", (value,) if isinstance(value, str) else value)
+        for name, value in texts.items()
+    }
+    return f.to_config(SchedulerConfig, f.values_of(scheduler_flags.FLAGS, settings))
+
+
+def _summary(folder: ClusterFolder, account: Account) -> Iterator[Line]:
+    yield Line(f"Created in {folder.path}: {', '.join(folder.files)}")
+    for name, original in folder.copies.items():
+        yield Line(f"{name} is a copy of {original}.  Make later changes in the copy.")
+    advice = "  They need no privileges: see -service-user." if account.uid == 0 else ""
+    yield Line(f"The systemd units run as {account.name}, who owns the secrets.{advice}")
+    yield Line(f"The members run as {folder.members_user}, who must exist on every agent.")
+    yield Line()
+    yield Line("Keep copies of these files off site, and apart from the backups:", BOLD)
+    width = max(map(len, folder.off_site))
+    yield from (Line(f"  {name:<{width}}  {why}") for name, why in folder.off_site.items())
+    yield Line()
+    yield Line(f"The scheduler stores its record in {folder.record_url}.")
+    if folder.record_url.startswith("zk://"):
+        yield Line("For each standby, copy the folder to the same path there (rsync -a).")
+    else:
+        yield Line(
+            "That allows no standby, so run only one scheduler.  For standbys, set "
+            "zk-framework-persist to a zk:// URL before the first start.",
+            BOLD,
+        )
+    yield Line(f"For each proxy, copy only {', '.join(folder.proxy_files)}.")
+    yield Line(f"Renew proxy.crt before {iso(folder.proxy_valid_until).partition('T')[0]}.")
+
+
+def _next_steps(folder: ClusterFolder, account: Account) -> Iterator[Line]:
+    program, config = folder.scheduler.command
+    as_user = () if account.is_current else ("runuser", "-u", account.name, "--")
+    steps = {
+        "Test the set-up:": (*as_user, str(Path(program).with_name(PROGRAM)), "check", config),
+        "Start the scheduler:": ("systemctl", "enable", "--now", str(folder.scheduler.unit)),
+        "Or start it without systemd:": (*as_user, program, config),
+    }
+    yield Line()
+    for heading, command in steps.items():
+        yield Line(heading)
+        yield Line(f"  {shlex.join(command)}", whole=True)

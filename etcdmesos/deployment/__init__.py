@@ -1,0 +1,1 @@
+"""Prepares a deployment: `folder` creates its files, and `preflight` tests a configuration."""

@@ -1,0 +1,60 @@
+"""Formats settings as a commented file for -config."""
+
+from __future__ import annotations
+
+import math
+import textwrap
+from collections.abc import Mapping
+
+import yaml
+
+FlagTexts = Mapping[str, str | tuple[str, ...]]
+"""Unparsed values by flag name.  A repeatable flag has a tuple."""
+Sections = Mapping[str, tuple[str, ...]]
+"""Each comment has the prefixes of the keys that follow it."""
+
+SCHEDULER: Sections = {
+    "The cluster.  Its members run as mesos-user, which must exist on every agent.": (
+        ("cluster-", "framework-", "master", "mesos-", "etcd-")
+    ),
+    "Where the scheduler stores its state.  Standby schedulers need a zk:// URL.": ("zk-",),
+    "Resources per member.  With a volume, the sandbox holds only programs and logs.": (
+        ("volume-", "sandbox-")
+    ),
+    "TLS.  Members accept only clients that have a certificate from this CA.": (
+        ("ca-", "certificate-", "tls-")
+    ),
+    "The admin interface and the dashboard.  Changes require the token.": ("admin-",),
+    "Encrypted backups.  Restores and restore drills need the private key.": ("backup-",),
+}
+PROXY: Sections = {
+    "The cluster.": ("cluster-", "framework-", "master", "mesos-", "zk-"),
+    "Applications connect here, without TLS.": ("front", "listen-"),
+    "TLS to the members.  Renew the certificate with etcd-mesos-ctl client-cert.": (
+        ("ca-", "cert-", "key-")
+    ),
+}
+
+
+def config_text(program: str, sections: Sections, settings: FlagTexts) -> str:
+    """Return the content of the file for `program`."""
+    text = f"# Keys are the flags of {program}.  Paths are relative to this file.\n"
+    remaining = dict(settings)
+    for comment, prefixes in {**sections, "Other settings.": ("",)}.items():
+        if keys := [key for prefix in prefixes for key in remaining if key.startswith(prefix)]:
+            text += f"\n# {comment}\n" + "".join(_entry(key, remaining.pop(key)) for key in keys)
+    return text
+
+
+class _Dumper(yaml.SafeDumper):
+    """Leaves numbers and booleans unquoted, because -config reads every value as text."""
+
+    yaml_implicit_resolvers = {  # noqa: RUF012
+        first: [(tag, pattern) for tag, pattern in resolvers if tag.endswith(":null")]
+        for first, resolvers in yaml.SafeDumper.yaml_implicit_resolvers.items()
+    }
+
+
+def _entry(key: str, value: str | tuple[str, ...]) -> str:
+    text = yaml.dump({key: value}, Dumper=_Dumper, width=math.inf)
+    return textwrap.indent(text, "  ", lambda line: line.startswith("- "))

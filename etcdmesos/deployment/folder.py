@@ -1,0 +1,180 @@
+"""Creates the folder that has everything for the schedulers and proxies of one cluster."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Mapping
+from datetime import UTC, datetime
+from pathlib import Path
+
+from attrs import fields_dict, frozen
+
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups.directory import nearest_existing
+from etcdmesos.adapters.stores.file import directory_of
+from etcdmesos.certificates.contents import CLIENT_LIFETIME, of_application
+from etcdmesos.config.master import MasterConfig
+from etcdmesos.config.programs import own_folder
+from etcdmesos.config.proxy import ProxyConfig
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.config.scheduler_setup import SchedulerSetup
+from etcdmesos.config.target import target_url
+from etcdmesos.deployment import systemd
+from etcdmesos.deployment.account import Account, Action
+from etcdmesos.deployment.config_text import PROXY, SCHEDULER, FlagTexts, config_text
+from etcdmesos.deployment.new_files import NewFiles, all_or_nothing
+from etcdmesos.deployment.plan import Plan, file_name, plan, with_defaults
+from etcdmesos.errors import BadUsage
+
+Parse = Callable[[FlagTexts], SchedulerConfig]
+"""Parses settings as the scheduler does.  Raises BadUsage."""
+
+
+@frozen(kw_only=True)
+class Service:
+    """The paths for one daemon."""
+
+    program: Path
+    config: Path
+    unit: Path
+
+    @property
+    def command(self) -> tuple[str, str]:
+        return str(self.program), f"-config={self.config}"
+
+
+@frozen(kw_only=True)
+class ClusterFolder:
+    """What `create` has written."""
+
+    path: Path
+    scheduler: Service
+    proxy: Service
+    record_url: str
+    members_user: str
+    files: tuple[str, ...]
+    proxy_files: tuple[str, ...]
+    copies: Mapping[str, str]
+    """The original's path for each file that was copied."""
+    off_site: Mapping[str, str]
+    proxy_valid_until: float
+
+
+def create(folder: Path, chosen: FlagTexts, account: Account, parse: Parse) -> ClusterFolder:
+    """Write a cluster's files, or nothing.  `chosen` has absolute paths.  Raises BadUsage."""
+    folder, now = Path(os.path.abspath(folder)), datetime.now(UTC).timestamp()
+    if not str(folder).isprintable():
+        raise BadUsage(f"{str(folder)!r} has characters that systemd rejects: choose another name")
+    planned = plan(folder, chosen, parse(with_defaults(chosen)), account, now)
+    with all_or_nothing(account) as new:
+        new.folder(folder)
+        setup = _write_secrets(new, folder, planned, chosen, parse)
+        name, authority = setup.config.cluster_name, setup.certificates.authority
+        assert authority is not None
+        issued = authority.issue(of_application("proxy", now, CLIENT_LIFETIME))
+        new.file(folder / "proxy.crt", issued.certificate)
+        new.file(folder / "proxy.key", issued.key, private=True)
+
+        proxy, proxy_settings = _service(folder, name, "proxy"), _proxy_settings(planned, chosen)
+        command = systemd.command_line(*proxy.command)
+        new.file(proxy.unit, systemd.proxy_unit(command, cluster=name, user=account.name).encode())
+        new.file(proxy.config, config_text(proxy.program.name, PROXY, proxy_settings).encode())
+
+        scheduler = _service(folder, name, "scheduler")
+        settings = {**planned.settings, "backup-public-key": _public_keys(setup)}
+        command = systemd.command_line(*scheduler.command)
+        unit = systemd.scheduler_unit(command, cluster=name, user=account.name, configured=settings)
+        new.file(scheduler.unit, unit.encode())
+        # This file is the last, so that no scheduler can start from an unfinished folder.
+        text = config_text(scheduler.program.name, SCHEDULER, settings)
+        new.file(scheduler.config, text.encode())
+        _give_access(new, account, scheduler, _written_folders(setup.config, settings))
+    proxy_files = (str(value) for flag, value in proxy_settings.items() if flag.endswith("-file"))
+    return ClusterFolder(
+        path=folder,
+        scheduler=scheduler,
+        proxy=proxy,
+        record_url=setup.config.zk_framework_persist,
+        members_user=setup.task_user,
+        files=tuple(sorted(path.name for path in new.files)),
+        proxy_files=(proxy.config.name, *proxy_files, proxy.unit.name),
+        copies={file_name(flag): str(chosen[flag]) for flag in planned.files if flag in chosen},
+        off_site=planned.off_site,
+        proxy_valid_until=min(now + CLIENT_LIFETIME, authority.until),
+    )
+
+
+def _service(folder: Path, cluster: str, daemon: str) -> Service:
+    return Service(
+        program=own_folder() / f"etcd-mesos-{daemon}",
+        config=folder / f"{daemon}.yaml",
+        unit=folder / f"etcd-mesos-{daemon}-{cluster}.service",
+    )
+
+
+def _write_secrets(
+    new: NewFiles, folder: Path, planned: Plan, chosen: FlagTexts, parse: Parse
+) -> SchedulerSetup:
+    """Write the files that the settings name, and read them back as the scheduler will."""
+    paths = {flag: str(folder / file_name(flag)) for flag in planned.files}
+    for flag, content in planned.files.items():
+        # The file with an operator's certificate may also contain its key.
+        public = flag == "ca-cert-file" and flag not in chosen
+        new.file(Path(paths[flag]), content, private=not public)
+    try:
+        # The key that -restore-policy=auto requires is added later, by `_public_keys`.
+        return SchedulerSetup.read(parse({**planned.settings, **paths, "restore-policy": "manual"}))
+    except BadUsage as error:
+        message = str(error)
+        for flag in paths.keys() & chosen.keys():  # the copy is about to be removed
+            message = message.replace(paths[flag], str(chosen[flag]))
+        raise BadUsage(message) from None
+
+
+def _public_keys(setup: SchedulerSetup) -> tuple[str, ...]:
+    """Return the operator's keys.  Add one that the scheduler can decrypt, if drills need that."""
+    chosen = setup.backups.public_keys
+    own = tuple(map(age.public_key_of, setup.backups.private_keys.read()))
+    return chosen if set(own) & set(chosen) else (*own, *chosen)
+
+
+def _proxy_settings(planned: Plan, chosen: FlagTexts) -> FlagTexts:
+    """The proxy gets the operator's access to Mesos, but not the record's new password."""
+    shared = [flag for flag in chosen if flag.replace("-", "_") in fields_dict(MasterConfig)]
+    return {
+        **{flag: planned.settings[flag] for flag in ("cluster-name", "ca-cert-file", *shared)},
+        "front": "tcp",
+        "listen-client-urls": str(fields_dict(ProxyConfig)["listen_client_urls"].default),
+        "cert-file": "proxy.crt",
+        "key-file": "proxy.key",
+    }
+
+
+def _written_folders(config: SchedulerConfig, settings: FlagTexts) -> Iterator[Path]:
+    if (target := target_url(config)) and target.scheme == "file":
+        yield Path(target.path, config.cluster_name)
+    if config.zk_framework_persist.startswith("file:"):
+        yield directory_of(config.zk_framework_persist) / config.framework
+    yield from (Path(str(settings[flag])) for flag in settings if flag.endswith(("-dir", "_dir")))
+
+
+def _give_access(
+    new: NewFiles, account: Account, scheduler: Service, folders: Iterator[Path]
+) -> None:
+    """Create the `folders` that the account could not create, and verify its access."""
+    if account.is_current:
+        return  # `check` reports what is missing, and this process could not repair it
+
+    def require(action: Action, path: Path) -> None:
+        if path.exists() and not account.can(action, path):
+            raise BadUsage(
+                f"the services run as {account.name}, who cannot {action} {path}: give that user "
+                "access to it and its parents, choose another path, or set -service-user"
+            )
+
+    require("read", scheduler.config)
+    require("run", scheduler.program)
+    for folder in folders:
+        if not account.can("write", nearest_existing(folder)):
+            new.folder(folder, private=True)
+            require("write", folder)

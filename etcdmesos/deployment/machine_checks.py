@@ -1,0 +1,121 @@
+"""The checks of a scheduler's own machine.  Each returns what it has verified, or raises."""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import tempfile
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from etcdmesos.adapters.backups.directory import nearest_existing
+from etcdmesos.adapters.backups.scratch_etcd import private_folder
+from etcdmesos.adapters.certificates.identity import of_files
+from etcdmesos.adapters.http.client import Limits, request
+from etcdmesos.adapters.http.listen_socket import listen
+from etcdmesos.backups.drill import NotTried
+from etcdmesos.config.addresses import Addresses
+from etcdmesos.config.certificates import Certificates, admin_identity
+from etcdmesos.config.programs import find_programs
+from etcdmesos.config.scheduler import SchedulerConfig, etcd_options
+from etcdmesos.config.scheduler_setup import read_admin_tokens, read_etcd_user
+from etcdmesos.deployment.results import Problem
+from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.etcd.disk_budget import MEBIBYTE
+from etcdmesos.etcd.members import bracketed
+from etcdmesos.etcd.versions import dotted
+
+log = logging.getLogger(__name__)
+
+
+def check_secrets(config: SchedulerConfig) -> str:
+    """Read the secrets that no other check uses."""
+    read_etcd_user(config)
+    if not read_admin_tokens(config):
+        log.warning("the scheduler will reject all commands: set -admin-token-file")
+    elif os.geteuid() == 0 and os.stat(config.admin_token_file).st_uid != 0:
+        log.warning(
+            "root can read and write every file: run this check as the owner of %s",
+            config.admin_token_file,
+        )
+    return "the admin token is valid"
+
+
+def check_programs(config: SchedulerConfig, certificates: Certificates) -> str:
+    """Start a test member, as the scheduler does."""
+    programs = find_programs(config, certificates)
+    if programs.restorer is None:
+        raise Problem(
+            "no etcdutl (before 3.5: etcdctl), so reseeds, restores and drills would fail",
+            f"install it next to {programs.etcd}",
+        )
+    return (
+        f"{programs.etcd} ({dotted(programs.etcd_version)}) runs with the members' options; "
+        f"{programs.restorer_name} and the executor are installed"
+    )
+
+
+def check_disks(config: SchedulerConfig, log_dir: str) -> str:
+    """Check the size of a member's disk, and the folders that the scheduler writes to."""
+    quota = etcd_options(config).quota
+    for warning in quota.warnings():
+        log.warning(warning)
+    for flag, folder in (("artifact-dir", config.artifact_dir), ("log_dir", log_dir)):
+        if folder:
+            require_writable(flag, Path(folder))
+    if config.backup_url:
+        scratch = Path(config.scratch_dir) if config.scratch_dir else None
+        with private_folder(scratch, 0):
+            pass
+        try:
+            with private_folder(scratch, quota.size):
+                pass
+        except NotTried as error:
+            log.warning("the drill of a full database would fail: %s", error)
+    return (
+        f"{quota.disk.flag}={quota.disk.size // MEBIBYTE}MB has room for a database of "
+        f"{quota.size // MEBIBYTE} MiB, and for its reseed"
+    )
+
+
+def require_writable(flag: str, folder: Path) -> None:
+    """Raise Problem unless this user can write in `folder`, or can create it."""
+    existing = nearest_existing(folder)
+    try:
+        tempfile.TemporaryFile(dir=existing).close()
+    except OSError as error:
+        raise Problem(
+            f"-{flag}: cannot write in {existing}: {error.strerror}",
+            f"create {folder}, and give it to the scheduler's user",
+        ) from None
+
+
+def check_ports(config: SchedulerConfig, addresses: Addresses, certificates: Certificates) -> str:
+    """Open both ports, unless a scheduler of this cluster has them."""
+    if config.admin_tls and certificates.authority:
+        admin_identity(certificates.authority, addresses.listen, addresses.advertised)
+    host = bracketed(addresses.advertised)
+    try:
+        with ExitStack() as sockets:
+            for port in (config.admin_port, config.artifact_port):
+                sockets.enter_context(listen(addresses.listen, port))
+    except BadUsage:
+        if _scheduler_runs(config, addresses):
+            return f"a scheduler of this cluster is running at {host}:{config.admin_port}"
+        raise
+    return f"the admin and artifact ports are free; agents will fetch programs from {host}"
+
+
+def _scheduler_runs(config: SchedulerConfig, addresses: Addresses) -> bool:
+    """Both schemes are tried, because the running scheduler may have another -admin-tls."""
+    place = f"{bracketed(addresses.listen)}:{config.admin_port}"
+    for scheme in ("https", "http") if config.admin_port else ():
+        with suppress(EtcdMesosError, KeyError, TypeError, ValueError):
+            ca_file = config.ca_cert_file if scheme == "https" else ""
+            identity = of_files(ca_file, "", "", addresses.advertised) if ca_file else None
+            url = f"{scheme}://{place}/stats"
+            with request("GET", url, limits=Limits(total=10.0), tls_identity=identity) as response:
+                name: str = json.loads(response.body(16 * MEBIBYTE))["cluster_name"]
+                return name == config.cluster_name
+    return False

@@ -1,0 +1,143 @@
+"""Decides the settings and secrets of a new cluster.  `folder` writes them."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path, PurePosixPath
+
+from attrs import evolve, field, frozen
+
+from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.certificates.authority import new_authority
+from etcdmesos.adapters.secret_file import new_token
+from etcdmesos.certificates.contents import CA_LIFETIME, CLOCKS_APART
+from etcdmesos.config.master import master_hosts, zookeeper_url
+from etcdmesos.config.programs import find_etcd
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.config.target import reject_private_key
+from etcdmesos.deployment.account import Account
+from etcdmesos.deployment.config_text import FlagTexts
+from etcdmesos.errors import BadUsage
+
+_REQUIRED = {
+    "master": "the Mesos master's host:port or zk://…/mesos",
+    "backup-url": "an s3://, hdfs://, https:// or file:// URL",
+}
+_LOOPBACK = re.compile(r"(localhost|127[\d.]+|\[::1\]):\d+")
+_ONE_TIME = ("uninstall", "forget-cluster", "rebuild-record", "adopt-dry-run")
+_FILE_NAMES = {
+    "admin-token-file": "token",
+    "ca-cert-file": "ca.crt",
+    "ca-key-file": "ca.key",
+    "backup-private-key-file": "backup.key",
+}
+_IRREPLACEABLE = {
+    "backup-private-key-file": "without it, no backup can be restored",
+    "ca-key-file": "without it, no member or client can get a certificate",
+    "ca-cert-file": "it belongs to ca.key",
+    "zk-authentication-file": "without it, no scheduler can change the record",
+}
+
+
+def file_name(flag: str) -> str:
+    """Return the name that the file of `flag` has in the cluster's folder."""
+    return _FILE_NAMES.get(flag, flag.removesuffix("-file"))
+
+
+@frozen(kw_only=True)
+class Plan:
+    """The scheduler's settings, and the content of the files that they name."""
+
+    settings: FlagTexts
+    files: Mapping[str, bytes] = field(repr=False)
+    """By flag."""
+
+    @property
+    def off_site(self) -> dict[str, str]:
+        """The files that must survive the loss of all schedulers, each with the reason."""
+        return {file_name(flag): why for flag, why in _IRREPLACEABLE.items() if flag in self.files}
+
+
+def with_defaults(chosen: FlagTexts) -> FlagTexts:
+    """Add the safe defaults that depend on no other value.  Raises BadUsage."""
+    for flag, value in _REQUIRED.items():
+        if not chosen.get(flag):
+            raise BadUsage(f"-{flag} is missing: set it to {value}")
+    if flag := next((flag for flag in _ONE_TIME if flag in chosen), ""):
+        raise BadUsage(f"-{flag} would apply to every start: pass it to the scheduler instead")
+    if ("ca-cert-file" in chosen) != ("ca-key-file" in chosen):
+        raise BadUsage("-ca-cert-file and -ca-key-file must be set together")
+    defaults = {"admin-tls": "true", **_FILE_NAMES}
+    if chosen.get("mesos-role", "*") != "*" and "volume-size" not in chosen:
+        defaults["volume-size"] = "4GB"
+    with suppress(BadUsage):  # `check` reports that etcd is missing
+        defaults["etcd-bin"] = os.path.abspath(find_etcd(""))  # systemd has another PATH
+    return {**chosen, **defaults, **chosen}
+
+
+def plan(
+    folder: Path, chosen: FlagTexts, config: SchedulerConfig, account: Account, now: float
+) -> Plan:
+    """Complete the `chosen` settings.  `config` has them `with_defaults`.  Raises BadUsage."""
+    _reject_passwords(config)
+    settings = {"cluster-name": config.cluster_name, **with_defaults(chosen)}
+    authority = new_authority(now - CLOCKS_APART, now + CA_LIFETIME)
+    files = {
+        "admin-token-file": f"{new_token()}\n".encode(),
+        "ca-cert-file": authority.certificate,
+        "ca-key-file": authority.key,
+        "backup-private-key-file": age.new_key_file().encode(),
+    }
+    settings.setdefault("mesos-user", _members_user(config, account))
+    if config.volume_size:
+        settings.setdefault("sandbox-disk-limit", "512MB")
+    if not config.zk_framework_persist:
+        settings["zk-framework-persist"] = url = _record_url(folder, config)
+        # A path that the operator chose may be shared, and a new password would lock others out.
+        if url.startswith("zk://"):
+            files["zk-authentication-file"] = f"etcd-mesos:{new_token()}\n".encode()
+    files |= _copies(chosen)
+    return Plan(settings=settings | {flag: file_name(flag) for flag in files}, files=files)
+
+
+def _members_user(config: SchedulerConfig, account: Account) -> str:
+    """Return a user that every agent has.
+
+    A trial Mesos on this machine works in the operator's folders, which other users cannot enter.
+    """
+    is_local = all(map(_LOOPBACK.fullmatch, master_hosts(config.master)))
+    return account.name if is_local and account.is_current else "nobody"
+
+
+def _record_url(folder: Path, config: SchedulerConfig) -> str:
+    """Return a znode beside that of the masters, or a local folder if no ZooKeeper is known.
+
+    Each cluster has its own znode, because only the creator of a znode can add children to it.
+    """
+    if (master := zookeeper_url("master", config.master)) is None:
+        return (folder / "record").as_uri()
+    path = PurePosixPath(master.path).with_name(f"etcd-mesos-{config.cluster_name}")
+    return str(evolve(master, path=str(path)))
+
+
+def _reject_passwords(config: SchedulerConfig) -> None:
+    urls = {"master": config.master, "zk-framework-persist": config.zk_framework_persist}
+    for flag, text in urls.items():
+        if (url := zookeeper_url(flag, text)) and url.user:
+            raise BadUsage(
+                f"-{flag} contains a password: move user:password into a -zk-authentication-file"
+            )
+
+
+def _copies(chosen: FlagTexts) -> Iterator[tuple[str, bytes]]:
+    """Read the operator's files.  With copies of them, the folder is all that a standby needs."""
+    for flag, path in chosen.items():
+        if flag.endswith("-file") and isinstance(path, str):
+            reject_private_key(flag, path, "use the path of a file that contains it")
+            try:
+                yield flag, Path(path).read_bytes()
+            except OSError as error:
+                raise BadUsage(f"-{flag}={path}: {error.strerror}") from None

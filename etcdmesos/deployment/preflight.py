@@ -1,0 +1,297 @@
+"""Tests everything that a scheduler needs, with the scheduler's own code.
+
+No check subscribes to Mesos, joins the election or saves the record, so a cluster may be running.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, suppress
+from datetime import UTC, datetime
+from typing import Any
+
+from attrs import evolve, fields_dict
+
+from etcdmesos.adapters.backups.catalogue import CatalogueCache, CatalogueReader
+from etcdmesos.adapters.backups.trial_write import try_writing
+from etcdmesos.adapters.mesos.framework import ZooKeeperMaster
+from etcdmesos.adapters.mesos.http import MasterAddress, try_credentials
+from etcdmesos.adapters.mesos.master_reading import (
+    AGENTS_PATHS,
+    FLAGS_PATHS,
+    SCHEDULE_PATHS,
+    MasterReader,
+    Unreadable,
+)
+from etcdmesos.adapters.stores.file import FileStore, directory_of
+from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
+from etcdmesos.backups.timelines import never_ended
+from etcdmesos.cluster.controller import Controller
+from etcdmesos.cluster.membership.departure import with_size_given
+from etcdmesos.cluster.queries.new_cluster import (
+    awaits,
+    empty_bootstrap_blocker,
+    is_new,
+    namesake_blocker,
+)
+from etcdmesos.cluster.queries.protections import weakened
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Origin, Record
+from etcdmesos.cluster.state.settings import Settings
+from etcdmesos.config.addresses import choose_addresses
+from etcdmesos.config.backups import BackupSetup
+from etcdmesos.config.certificates import Certificates
+from etcdmesos.config.master import MasterAccess, zookeeper_url
+from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, etcd_options
+from etcdmesos.config.scheduler_setup import SchedulerSetup, placement_settings
+from etcdmesos.config.scheduler_warnings import warnings
+from etcdmesos.config.target import target_access
+from etcdmesos.deployment import machine_checks, room
+from etcdmesos.deployment.results import Check, Outcome, Problem, Result, run_checks
+from etcdmesos.errors import BadUsage, RecordUnreadable, StoreForbidden
+from etcdmesos.mesos.master_state import MasterState
+from etcdmesos.mesos.offers import MachineWindow, ScheduleReading
+from etcdmesos.mesos.possible_offers import MasterPolicy, OffersReading, PolicyReading
+from etcdmesos.units import iso
+
+log = logging.getLogger(__name__)
+
+_REMOTE = ("master", "record", "agents", "backups", "cluster")
+_CORRECT = "correct the setting"
+_READABLE = "correct the file, and make it readable for the scheduler's user"
+_REMEDIES = {
+    "settings": _CORRECT,
+    "secrets": _READABLE,
+    "certificates": "use the CA files of the other schedulers; etcd-mesos-ctl ca init creates a CA",
+    "etcd": "check -etcd-bin (3.4 or newer), -etcd-option and -executor-bin",
+    "disks": "set -scratch-dir to a folder in which the scheduler's user can write",
+    "credentials": _READABLE,
+    "master": "check -master and its credentials, and that this machine can reach it",
+    "record": "check -zk-framework-persist, and that this machine can reach it",
+    "agents": "check that the master is running, and that its ACLs allow this request",
+    "ports": "check -address, -admin-port and -artifact-port",
+    "backups": "check -backup-url, its credentials and keys, and that this user can write there",
+    "cluster": _CORRECT,
+}
+
+
+def preflight(
+    values: Mapping[str, Any],
+    *,
+    seconds: float,
+    flag_warnings: Callable[[SchedulerConfig], Sequence[str]],
+) -> Iterator[Result]:
+    """Yield one result for each check.  Servers have `seconds` to answer.
+
+    `values` has the scheduler's parsed flags.  They need not make a valid SchedulerConfig.
+    `flag_warnings` returns the warnings about how they were typed.
+    """
+    try:
+        config, size_error = _config(values)
+    except BadUsage as error:
+        yield Result("settings", Outcome.FAILED, str(error), f"{_CORRECT}; all checks need it")
+        return
+    with ExitStack() as resources:
+        run = _Preflight(config, resources, size_error, values["log_dir"], flag_warnings(config))
+        yield from run_checks(run.checks(), seconds)
+
+
+def _config(values: Mapping[str, Any]) -> tuple[SchedulerConfig, str]:
+    """Return the config, and what is wrong with its disk sizes.  Raises BadUsage for other errors.
+
+    Invalid sizes are replaced by the defaults, so that the other checks can run.
+    """
+    fields = {key: values[key] for key in fields_dict(SchedulerConfig) if key in values}
+    try:
+        return SchedulerConfig(**fields), ""
+    except BadUsage as error:
+        sizes = ("sandbox_disk_limit", "volume_size")
+        return SchedulerConfig(**{k: v for k, v in fields.items() if k not in sizes}), str(error)
+
+
+class _Preflight:
+    """The checks of one config.  Each keeps what it has read for the checks that follow it."""
+
+    def __init__(
+        self,
+        config: SchedulerConfig,
+        resources: ExitStack,
+        size_error: str,
+        log_dir: str,
+        flag_warnings: Sequence[str],
+    ) -> None:
+        self._config, self._resources, self._size_error = config, resources, size_error
+        self._log_dir, self._flag_warnings = log_dir, flag_warnings
+        self._now = datetime.now(UTC).timestamp()
+        self._certificates = Certificates()
+        self._policy = MasterPolicy()
+        self._record: Record | None = None
+        self._unended: list[str] = []
+        """The newest backup of each cluster of this name that was never uninstalled."""
+
+    def checks(self) -> list[Check]:
+        def check(name: str, run: Callable[[], str], *needs: str, after: str = "") -> Check:
+            return Check(
+                name, run, _REMEDIES[name], needs, (after,) if after else (), name not in _REMOTE
+            )
+
+        sizes = ("disks",) if self._size_error else ()
+        return [
+            check("settings", self._check_settings),
+            check("secrets", lambda: machine_checks.check_secrets(self._config)),
+            check("certificates", self._check_certificates),
+            check("etcd", self._check_programs, after="certificates"),
+            check("disks", self._check_disks),
+            check("credentials", self._check_credentials),
+            check("master", self._check_master, "credentials"),
+            check("record", self._check_record, "credentials"),
+            check("agents", self._check_agents, "master", *sizes, after="record"),
+            check("ports", self._check_ports, "credentials", after="certificates"),
+            check("backups", self._check_backups),
+            check("cluster", self._check_cluster, "master", "record", "backups"),
+        ]
+
+    def _check_settings(self) -> str:
+        about_disks = etcd_options(self._config).quota.warnings()
+        for warning in (*self._flag_warnings, *warnings(self._config)):
+            if warning not in about_disks:
+                log.warning(warning)
+        return f"no warnings for cluster {self._config.cluster_name}"
+
+    def _check_certificates(self) -> str:
+        self._certificates = Certificates.read(self._config)
+        if (authority := self._certificates.authority) is None:
+            log.warning("members will accept any client without TLS: set -ca-cert-file")
+            return ""
+        until = authority.until
+        if until < self._now + 2 * certificate_lifetime(self._config):
+            log.warning(Reason(Code.AUTHORITY_EXPIRES, until=iso(until)))
+        return f"the CA can sign for members, and is valid until {iso(until)}"
+
+    def _check_programs(self) -> str:
+        return machine_checks.check_programs(self._config, self._certificates)
+
+    def _check_disks(self) -> str:
+        if self._size_error:
+            raise Problem(self._size_error)
+        return machine_checks.check_disks(self._config, self._log_dir)
+
+    def _check_credentials(self) -> str:
+        self._master = master = MasterAccess.read(self._config)
+        keep = self._resources.enter_context
+        self._sessions = keep(closing(master.sessions()))
+        self._detector = keep(closing(master.detector(self._sessions)))
+        reader = MasterReader(
+            self._detector, credentials=master.credentials, tls_identity=master.tls_identity
+        )
+        self._reader = keep(closing(reader))
+        principal = master.credentials.principal if master.credentials else "none"
+        url = zookeeper_url(
+            "zk-framework-persist", self._config.zk_framework_persist, master.zookeeper_login
+        )
+        self._record_zookeeper, user = url, url.user if url and url.user else "none"
+        return f"login for Mesos: {principal}; login for the record: {user}"
+
+    def _check_master(self) -> str:
+        config, master, detector = self._config, self._master, self._detector
+        if isinstance(detector, ZooKeeperMaster):
+            detector.wait(master.session_timeout)
+        if (leader := detector.leading()) is None:
+            raise Unreadable(detector.why_none())
+        self._state: MasterState = self._reader.state(config.framework, config.mesos_role)
+        try_credentials(MasterAddress.parse(leader), master.credentials, master.tls_identity)
+        with suppress(Unreadable):  # the scheduler needs no permission to read the flags
+            self._policy = self._reader.read(FLAGS_PATHS, PolicyReading())
+        if not self._policy.allows(config.mesos_role):
+            message = f"-mesos-role={config.mesos_role} is not among the master's --roles"
+            raise Problem(message, "add it there, or choose another role")
+        return f"{leader} accepts requests from this scheduler"
+
+    def _check_record(self) -> str:
+        name, place = self._config.framework, self._config.zk_framework_persist
+        try:
+            if url := self._record_zookeeper:
+                store = ZooKeeperStore(self._sessions.of(url), url.path, name)
+                self._record = store.load()
+                store.try_writing()
+                return f"ZooKeeper lets this scheduler read and write {url.path}/{name}"
+            if not place:
+                log.warning("a restart would lose the record: set -zk-framework-persist")
+                return ""
+            folder = directory_of(place) / name
+            machine_checks.require_writable("zk-framework-persist", folder)
+            if folder.exists():
+                self._record = FileStore(folder.parent, name).load()
+            return f"{folder} is writable; standby schedulers would need ZooKeeper"
+        except StoreForbidden as error:
+            raise Problem(str(error), "use the same ZooKeeper user as the path's owner") from None
+        except RecordUnreadable as error:
+            remedy = "install the version that wrote it, or use -rebuild-record if it is damaged"
+            raise Problem(str(error), remedy) from None
+
+    def _model(self, settings: Settings) -> Model:
+        """Return what a scheduler knows after it has read the record and the master's state."""
+        model = Controller().start(settings)
+        record = with_size_given(self._record or model.record, settings)
+        return evolve(model, record=record, mesos=evolve(model.mesos, state=self._state))
+
+    def _check_agents(self) -> str:
+        agents = self._reader.read(AGENTS_PATHS, OffersReading(self._config.mesos_role))
+        schedule: Sequence[MachineWindow] = ()
+        with suppress(Unreadable):  # the scheduler also works without it
+            schedule = self._reader.read(SCHEDULE_PATHS, ScheduleReading())
+        model = self._model(placement_settings(self._config))
+        return room.check_room(model, agents, self._policy, schedule, self._now)
+
+    def _check_ports(self) -> str:
+        addresses = choose_addresses(self._config, self._detector)
+        return machine_checks.check_ports(self._config, addresses, self._certificates)
+
+    def _check_backups(self) -> str:
+        config, name = self._config, self._config.cluster_name
+        self._backups = backups = BackupSetup.read(config, config.mesos_user, None)
+        if (access := target_access(config)) is None or backups.open_target is None:
+            log.warning("the cluster will have no backups: set -backup-url")
+            return ""
+        for warning in backups.warnings():
+            log.warning(warning)
+        if backups.public_keys and not config.backup_private_key_file:
+            log.warning("drills and restores cannot decrypt backups: set -backup-private-key-file")
+        try_writing(access, name)
+        catalogue = CatalogueReader(backups.open_target(), name, CatalogueCache()).read(self._now)
+        self._unended = [line.backups[0].name for line in never_ended(catalogue, config.framework)]
+        encrypted = "encrypted" if backups.public_keys else "not encrypted"
+        return f"wrote, read and deleted a test file for {access.url}; backups are {encrypted}"
+
+    def _check_cluster(self) -> str:
+        config = self._config
+        setup = SchedulerSetup(
+            config=config,
+            master=self._master,
+            record_zookeeper=self._record_zookeeper,
+            task_user=config.mesos_user,
+            certificates=self._certificates,
+            etcd_user=None,
+            admin_tokens={},
+            backups=self._backups,
+        )
+        model = self._model(setup.settings(placement_settings(config).artifacts))
+        if reason := weakened(model):
+            log.warning(reason)
+        if not is_new(model.record):
+            return f"{config.cluster_name} exists, and this scheduler would use its record"
+        if config.rebuild_record:
+            return "this scheduler would rebuild the record"
+        if blocker := namesake_blocker(model):
+            raise Problem(str(blocker))
+        if config.adopt or config.restore_from:
+            flag = "-adopt" if config.adopt else "-restore-from"
+            return f"{config.cluster_name} would start from {flag}, which was not tested"
+        if not awaits(model.record, Origin.EMPTY):
+            raise Problem(str(empty_bootstrap_blocker(model.record)))
+        # This is no failure, because the scheduler may know of an uninstall that the target missed.
+        if backups := ",".join(name for name in self._unended if name not in config.start_empty):
+            log.warning(Reason(Code.EARLIER_CLUSTER_HAS_BACKUPS, backups=backups, flag=""))
+        return f"{config.cluster_name} is new, and would start empty"

@@ -1,0 +1,115 @@
+"""Runs checks side by side, and turns each into one result whatever happens to it."""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, wait
+from enum import StrEnum
+from functools import partial
+
+from attrs import frozen
+
+from etcdmesos.adapters.backups.target import on_a_thread
+from etcdmesos.errors import EtcdMesosError
+
+LOCAL_SECONDS = 60.0
+
+
+class Outcome(StrEnum):
+    """How a check ended."""
+
+    OK = "ok"
+    WARNING = "warning"
+    FAILED = "failed"
+    SKIPPED = "skipped"
+
+
+@frozen
+class Result:
+    """One line of the report."""
+
+    name: str
+    outcome: Outcome
+    message: str
+    remedy: str = ""
+
+
+class Problem(EtcdMesosError):
+    """A check failed.  This remedy replaces the check's own; it is "" if the message has one."""
+
+    def __init__(self, message: str, remedy: str = "") -> None:
+        super().__init__(message)
+        self.remedy = remedy
+
+
+@frozen
+class Check:
+    """`run` returns what it has verified, logs its warnings, and raises if it fails."""
+
+    name: str
+    run: Callable[[], str]
+    remedy: str
+    needs: tuple[str, ...] = ()
+    """Earlier checks that must not have failed."""
+    after: tuple[str, ...] = ()
+    """Earlier checks that must have ended."""
+    local: bool = False
+    """It uses only this machine, and gets more time so that it can delete its temporary files."""
+
+
+class _Warnings(logging.Handler):
+    """Collects the warnings of each thread, which a starting scheduler would write to its log."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.WARNING)
+        self.by_thread: dict[threading.Thread, list[str]] = {}
+
+    def emit(self, record: logging.LogRecord) -> None:
+        text = ": ".join(filter(None, (record.getMessage(), getattr(record, "reason", ""))))
+        self.by_thread.setdefault(threading.current_thread(), []).append(text)
+
+
+def run_checks(checks: Sequence[Check], seconds: float) -> Iterator[Result]:
+    """Yield the results in the order of `checks`.  What has not ended after `seconds` fails."""
+    start, warnings = time.monotonic(), _Warnings()
+    futures: dict[str, Future[Result]] = {}
+    late: set[str] = set()
+    logging.getLogger().addHandler(warnings)
+    try:
+        for check in checks:
+            futures[check.name] = on_a_thread(partial(_run, check, futures, warnings))
+        for check in checks:
+            limit = max(seconds, LOCAL_SECONDS) if check.local else seconds
+            try:
+                yield futures[check.name].result(max(0.0, start + limit - time.monotonic()))
+            except TimeoutError:
+                if blockers := late.intersection((*check.needs, *check.after)):
+                    yield _skipped(check, min(blockers))
+                else:
+                    message = f"no answer within {limit:g} s (-timeout)"
+                    yield Result(check.name, Outcome.FAILED, message, check.remedy)
+                late.add(check.name)
+    finally:
+        logging.getLogger().removeHandler(warnings)
+
+
+def _run(check: Check, futures: Mapping[str, Future[Result]], warnings: _Warnings) -> Result:
+    for name in check.needs:
+        if futures[name].result().outcome in (Outcome.FAILED, Outcome.SKIPPED):
+            return _skipped(check, name)
+    wait([futures[name] for name in check.after])
+    try:
+        message = check.run()
+    except (EtcdMesosError, OSError) as error:
+        remedy = error.remedy if isinstance(error, Problem) else check.remedy
+        return Result(check.name, Outcome.FAILED, str(error), remedy)
+    if lines := warnings.by_thread.get(threading.current_thread()):
+        return Result(check.name, Outcome.WARNING, "; ".join(dict.fromkeys(lines)))
+    return Result(check.name, Outcome.OK, message)
+
+
+def _skipped(check: Check, blocker: str) -> Result:
+    return Result(check.name, Outcome.SKIPPED, f"depends on the check '{blocker}'")

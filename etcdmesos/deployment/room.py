@@ -1,0 +1,91 @@
+"""Decides with the scheduler's placement rules whether the agents have room for a cluster."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping, Sequence
+
+from etcdmesos.cluster.placement import places
+from etcdmesos.cluster.placement.offered import MAINTENANCE, goes_down
+from etcdmesos.cluster.placement.selection import Placed
+from etcdmesos.cluster.state.constraints import is_region_aware, tally
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.deployment.results import Problem
+from etcdmesos.mesos.master_state import GPUS, MasterState
+from etcdmesos.mesos.offers import MachineWindow, Offer
+from etcdmesos.mesos.possible_offers import MasterPolicy
+from etcdmesos.mesos.resources import total
+
+log = logging.getLogger(__name__)
+
+REMEDY = "add agents, lower the -sandbox-…-limit flags or -volume-size, or relax -constraints"
+
+
+def check_room(
+    model: Model,
+    agents: Sequence[Offer],
+    policy: MasterPolicy,
+    schedule: Sequence[MachineWindow],
+    unix_time: float,
+) -> str:
+    """Describe the room for the members that are still missing.  Raises Problem."""
+    settings, size, state = model.settings, model.record.target_size, model.mesos.state
+    assert state is not None
+    placed = _placed(model, state, agents)
+    missing = max(0, size - len(placed))
+    unusable = {a: why for a, why in state.withheld.items() if why != GPUS or policy.filters_gpus}
+    for agent in agents:
+        windows = [entry.window for entry in schedule if entry.is_of(agent.hostname, agent.address)]
+        if any(goes_down(model, window, unix_time) for window in windows):
+            unusable[agent.agent_id] = MAINTENANCE
+        if policy.is_remote(agent) and not is_region_aware(settings.constraints):
+            unusable[agent.agent_id] = "their remote region"
+    offers = [agent for agent in agents if agent.agent_id not in unusable]
+    room = places.room(offers, missing + 1, settings, placed)
+    unusable |= places.lacking(offers, settings)
+    unusable |= places.excluded(offers, missing + 1, settings, placed)
+    for member in placed if settings.single_instance_per_agent else ():
+        unusable.pop(member.agent_id, None)
+
+    details = f"agents: {len(agents)}"
+    details += f"; members that already have one: {len(placed)}" if placed else ""
+    details += f"; {tally(unusable)}" if unusable else ""
+    if room < missing:
+        raise Problem(f"room for only {len(placed) + room} of {size} members ({details})", REMEDY)
+    _check_quota(model, state.quota_left, offers, missing, bootstrap=not placed)
+    fits = f"room for {size} of {size} members"
+    if room == missing:
+        log.warning("%s, but none for a spare (%s): add an agent", fits, details)
+    return f"{fits}, and for a spare ({details})"
+
+
+def _placed(model: Model, state: MasterState, agents: Sequence[Offer]) -> Sequence[Placed]:
+    """Return the members that have an agent.  Without a record, the framework's tasks show them."""
+    by_id = {agent.agent_id: agent for agent in agents}
+    if model.record.members:
+        return [member for member in model.record.members if member.agent_id in by_id]
+    tasks = [task for framework in state.frameworks for task in framework.tasks]
+    return [by_id[task.agent_id] for task in tasks if task.agent_id in by_id]
+
+
+def _check_quota(
+    model: Model, left: Mapping[str, float], offers: Sequence[Offer], count: int, *, bootstrap: bool
+) -> None:
+    settings = model.settings
+    disk = settings.disk + (settings.volumes.size if settings.volumes else 0.0)
+    fitting = [offer for offer in offers if places.suitable(offer, settings)]
+    for name, each in {"cpus": settings.cpus, "mem": settings.memory, "disk": disk}.items():
+        if name not in left or not count:
+            continue
+        quota = f"role {settings.role} has {name} {left[name]:g} left in its quota"
+        if round(left[name] - count * each, 3) < 0:
+            raise Problem(f"{quota}, but the members need {count * each:g}", "raise the quota")
+        # A bootstrap holds all its offers at once, and each has all that is free on its agent.
+        free = sorted((total(offer.resources, name) for offer in fitting), reverse=True)
+        if bootstrap and left[name] < (enough := sum(free[: count - 1]) + each):
+            log.warning(
+                "%s, which Mesos may offer on too few agents: raise it by %g, or start with "
+                "-cluster-size=1 and resize",
+                quota,
+                enough - left[name],
+            )

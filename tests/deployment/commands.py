@@ -1,0 +1,61 @@
+"""Runs `init` and `check` as an operator does, and parses what they print."""
+
+import contextlib
+import io
+import json
+import os
+import pwd
+import re
+import shlex
+
+from etcdmesos.cli import ctl
+from etcdmesos.errors import BadUsage, EtcdMesosError
+from tests.waiting import LIMIT
+
+AS_ME = f"-service-user={pwd.getpwuid(os.geteuid()).pw_name}"
+"""Keeps the tests independent of an account etcd-mesos on this machine."""
+
+
+def init(folder, *flags, environment=None):
+    """Return the output of a successful `init`."""
+    with contextlib.redirect_stdout(io.StringIO()) as output:
+        ctl.run(["init", str(folder), "-cluster-name=shop", *flags], environment or {})
+    return output.getvalue()
+
+
+def check(*flags):
+    """Return the lines by the names of their checks.  The command must fail if a check does."""
+    failed = False
+    with contextlib.redirect_stdout(io.StringIO()) as output:
+        try:
+            ctl.run(["check", *flags], {})
+        except BadUsage:
+            raise
+        except EtcdMesosError:
+            failed = True
+    print(output.getvalue())
+    lines = {line.split()[1]: line for line in output.getvalue().splitlines()}
+    assert failed == bool(having("FAILED", lines))
+    return lines
+
+
+def having(outcome, lines):
+    return [name for name, line in lines.items() if line.startswith(outcome)]
+
+
+def tree(folder):
+    """Return everything below `folder`, with the content of each file."""
+    return {path: path.is_file() and path.read_bytes() for path in folder.rglob("*")}
+
+
+def command_of(unit):
+    return shlex.split(re.search("^ExecStart=(.*)", unit.read_text(), re.MULTILINE)[1])
+
+
+def register_master(session, path, address):
+    """Register a master in ZooKeeper, which the Mesos of these tests cannot do by itself."""
+    host, port = address.split(":")
+    info = json.dumps({"address": {"ip": host, "port": int(port)}}).encode()
+    session.catch_up(wait_seconds=LIMIT)
+    session.make_path(path)
+    session.ask(lambda client: client.create_async(f"{path}/json.info_", info, sequence=True))

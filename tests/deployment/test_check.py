@@ -1,0 +1,201 @@
+"""`etcd-mesos-ctl check` against Apache Mesos and ZooKeeper: each failure and its remedy.
+
+packaging/test_distributions.py also runs it beside a running cluster.
+"""
+
+import json
+import os
+import shutil
+import socket
+import time
+import uuid
+from contextlib import closing
+from urllib.request import urlopen
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.adapters.certificates.authority import new_authority
+from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
+from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
+from etcdmesos.cluster.state.record import Origin, Record
+from tests import real_mesos, real_zookeeper
+from tests.cli.scheduler_setups import setup_of
+from tests.deployment.commands import AS_ME, check, having, init, register_master, tree
+from tests.end_to_end.commands import CTL, execute
+from tests.end_to_end.stand import BIN
+from tests.fetching import PROJECT
+from tests.real_etcd import binary
+from tests.waiting import LIMIT, until
+
+pytestmark = [pytest.mark.real, real_mesos.needed]
+
+RECORD = Record(cluster_name="shop", framework_name="etcd-shop", target_size=1)
+
+
+def state(master):
+    with urlopen(f"http://{master}/state", timeout=LIMIT) as response:
+        return json.load(response)
+
+
+@pytest.fixture(scope="module")
+def master(tmp_path_factory):
+    """Only its scheduler API requires a login, so reading its state does not test a secret."""
+    folder = tmp_path_factory.mktemp("mesos")
+    (folder / "credentials").write_text('{"credentials":[{"principal":"etcd","secret":"right"}]}')
+    flags = {
+        "credentials": str(folder / "credentials"),
+        "authenticate_http_frameworks": "true",
+        "http_framework_authenticators": "basic",
+        "roles": "etcd",
+    }
+    with real_mesos.mesos(folder, agents=2, master=flags) as mesos:
+        until(lambda: len(state(mesos.master.address)["slaves"]) == 2, "the agents register")
+        yield mesos.master.address
+
+
+@pytest.fixture
+def config(tmp_path, master, monkeypatch):
+    """Return the flag for a correct configuration in the current folder."""
+    monkeypatch.chdir(tmp_path)
+    url = ZooKeeperUrl.parse(real_zookeeper.shared(1).url(f"/{uuid.uuid4().hex}/mesos"))
+    with closing(ZooKeeperSession(url)) as session:
+        register_master(session, url.path, master)
+    (tmp_path / "right").write_text("right")
+    (tmp_path / "wrong").write_text("a:wrong")
+    init(
+        tmp_path,
+        *(f"-master={url}", f"-backup-url=file://{tmp_path}/backups", "-cluster-size=1", AS_ME),
+        *("-mesos-authentication-principal=etcd", "-mesos-authentication-secret-file=right"),
+        *(f"-etcd-bin={binary('3.5.30')}", f"-executor-bin={BIN}/etcd-mesos-executor"),
+        *("-address=127.0.0.1", "-admin-port=0", "-artifact-port=0", "-sandbox-disk-limit=1GB"),
+    )
+    return f"-config={tmp_path}/scheduler.yaml"
+
+
+@pytest.fixture
+def zookeeper(config):
+    """Return a session with the scheduler's user, and the path of its record."""
+    url = setup_of([config]).record_zookeeper
+    with closing(ZooKeeperSession(url)) as session:
+        session.catch_up(wait_seconds=LIMIT)
+        yield session, url.path
+
+
+def test_all_checks_pass_and_leave_nothing(config, tmp_path, master, zookeeper):
+    (tmp_path / "tmp").mkdir()
+    before, (session, path) = tree(tmp_path), zookeeper
+    done = execute(CTL, "check", config, "-scratch-dir=tmp", "-o", "json")
+    assert (done.returncode, done.stderr) == (0, ""), done.stdout
+    assert {result["outcome"] for result in json.loads(done.stdout)} == {"ok"}, done.stdout
+    assert tree(tmp_path) == before
+    assert session.ask(lambda zk: zk.get_children_async(path.rpartition("/")[0])) == ["mesos"]
+    assert state(master)["frameworks"] == state(master)["completed_frameworks"] == []
+
+
+@pytest.mark.parametrize(
+    "mistakes",
+    [
+        {
+            "secrets": ("-admin-token-file=missing", "No such file", "openssl rand"),
+            "certificates": ("-ca-key-file=proxy.key", "does not match", "ca init"),
+            "etcd": ("-etcd-bin=/bin/true", "is not etcd", "check -etcd-bin"),
+            "disks": ("-sandbox-disk-limit=100MB", "too small", "set at least"),
+            "master": ("-mesos-authentication-secret-file=wrong", "401", "its credentials"),
+            "record": ("-zk-framework-persist=file://$PWD/right", "cannot write", "give it to"),
+            "backups": ("-backup-url=file://$PWD/right", "not a directory", "check -backup-url"),
+        },
+        {
+            "secrets": ("-etcd-credentials-file=right", "user:password", "correct the file"),
+            "etcd": ("-etcd-option=no-such-option=1", "no-such-option", "-etcd-option"),
+            "disks": ("-scratch-dir=missing", "No such file", "set -scratch-dir"),
+            "agents": ("-cluster-size=3", "room for only 2 of 3", "add agents"),
+            "backups": ("-backup-private-key-file=right", "not an age private key", "keys"),
+        },
+        {
+            "etcd": ("-executor-bin=missing", "not found", "and -executor-bin"),
+            "disks": ("-log_dir=right/log", "cannot write", "create right/log"),
+            "credentials": ("-zk-authentication-file=missing", "No such file", "readable"),
+        },
+        {"master": ("-mesos-role=other", "--roles", "choose another role")},
+        {"agents": ("-sandbox-mem-limit=5GB", "excluded by mem < 5120", "lower the")},
+        {"agents": ("-constraints=rack:LIKE:r7", "excluded by rack:LIKE:r7", "relax -constraints")},
+        {"settings": ("-cluster-size=9", "must be 1 to 7", "correct the setting")},
+    ],
+    ids="+".join,
+)
+def test_each_mistake_fails_its_own_check_with_a_remedy(config, tmp_path, mistakes):
+    lines = check(config, *(flag.replace("$PWD", str(tmp_path)) for flag, *_ in mistakes.values()))
+    assert having("FAILED", lines) == list(mistakes)
+    for name, (_, cause, remedy) in mistakes.items():
+        assert cause in lines[name]
+        assert remedy in lines[name]
+
+
+def test_a_taken_port_and_a_wrong_znode_and_a_missing_restore_tool(config, tmp_path, monkeypatch):
+    shutil.copy(binary("3.5.30"), tmp_path)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    nowhere = real_zookeeper.shared(1).url("/nowhere")
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = f"-artifact-port={taken.getsockname()[1]}"
+        lines = check(config, port, f"-etcd-bin={tmp_path}/etcd", f"-master={nowhere}")
+    assert having("FAILED", lines) == ["etcd", "master", "ports"]
+    assert "Remedy: install it next to" in lines["etcd"]
+    assert "no Mesos master is registered there.  Remedy: check -master" in lines["master"]
+    assert "is in use: stop the program" in lines["ports"]
+
+
+def test_the_command_exits_although_every_server_is_silent(config):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        address = f"127.0.0.1:{silent.getsockname()[1]}"
+        done = execute(
+            *(CTL, "check", config, "-timeout=3", f"-master={address}"),
+            *(f"-zk-framework-persist=zk://{address}/etcd", f"-backup-url=http://{address}/etcd"),
+        )
+    lines = {line.split()[1]: line for line in done.stdout.splitlines()}
+    assert done.returncode == 1
+    assert done.stderr == "etcd-mesos-ctl: these checks failed: master, record, backups\n"
+    assert "Remedy: check -backup-url" in lines["backups"]
+    assert having("skipped", lines) == ["agents", "cluster"]
+
+
+def test_the_record_is_tested_without_a_write(config, zookeeper):
+    session, path = zookeeper
+    znode = f"{path}/etcd-shop/record"
+    ZooKeeperStore(session, path, "etcd-shop").save(evolve(RECORD, starts_from=Origin.BACKUP))
+    before = session.ask(lambda zk: zk.get_async(znode))
+    lines = check(config)
+    assert having("FAILED", lines) == ["cluster"]
+    assert "-restore-from" in lines["cluster"]
+    assert (
+        "Remedy: use the same ZooKeeper user"
+        in check(config, "-zk-authentication-file=wrong")["record"]
+    )
+    assert session.ask(lambda zk: zk.get_async(znode)) == before
+    session.ask(lambda zk: zk.set_async(znode, b"damaged"))
+    assert "-rebuild-record" in check(config)["record"]
+
+
+def test_risks_are_warnings(config, tmp_path):
+    authority = new_authority(time.time() - 3600, time.time() + 86400)
+    (tmp_path / "ca.crt").write_bytes(authority.certificate)
+    (tmp_path / "ca.key").write_bytes(authority.key)
+    (tmp_path / "token").chmod(0o644)
+    shutil.copytree(PROJECT / "tests/released/repository-8a2d5d6", tmp_path / "backups")
+    lines = check(config, "-cluster-size=2", "-backup-private-key-file=", "-sandbox-disk-limit=256")
+    expected = {
+        "settings": "chmod o=",
+        "certificates": "expires at",
+        "disks": "a reseed of a full database",
+        "agents": "none for a spare",
+        "backups": "set -backup-private-key-file",
+        "cluster": "-restore-from=latest",
+    }
+    assert (having("warning", lines), having("FAILED", lines)) == (list(expected), [])
+    assert all(text in lines[name] for name, text in expected.items())
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_root_is_told_that_it_does_not_test_the_access_of_the_service_user(config):
+    shutil.chown("token", "nobody")
+    assert "run this check as the owner of" in check(config)["secrets"]

@@ -1,0 +1,182 @@
+"""`etcd-mesos-ctl init` writes a complete folder or nothing.  It connects to no server."""
+
+import json
+import os
+import shutil
+import stat
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from etcdmesos.adapters.backups import age
+from etcdmesos.config.scheduler_warnings import warnings
+from etcdmesos.errors import BadUsage
+from tests.cli.scheduler_setups import setup_of
+from tests.deployment.commands import AS_ME, command_of, init, tree
+from tests.end_to_end.commands import CTL, execute, run
+
+FLAGS = ("-master=zk://zk1:2181,zk2:2181/dc/mesos", "-backup-url=s3://backups/etcd", AS_ME)
+SECRETS = {"token", "ca.key", "backup.key", "proxy.key", "zk-authentication"}
+
+
+def read(folder):
+    return setup_of([f"-config={folder}/scheduler.yaml"])
+
+
+def test_a_moved_folder_has_tls_and_decryptable_backups_without_warnings(tmp_path):
+    output = init(tmp_path / "first", *FLAGS)
+    folder = (tmp_path / "first").rename(tmp_path / "standby")
+    setup = read(folder)
+    assert setup.certificates.authority
+    assert setup.admin_tokens
+    assert (setup.config.admin_tls, setup.task_user) == (True, "nobody")
+    (private,) = setup.backups.private_keys.read()
+    assert setup.backups.public_keys == (age.public_key_of(private),)
+    assert setup.config.zk_framework_persist == "zk://zk1:2181,zk2:2181/dc/etcd-mesos-shop"
+    assert (warnings(setup.config), setup.config.volume_size) == ([], 0)
+    off_site = output.partition("off site")[2].partition("\n\n")[0]
+    assert {"backup.key", "ca.key", "zk-authentication"} <= set(off_site.split())
+    public = output + "".join(p.read_text() for p in folder.iterdir() if p.name not in SECRETS)
+    for secret in (private, setup.admin_tokens[""], setup.record_zookeeper.password, "PRIVATE KEY"):
+        assert secret not in public
+
+
+@pytest.mark.parametrize("umask", [0o000, 0o077, 0o777])
+def test_the_umask_does_not_change_the_modes(tmp_path, umask):
+    before = os.umask(umask)
+    try:
+        init(tmp_path / "etc" / "shop", *FLAGS)
+    finally:
+        os.umask(before)
+    for path in tree(tmp_path):
+        expected = 0o755 if path.is_dir() else 0o600 if path.name in SECRETS else 0o644
+        assert stat.S_IMODE(path.stat().st_mode) == expected, path
+
+
+@pytest.mark.parametrize("name", ["backup.key", "scheduler.yaml"])
+@pytest.mark.parametrize("link", [False, True])
+def test_an_existing_file_stays_and_nothing_is_added(tmp_path, name, link):
+    if link:
+        (tmp_path / name).symlink_to("missing")
+    else:
+        (tmp_path / name).write_text("mine")
+    before = tree(tmp_path)
+    with pytest.raises(BadUsage, match=f"{name} exists, and init overwrites nothing"):
+        init(tmp_path, *FLAGS)
+    assert tree(tmp_path) == before
+
+
+@pytest.mark.parametrize(
+    ("flag", "error"),
+    [
+        ("-backup-url=", "-backup-url is missing"),
+        ("-master=", "-master is missing"),
+        ("-master=zk://me:hunter2@zk1/mesos", "move user:password into"),
+        ("-cluster-size=9", "must be 1 to 7"),
+        ("-backup-public-key=age1", "is not an age public key"),
+        ("-backup-credentials-file=missing", "/missing: No such file"),
+        ("-admin-token-file=short", "/short: must contain a token"),
+        ("-ca-cert-file=short", "must be set together"),
+        ("-uninstall=shop", "would apply to every start"),
+        ("-service-user=no-such-user", "useradd"),
+        ("-config=short", "reads no -config"),
+    ],
+)
+def test_a_mistake_leaves_nothing(tmp_path, monkeypatch, flag, error):
+    monkeypatch.chdir(tmp_path)
+    Path("short").write_text("hunter2")
+    with pytest.raises(BadUsage, match=error) as raised:
+        init("etc/shop", *FLAGS, flag)
+    assert "hunter2" not in str(raised.value)
+    assert os.listdir() == ["short"]
+
+
+def test_without_zookeeper_the_record_is_local_and_the_output_says_so(tmp_path):
+    output = init(tmp_path, *FLAGS, "-master=mesos1:5050")
+    assert read(tmp_path).config.zk_framework_persist == f"file://{tmp_path}/record"
+    assert f"file://{tmp_path}/record.\nThat allows no standby" in output
+
+
+def test_a_chosen_zookeeper_path_gets_no_password_that_would_lock_others_out(tmp_path):
+    init(tmp_path, *FLAGS, "-zk-framework-persist=zk://zk1/shared")
+    assert not read(tmp_path).record_zookeeper.user
+
+
+@pytest.mark.parametrize(
+    ("flags", "sizes"),
+    [((), (4096, 512)), (("-volume-size=8GB",), (8192, 512)), (("-volume-size=0",), (0, 4096))],
+)
+def test_a_role_enables_volumes(tmp_path, flags, sizes):
+    init(tmp_path, *FLAGS, "-mesos-role=etcd", *flags)
+    config = read(tmp_path).config
+    assert (config.volume_size, config.sandbox_disk_limit) == sizes
+
+
+def test_other_flags_reach_the_scheduler_unchanged(tmp_path):
+    flags = (
+        *("-cluster-name=010", "-framework-name=null", "-mesos-role=*", "-admin-tls=false"),
+        *("-constraints=rack:LIKE:[a-c] #.*", "-constraints=@zone:UNIQUE", "-auto-defrag"),
+        *("-backup-interval=1h30m", "-restore-policy=auto", "-tls-optional", "-log-format=json"),
+    )
+    init(tmp_path, *FLAGS, *flags, environment={"ETCD_MESOS_CONFIG": "another-cluster.yaml"})
+    assert read(tmp_path).config == setup_of([f"-config={tmp_path}/scheduler.yaml", *flags]).config
+    assert "\nbackup-interval: 1h30m\n" in (tmp_path / "scheduler.yaml").read_text()
+    assert "-log-format" not in (tmp_path / "etcd-mesos-scheduler-010.service").read_text()
+
+
+def test_the_operators_files_are_copied_and_their_public_key_is_added(tmp_path):
+    old, new = tmp_path / "old", tmp_path / "new"
+    init(old, *FLAGS)
+    earlier = read(old)
+    output = init(
+        new,
+        *FLAGS,
+        *(f"-ca-cert-file={old}/ca.crt", f"-ca-key-file={old}/ca.key", "-output=json"),
+        *("-mesos-authentication-principal=etcd", f"-mesos-authentication-secret-file={old}/token"),
+        f"-backup-public-key={earlier.backups.public_keys[0]}",
+    )
+    shutil.rmtree(old)
+    setup = read(new)
+    assert setup.certificates.authority.names == earlier.certificates.authority.names
+    assert setup.backups.public_keys[1:] == earlier.backups.public_keys
+    assert setup.backups.warnings() == []
+    for_proxies = set(json.loads(output)["proxy_files"])
+    assert "mesos-authentication-secret" in for_proxies
+    assert for_proxies & SECRETS == {"proxy.key"}
+
+
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
+def test_systemd_accepts_the_units(tmp_path):
+    folder = tmp_path / "100% $mine"
+    run(CTL, "init", folder, *FLAGS)
+    units = sorted(folder.glob("*.service"))
+    verified = execute("systemd-analyze", "verify", *units)
+    assert verified.returncode == 0, verified.stderr
+    assert "etcd-mesos-" not in verified.stderr
+    assert command_of(units[1])[1] == f"-config={tmp_path}/100%% $$mine/scheduler.yaml"
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can prepare files for another user")
+def test_the_service_user_can_read_the_secrets_and_write_backups_and_the_record():
+    def succeeds(user, script):
+        return subprocess.call(["sh", "-ec", script], user=user, extra_groups=[]) == 0
+
+    with tempfile.TemporaryDirectory(dir="/tmp") as root:
+        command = (
+            *(shutil.copy(CTL, root), "init", f"{root}/etc/shop", "-service-user=nobody"),
+            *("-master=mesos1:5050", f"-backup-url=file://{root}/mnt/backups"),
+        )
+        assert "nobody, who cannot read" in execute(*command).stderr
+        assert os.listdir(root) == [CTL.name]
+        os.chmod(root, 0o711)  # noqa: S103
+        run(*command)
+        folder = Path(root, "etc/shop")
+        assert all("\nUser=nobody\n" in unit.read_text() for unit in folder.glob("*.service"))
+        assert succeeds("nobody", f"cat {folder}/*.* {folder}/token >/dev/null")
+        assert succeeds(
+            "nobody", f"touch {root}/mnt/backups/default/a {folder}/record/etcd-default/a"
+        )
+        assert succeeds("nobody", f"test ! -w {folder}")
+        assert succeeds("daemon", f"test ! -r {folder}/ca.key")

@@ -1,0 +1,114 @@
+"""Which agents count as room, for the answers that Apache Mesos gives at /slaves and /flags."""
+
+import json
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.cluster.controller import Controller
+from etcdmesos.config.scheduler import SchedulerConfig
+from etcdmesos.config.scheduler_setup import placement_settings
+from etcdmesos.deployment.results import Problem
+from etcdmesos.deployment.room import check_room
+from etcdmesos.mesos.master_state import StateReading
+from etcdmesos.mesos.offers import MachineWindow, Unavailability
+from etcdmesos.mesos.possible_offers import OffersReading, PolicyReading
+
+IN_USE = {"allocation_info": {"role": "web"}}
+
+
+def scalar(name, value, role="*"):
+    return {"name": name, "type": "SCALAR", "scalar": {"value": value}, "role": role}
+
+
+def ports(begin, end):
+    ranges = {"range": [{"begin": begin, "end": end}]}
+    return {"name": "ports", "type": "RANGES", "ranges": ranges, "role": "*"}
+
+
+def region(name):
+    return {"fault_domain": {"region": {"name": name}, "zone": {"name": "a"}}}
+
+
+def read(reading, body):
+    reading.feed(json.dumps(body).encode())
+    return reading.result()
+
+
+def room(agent=None, *, flags=None, schedule=(), quota=None, **config):
+    """Check a cluster of three on three agents, which all have the fields of `agent`."""
+    resources = [scalar("cpus", 4), scalar("mem", 4096), scalar("disk", 6000), ports(1, 9)]
+    agents = [
+        {
+            "id": f"S{n}",
+            "hostname": f"node{n}",
+            "pid": f"slave(1)@10.0.0.{n}:5051",
+            "attributes": {"level": 2.0},
+            "unreserved_resources_full": resources,
+            "reserved_resources_full": {},
+            "used_resources_full": [],
+            **(agent or {}),
+        }
+        for n in range(3)
+    ]
+    body = {"slaves": agents, "frameworks": []}
+    state = evolve(read(StateReading("etcd", "etcd"), body), quota_left=quota or {})
+    settings = placement_settings(SchedulerConfig(master="mesos1", mesos_role="etcd", **config))
+    model = Controller().start(settings)
+    model = evolve(model, mesos=evolve(model.mesos, state=state))
+    policy = read(PolicyReading(), {"flags": flags or {}})
+    return check_room(model, read(OffersReading("etcd"), body), policy, schedule, 100.0)
+
+
+def reserved_for(role):
+    agent = {"reserved_resources_full": {role: [scalar("cpus", 4, role)]}}
+    return {"agent": agent, "sandbox_cpu_limit": 8}
+
+
+REMOTE = {"agent": {"domain": region("far")}, "flags": {"domain": json.dumps(region("near"))}}
+GPUS = {"agent": {"resources": {"gpus": 1}}}
+DOWN = MachineWindow(ip="10.0.0.1", window=Unavailability(start=0, end=200))
+
+
+@pytest.mark.parametrize(
+    ("case", "cause"),
+    [
+        (
+            {"agent": {"used_resources_full": [scalar("cpus", 3.5) | IN_USE]}},
+            "excluded by cpus < 1",
+        ),
+        ({"agent": {"used_resources_full": [ports(2, 9) | IN_USE]}}, "excluded by ports < 2"),
+        ({"agent": {"active": False}}, "agents: 0"),
+        ({"agent": {"deactivated": True}}, "excluded by deactivation"),
+        (GPUS, "excluded by GPUs"),
+        (REMOTE, "excluded by their remote region"),
+        (reserved_for("web"), "excluded by cpus < 8"),
+        ({"volume_size": 4096}, "excluded by root disk"),
+        ({"constraints": ("level:UNIQUE",)}, "only 1 of 3"),
+        ({"schedule": [DOWN]}, "excluded by maintenance"),
+        ({"quota": {"cpus": 2}}, "cpus 2 left in its quota, but the members need 3"),
+    ],
+)
+def test_a_lack_of_room_is_explained(case, cause):
+    with pytest.raises(Problem, match=cause) as raised:
+        room(**case)
+    assert raised.value.remedy
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        {"agent": {"used_resources_full": [ports(2, 8) | IN_USE]}},
+        {"constraints": ("level:LIKE:2",)},
+        {**GPUS, "flags": {"filter_gpu_resources": "false"}},
+        {**REMOTE, "constraints": ("@region:LIKE:far",)},
+        reserved_for("etcd"),
+    ],
+)
+def test_what_mesos_would_offer_counts(case):
+    assert room(**case).startswith("room for 3 of 3")
+
+
+def test_a_quota_that_one_offer_uses_up_is_a_warning(caplog):
+    room(quota={"cpus": 3})
+    assert "raise it by 6" in caplog.text

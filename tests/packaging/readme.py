@@ -1,0 +1,95 @@
+"""Runs README's commands for a production cluster, and verifies the cluster that they start."""
+
+import json
+import os
+import pwd
+import re
+import shlex
+import uuid
+from contextlib import ExitStack, closing
+
+from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
+from tests import real_zookeeper
+from tests.deployment.commands import register_master
+from tests.end_to_end import diagnosis
+from tests.end_to_end.commands import execute, run
+from tests.end_to_end.stand import Daemon
+from tests.fetching import PROJECT
+from tests.free_ports import free_port
+from tests.real_etcd import binary
+from tests.waiting import until
+
+
+def readme_commands(**addresses):
+    """Return the commands below "Run it", with the addresses of the test's own servers."""
+    text = (PROJECT / "README.md").read_text().partition("**Run it**")[2].partition("![")[0]
+    for flag, address in addresses.items():
+        text, count = re.subn(rf"(-{flag.replace('_', '-')}=)\S+", rf"\g<1>{address}", text)
+        assert count == 1
+    lines = re.findall("^    (etcd-mesos-.*)", text.replace("\\\n", ""), re.MULTILINE)
+    return [shlex.split(line, comments=True) for line in lines]
+
+
+def follow_the_readme(folder, master, inside, programs):
+    """`inside` is the prefix of commands that can see the installed `programs`."""
+    url = ZooKeeperUrl.parse(real_zookeeper.shared(1).url(f"/{uuid.uuid4().hex}/mesos"))
+    init, check, start, proxy = readme_commands(master=url, backup_url=f"file://{folder}/backups")
+    assert (init[1], check[1], start[0]) == ("init", "check", "etcd-mesos-scheduler")
+    etcd, user = binary("3.5.30").parent, pwd.getpwuid(os.geteuid()).pw_name
+    shell = (*inside, "env", "-C", str(folder), f"PATH={programs}:{etcd}:/usr/bin:/bin")
+    ctl, endpoint, daemons = (
+        (*shell, "etcd-mesos-ctl", start[1]),
+        f"http://127.0.0.1:{free_port()}",
+        [],
+    )
+    # Other tests share this machine's ports, and only this user can enter the test's folder.
+    # No agent has the memory for a second member, and there is no spare agent.
+    variables = (
+        *(f"ETCD_MESOS_ADMIN_PORT={free_port()}", f"ETCD_MESOS_ARTIFACT_PORT={free_port()}"),
+        f"ETCD_MESOS_SERVICE_USER={user}",
+        *("ETCD_MESOS_ADDRESS=127.0.0.1", "ETCD_MESOS_SANDBOX_MEM_LIMIT=3GB"),
+    )
+
+    def launch(program, *arguments):
+        daemons.append(Daemon(str(programs / program), *arguments, prefix=shell))
+        stack.callback(daemons[-1].end)
+        return daemons[-1]
+
+    def ask(*command):
+        return json.loads(run(*ctl, *command, "-output=json"))
+
+    def elections():
+        znode = url.path.replace("/mesos", "/etcd-mesos-mycluster/etcd-mycluster/election")
+        return session.ask(lambda client: client.exists_async(znode)).cversion
+
+    with closing(ZooKeeperSession(url)) as session, ExitStack() as stack:
+        stack.push(lambda error, *_: diagnosis.tell(daemons, folder) if error else None)
+        register_master(session, url.path, master)
+        run(*shell, *variables, *init)
+        assert "mycluster is new" in run(*shell, *check)
+        scheduler = launch(*start)
+        until(lambda: execute(*ctl, "status").returncode == 0, "the scheduler answers", pause=1.0)
+        run(*ctl, "wait", "healthy")
+        assert run(*ctl, "endpoints").count("https://") == 3
+
+        launch(*proxy, f"-listen-client-urls={endpoint}")
+        put = (etcd / "etcdctl", f"--endpoints={endpoint}", "put", "key", "value")
+        until(lambda: execute(*put).returncode == 0, "a write through the proxy", pause=1.0)
+
+        before = elections()
+        report = run(*shell, *check)
+        assert "mycluster exists" in report, report
+        assert "members that already have one: 3" in report, report
+        assert "a scheduler of this cluster is running" in report, report
+        assert "-backup-keep=48" in run(*shell, *check, "-backup-keep=2")
+        other_record = execute(*shell, *check, f"-zk-framework-persist=file://{folder}/other")
+        assert other_record.stderr.endswith("these checks failed: cluster\n")
+        assert "start the scheduler with that cluster's record" in other_record.stdout
+        assert (elections(), scheduler.process.poll()) == (before, None)
+
+        drill = until(lambda: next(folder.glob("backups/*/*.drill"), None), "the first drill")
+        assert drill.with_suffix(".db").read_bytes().startswith(b"age-encryption.org/v1")
+        scheduler.wait_for_part(f"{drill.stem} passed its restore drill")
+        run(*ctl, "backup", "now", "-wait")
+        run(*ctl, "backup", "verify")
+        until(lambda: ask("status")["findings"] == [], "no finding", pause=1.0)
