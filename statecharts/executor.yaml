@@ -37,6 +37,7 @@ events:
   update_refused: The agent has permanently rejected a status update.
   message_received: The scheduler sent a message.
   key_made: The member's private key was generated.
+  expiry_read: The clock and the expiry of the member's certificates were read.
   etcd_prepared: etcd is ready to start on this agent.
   data_missing: The data that the member needs for its restart is missing.
   etcd_started: The etcd process has started.
@@ -74,6 +75,7 @@ transitions:
 
   - {trigger: copy_read, source: *living, before: report_copy, why: the scheduler is waiting for the result}
 
+  - {trigger: expiry_read, source: *living, before: report_expiry, why: the scheduler warns before a certificate expires}
   - {trigger: key_made, source: *living, before: take_key, why: the scheduler can now sign a certificate for the key}
 
   # From LAUNCH to serving.
@@ -156,7 +158,7 @@ ignored:
   - {trigger: [kill_asked, shutdown_asked], source: reporting, why: "etcd has already exited, and the final status is being reported"}
   - {trigger: [etcd_prepared, data_missing], source: [stopping, reporting], why: the preparation started before the task was asked to stop}
   - {trigger: snapshot_saved, source: reporting, why: "etcd has already exited, and the final status is being reported"}
-  - {trigger: [timer_fired, subscribed, disconnected, task_launched, kill_asked, shutdown_asked, update_acknowledged, update_refused, message_received, key_made, kept_removed, etcd_prepared, data_missing, member_probed, backup_moved, backup_sent, log_searched, copy_read, snapshot_saved, save_failed, command_done, command_failed, command_unknown], source: ended, why: there is nothing left to report}
+  - {trigger: [timer_fired, subscribed, disconnected, task_launched, kill_asked, shutdown_asked, update_acknowledged, update_refused, message_received, key_made, expiry_read, kept_removed, etcd_prepared, data_missing, member_probed, backup_moved, backup_sent, log_searched, copy_read, snapshot_saved, save_failed, command_done, command_failed, command_unknown], source: ended, why: there is nothing left to report}
 
 impossible:
   - {trigger: [etcd_prepared, data_missing], source: elsewhere, why: "the preparation runs only once, in the preparing state"}

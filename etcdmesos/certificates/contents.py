@@ -30,6 +30,8 @@ LAST = 1 / 10
 """Of that time; who renews a certificate by hand is reminded in it."""
 RENEWED_EVERY = 30.0
 """Seconds between two, at least: when the authority is about to expire, others are no better."""
+NO_EXPIRY = 253402300799.0
+"""The end of the year 9999, by which X.509 means that a certificate does not expire."""
 LONGEST_NAME = 64
 """Characters; the most that X.509 allows."""
 
@@ -151,6 +153,17 @@ def certificates(saved: bytes, origin: str) -> bytes:
     except ValueError:
         raise BadUsage(f"{origin}: a certificate in it is damaged") from None
     return b"".join(_written("CERTIFICATE", body) for body in bodies)
+
+
+def split(bundle: bytes) -> list[bytes]:
+    """Return each certificate of a result of `certificates`."""
+    return [_written(label, base64.b64decode(body)) for label, body in _blocks(bundle)]
+
+
+def fingerprint(certificate: bytes) -> str:
+    """Return the beginning of the SHA-256 fingerprint of one PEM certificate."""
+    [(_, body)] = _blocks(certificate)
+    return hashlib.sha256(base64.b64decode(body)).hexdigest()[:8]
 
 
 def private_key(saved: bytes, origin: str) -> bytes:

@@ -27,6 +27,7 @@ from etcdmesos.cluster.leftovers import release
 from etcdmesos.cluster.leftovers import tasks as leftover_tasks
 from etcdmesos.cluster.membership import (
     bootstrap,
+    expiry,
     log_checks,
     maintenance,
     reconcile,
@@ -37,6 +38,7 @@ from etcdmesos.cluster.membership.restartable import next_restart
 from etcdmesos.cluster.migration import adoption
 from etcdmesos.cluster.migration import stages as migration
 from etcdmesos.cluster.observe import copies, etcd, mesos, operator, outcomes, store, tasks
+from etcdmesos.cluster.observe import expiry as expiry_reports
 from etcdmesos.cluster.placement import offers
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import all_ended
@@ -188,6 +190,7 @@ def over_living(context: Context) -> bool:
 ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(adoption, migration),
     *(closing, closing_requests),
+    *(expiry, expiry_reports),
     *(probes, backups, bootstrap, certificates, connections, defrag, etcd, stopping),
     *(backup_retention, change_log, checks, copies, drills, endings, origin, retention, survey),
     *(maintenance, mesos, log_checks, offers, operator, operator_tasks, outcomes),

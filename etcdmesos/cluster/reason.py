@@ -416,7 +416,35 @@ class Code(enum.Enum):
         "the CA cannot issue a certificate that the other members would accept: {said}"
     )
     AUTHORITY_EXPIRES = (
-        "the CA in -ca-cert-file expires at {until}, with all its certificates: switch to a new CA"
+        "the CA in -ca-cert-file expires at {until}, with all its certificates: renew it, or "
+        "switch to a new CA"
+    )
+    AUTHORITY_EXPIRED = (
+        "the CA in -ca-cert-file expired at {until}: start the schedulers with a renewed or new CA"
+    )
+    LOADED_CA_EXPIRES = (
+        "a CA certificate loaded by {members} is valid only until {until}: run etcd-mesos-ctl "
+        "rollout start to load the current one"
+    )
+    LOADED_CA_UNKNOWN = (
+        "{members} may have loaded an earlier CA certificate, whose expiry is unknown: run "
+        "etcd-mesos-ctl rollout start to load the current one"
+    )
+    CERTIFICATE_NOT_RENEWED = (
+        "the certificate of {members} has not been renewed, and is valid only until {until}"
+    )
+    MEMBER_EXPIRED = "{member} uses a certificate that expired at {until}"
+    CLIENTS_LOCKED_OUT = "clients cannot connect, because the members' certificates have expired"
+    RENEWING_CERTIFICATE = "trying to renew the certificate of {member} without a restart"
+    RESTARTING_EXPIRED = "restarting {member} with its data and valid certificates"
+    EXPIRY_UNCONFIRMED = (
+        "members with expired certificates are not restarted, because {members} may still serve "
+        "clients and need their votes"
+    )
+    EXPIRED_BEFORE_RESEED = "no reseed begins until the certificates of {members} are valid again"
+    CLOCKS_DIFFER = (
+        "the clocks of this scheduler and of the agent of {member} differ by {seconds:.0f} s: "
+        "correct the wrong one"
     )
     ETCD_TOO_OLD = (
         "no member can be launched: etcd {given} (-etcd-bin) is too old for a cluster of version "

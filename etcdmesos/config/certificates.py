@@ -23,6 +23,7 @@ from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, run_mode
 from etcdmesos.config.tls import tls_files
 from etcdmesos.errors import BadUsage
+from etcdmesos.units import iso
 
 if TYPE_CHECKING:
     from etcdmesos.adapters.certificates.authority import Authority
@@ -74,6 +75,11 @@ def _check_member_certificates(config: SchedulerConfig, authority: Authority) ->
     from etcdmesos.adapters.certificates.authority import NotAccepted
 
     certificate = config.ca_cert_file
+    if authority.until <= _now():
+        raise BadUsage(
+            f"-ca-cert-file={certificate}: has expired ({iso(authority.until)}): renew it, or "
+            "create a new CA with etcd-mesos-ctl ca init"
+        )
     trial = of_member(
         framework=config.framework,
         member="trial",

@@ -133,7 +133,7 @@ class SchedulerSetup:
             lifetime=certificate_lifetime(self.config),
             optional=self.config.tls_optional,
             authorities=authority.names,
-            until=authority.until,
+            until=authority.chain_until,
             domain=self.config.certificate_domain.lower(),
         )
 

@@ -6,10 +6,23 @@ message, and there may be no scheduler for days: so it is asked again until it h
 
 from __future__ import annotations
 
-from etcdmesos.executor.commands import InstallCertificate, MakeKey, SendMessage
-from etcdmesos.executor.events import KeyMade
+from etcdmesos.etcd.errors import distrusts
+from etcdmesos.executor.commands import (
+    InstallCertificate,
+    MakeKey,
+    Prepare,
+    ReadExpiry,
+    SendMessage,
+)
+from etcdmesos.executor.events import ExpiryRead, KeyMade
 from etcdmesos.executor.model import Context, Model
-from etcdmesos.protocol.orders import CertificateRequest, NewCertificate, encode
+from etcdmesos.protocol.orders import (
+    CertificateReport,
+    CertificateRequest,
+    DescribeCertificates,
+    NewCertificate,
+    encode,
+)
 from etcdmesos.statemachine.context import event_of
 
 FOLDER = "tls"
@@ -44,6 +57,26 @@ def take_certificate(context: Context, order: NewCertificate) -> Context:
     return context.with_certificate(order=order)
 
 
+def take_expiry_request(context: Context, order: DescribeCertificates) -> Context:
+    """Note that the scheduler wants a report, and perhaps an early renewal."""
+    ask_at = context.now if order.renew else context.model.certificate.ask_at
+    return context.with_certificate(report_due=True, ask_at=ask_at)
+
+
+def report_expiry(context: Context) -> Context:
+    """Tell the scheduler when the certificates expire."""
+    model, read = context.model, event_of(context, ExpiryRead)
+    if model.task is None or not model.link.subscribed:
+        return context
+    report = CertificateReport(
+        task_id=model.task.id,
+        expiry=read.expiry,
+        clock=read.clock,
+        rejected_epoch=model.certificate.rejected_epoch,
+    )
+    return context.emit(SendMessage(data=encode(report)))
+
+
 def plan_certificate(context: Context) -> Context:
     """Make a key, have it signed, install what comes, and ask for another one in time."""
     model, known = context.model, context.model.certificate
@@ -60,6 +93,9 @@ def plan_certificate(context: Context) -> Context:
             server_name=model.spec.members_name,
         )
         return context.ask(install)
+    # A report also shows that this task has the data, so it waits until that has been moved here.
+    if known.report_due and known.installed and not model.under_way(ReadExpiry, Prepare):
+        context = context.with_certificate(report_due=False).ask(ReadExpiry())
     if context.now < known.ask_at:
         return context.wake_by(known.ask_at)
     if not known.public_key:
@@ -79,7 +115,8 @@ def installed(context: Context, reason: str) -> Context:
     for."""
     known = context.model.certificate
     order = known.order
-    context = context.with_certificate(order=None)
+    rejected = order.epoch if order is not None and distrusts(reason) else 0
+    context = context.with_certificate(order=None, rejected_epoch=rejected, report_due=True)
     if reason or order is None:
         # The previous certificate stays valid for a long time, unless the CA has expired.
         pause = ASK_AGAIN_MOST if known.installed else known.ask_again

@@ -79,6 +79,11 @@ class InstallCertificate(Paced):
     """What the certificates of all members are for."""
 
 
+@frozen(kw_only=True)
+class ReadExpiry(Paced):
+    """Read the clock, and when the installed certificates expire.  Ends in ExpiryRead."""
+
+
 # etcd
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from attrs import frozen
 
+from etcdmesos.certificates.expiry import Expiry
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.executor import commands as c
 from etcdmesos.executor.model import LogEnd
@@ -34,6 +35,7 @@ __all__ = [
     "EtcdPrepared",
     "EtcdStarted",
     "Event",
+    "ExpiryRead",
     "KeptRemoved",
     "KeyMade",
     "KillAsked",
@@ -133,6 +135,16 @@ class KeyMade(Event):
     """PEM."""
     key_file: str
     """Where etcd finds the private one."""
+
+
+@frozen(kw_only=True)
+class ExpiryRead(Event):
+    """The answer to ReadExpiry."""
+
+    ends = c.ReadExpiry
+    expiry: Expiry
+    clock: float
+    """Unix time."""
 
 
 # etcd's process

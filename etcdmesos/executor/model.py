@@ -105,6 +105,9 @@ class Certificate:
     """When to ask for one, or for the next."""
     ask_again: float = 1.0
     """How long to wait for an answer."""
+    rejected_epoch: int = 0
+    """As in `orders.CertificateReport`."""
+    report_due: bool = False
 
 
 @frozen(kw_only=True)

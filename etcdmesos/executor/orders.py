@@ -10,7 +10,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.executor.backups import take_backup_order
-from etcdmesos.executor.certificates import take_certificate
+from etcdmesos.executor.certificates import take_certificate, take_expiry_request
 from etcdmesos.executor.commands import SearchLog, SendMessage
 from etcdmesos.executor.events import LogSearched, MessageReceived
 from etcdmesos.executor.holding import take_discard
@@ -21,6 +21,7 @@ from etcdmesos.protocol.orders import (
     CancelBackup,
     CheckLog,
     CheckV2Store,
+    DescribeCertificates,
     DescribeCopy,
     Discard,
     ExecutorState,
@@ -87,6 +88,8 @@ def take_message(context: Context) -> Context:
         return context.update(remark=f"ignored a command for another task, {order.task_id}")
     if isinstance(order, DescribeCopy):
         return context.update(copy_asked=True)
+    if isinstance(order, DescribeCertificates):
+        return take_expiry_request(context, order)
     if order.epoch < record.epoch:
         said = f"rejected a command from epoch {order.epoch}: the highest seen is {record.epoch}"
         return context.with_reseed(answer_due=True).update(remark=said)

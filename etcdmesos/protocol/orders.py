@@ -16,6 +16,7 @@ from typing import Any
 
 from attrs import field, frozen
 
+from etcdmesos.certificates.expiry import Expiry
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.raft_log import LogPosition, Tail, committed_revision
 from etcdmesos.protocol.member_spec import Down
@@ -251,6 +252,26 @@ class CertificateRequest:
     """PEM; its private half stays where it was made."""
 
 
+@frozen(kw_only=True)
+class DescribeCertificates(Order):
+    """Asks for a CertificateReport.  Executors of earlier versions ignore it."""
+
+    renew: bool = False
+    """The executor also requests a new certificate now."""
+
+
+@frozen(kw_only=True)
+class CertificateReport:
+    """An executor sends this when it is asked, and after each NewCertificate."""
+
+    task_id: str
+    expiry: Expiry
+    clock: float
+    """The Unix time on the agent, by which etcd verifies certificates."""
+    rejected_epoch: int = 0
+    """The epoch of the last NewCertificate if the loaded CAs did not verify it, and otherwise 0."""
+
+
 class Means(enum.Enum):
     """How an executor uploads a snapshot."""
 
@@ -442,7 +463,9 @@ class Report:
         return taken if taken is not None and taken.reaches(self.position.last_index) else None
 
 
-Message = Order | Report | BackupReport | LogReport | CopyReport | CertificateRequest
+Message = (
+    Order | Report | BackupReport | LogReport | CopyReport | CertificateRequest | CertificateReport
+)
 
 KINDS: Mapping[str, type[Message]] = {
     "snapshot": TakeSnapshot,
@@ -465,6 +488,8 @@ KINDS: Mapping[str, type[Message]] = {
     "copy_report": CopyReport,
     "certificate": NewCertificate,
     "certificate_request": CertificateRequest,
+    "describe_certificates": DescribeCertificates,
+    "certificate_report": CertificateReport,
 }
 """The `type` of each message."""
 

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve
 
+from etcdmesos.certificates.contents import NO_EXPIRY
+from etcdmesos.certificates.expiry import Expiry
 from etcdmesos.change_log.model import ReadChanges
 from etcdmesos.cluster.observe.store import FIRST_SAVE
 from etcdmesos.cluster.state.commands import (
@@ -21,8 +23,8 @@ from etcdmesos.cluster.state.commands import (
 from etcdmesos.cluster.state.events import CertificateSigned, StopAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.executor.commands import InstallCertificate, MakeKey
-from etcdmesos.executor.events import KeyMade
+from etcdmesos.executor.commands import InstallCertificate, MakeKey, ReadExpiry
+from etcdmesos.executor.events import ExpiryRead, KeyMade
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.backups.ports import (
     BackupPort,
@@ -86,7 +88,7 @@ class AuthorityPort:
 class IdentityPort:
     """An executor's CommandPort for its key and its certificate."""
 
-    carries_out: tuple[type, ...] = (MakeKey, InstallCertificate)
+    carries_out: tuple[type, ...] = (MakeKey, InstallCertificate, ReadExpiry)
 
     def __init__(self, clock: Clock, container: Container, post: Post[Event]) -> None:
         self._clock = clock
@@ -98,6 +100,9 @@ class IdentityPort:
         answer: Event
         if isinstance(command, MakeKey):
             answer = KeyMade(public_key=self._key, key_file="tls/member.key")
+        elif isinstance(command, ReadExpiry):
+            never = Expiry(own_until=NO_EXPIRY, chain_until=NO_EXPIRY, trusted_until=NO_EXPIRY)
+            answer = ExpiryRead(expiry=never, clock=UNIX_START)
         elif isinstance(command, InstallCertificate) and command.certificate == self._key:
             answer = CommandDone(command=command)
         else:

@@ -15,6 +15,7 @@ from etcdmesos.protocol.orders import (
     Backup,
     CancelBackup,
     CheckLog,
+    DescribeCertificates,
     DescribeCopy,
     Discard,
     ReseedOrder,
@@ -131,7 +132,7 @@ def restore(recorded: Restore) -> str:
 
 def _order(message: c.SendMessage) -> str:
     order = decode(message.data)
-    if isinstance(order, Backup | CancelBackup | CheckLog | DescribeCopy):
+    if isinstance(order, Backup | CancelBackup | CheckLog | DescribeCertificates | DescribeCopy):
         return f"order {order.epoch} {name_of(type(order))} {order.task_id}@{message.agent_id}"
     if isinstance(order, Discard):
         before = f" before {order.before}" if order.before else ""

@@ -131,7 +131,7 @@ class Stage(
             *((ReadChanges, OpenLog) if self.logged else ()),
         )
         shown = [short.command(x) for x in step.commands if not isinstance(x, silent)]
-        shown = [line for line in shown if " describe_copy " not in line]
+        shown = [line for line in shown if " describe_" not in line]
         if step.save is not None:
             if self.store in ("ok", "unknown-written"):
                 self.stored = step.save

@@ -66,6 +66,9 @@ class Etcd:
         return f"seed-{name}" if name == self.seed else make.member_id(name)
 
     def answer(self, asked: Command) -> Event:
+        distrusting = self.options.get("distrusts", "").split(",")
+        if isinstance(asked, c.ProbeMember | c.ProbeProgress) and asked.member in distrusting:
+            return e.CommandFailed(command=asked, reason="TLS: sslv3 alert certificate expired")
         if isinstance(asked, c.ProbeProgress):
             if "progress" in self.options:
                 return e.CommandFailed(command=asked, reason="timed out")

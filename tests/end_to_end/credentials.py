@@ -8,6 +8,7 @@ from attrs import frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.certificates.contents import members_name
+from tests.authorities import Ca
 from tests.end_to_end.commands import ctl
 
 ROOT = "root:secret"
@@ -47,6 +48,15 @@ class Certificates:
         ctl("ca", "init", *created.scheduler_flags)
         ctl("client-cert", "client", f"-into={folder}", *created.scheduler_flags)
         return created
+
+    @classmethod
+    def issued_by(cls, folder: Path, ca: Ca, *certificates: bytes) -> Certificates:
+        """Install `ca` with these certificates, and issue a new client certificate."""
+        ca.install(folder, *certificates)
+        for file in folder.glob("client.*"):
+            file.unlink()
+        ctl("client-cert", "client", f"-into={folder}", *cls(folder).scheduler_flags)
+        return cls(folder)
 
     @property
     def scheduler_flags(self) -> tuple[str, str]:

@@ -1,13 +1,16 @@
-"""Members' certificates are renewed while clients write."""
+"""Members' certificates are renewed while clients write, and after their CA has expired."""
 
 from __future__ import annotations
 
 import math
 import ssl
+import time
 
 import pytest
 from cryptography import x509
 
+from etcdmesos.certificates.contents import DAY
+from tests.authorities import Ca
 from tests.end_to_end.clusters import cluster
 from tests.end_to_end.credentials import Certificates
 from tests.end_to_end.stand import until
@@ -23,8 +26,11 @@ SHORTEST = ("-certificate-lifetime=2m", "-failover-timeout-seconds=1")
     [1, pytest.param(13, marks=[pytest.mark.long, pytest.mark.timeout(900)])],
 )
 def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> None:
-    """Of all members, for clients and for peers, without a restart and without an error."""
-    with cluster(tmp_path, *SHORTEST, tls=Certificates.create(tmp_path / "tls")) as here:
+    """Of all members, for clients and for peers, without a restart and without an error.  That
+    cannot renew the CA certificate that they have loaded, so the next scheduler warns about it."""
+    ca = Ca("root")
+    tls = Certificates.issued_by(tmp_path / "tls", ca, ca.certificate(time.time() + DAY))
+    with cluster(tmp_path, *SHORTEST, tls=tls) as here:
         places = [
             (member["host"], member[port])
             for member in here.members().values()
@@ -45,6 +51,40 @@ def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> 
         assert steady.failures + reconnecting.failures == []
         assert len(reconnecting.acknowledged) > 20 * renewals
         assert here.etcds() == began
+        ca.install(tls.folder, ca.certificate(time.time() + 900 * DAY))
+        here.start("-certificate-lifetime=30d")
+        until(lambda: set(here.about("loaded_ca_expires")) == set(began), "the warning")
+
+
+VOLUMES = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("remedy", "size", "flags"),
+    [("renewed", 3, VOLUMES), ("replaced", 3, ()), ("renewed", 1, ()), ("intermediate", 3, ())],
+)
+def test_a_valid_ca_recovers_an_expired_cluster(tmp_path, remedy, size, flags) -> None:
+    """The same members serve every acknowledged write.  An intermediate needs no restart."""
+    root, late = Ca("root"), time.time() + 900 * DAY
+    ca, parents = root, []
+    if remedy == "intermediate":
+        ca, parents = Ca("intermediate", root), [root.certificate(late)]
+    tls = Certificates.issued_by(tmp_path / "tls", ca, ca.certificate(time.time() + 60), *parents)
+    with cluster(tmp_path, *flags, size=size, tls=tls) as here:
+        began, generation = here.etcds(), here.stats()["generation"]
+        with here.writing(rate=5, writes_per_connection=math.inf) as writer:
+            writer.wait_for(1)
+            until(lambda: len(here.about("member_expired")) == size, "the expiry", pause=1.0)
+            assert here.about("clients_locked_out")
+            ca = Ca("root") if remedy == "replaced" else ca
+            Certificates.issued_by(tls.folder, ca, ca.certificate(late), *parents)
+            here.start()
+        with here.client() as client:
+            assert writer.missing(client) == []
+        here.etcdctl("put", "after", "the expiry")
+        assert (here.etcds().keys(), here.stats()["generation"]) == (began.keys(), generation)
+        assert (here.etcds() == began) is (remedy == "intermediate")
 
 
 def _serial(place: tuple[str, int]) -> int:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
 from attrs import evolve
 
 from etcdmesos.executor.commands import InstallCertificate, MakeKey, StartEtcd
-from etcdmesos.protocol.orders import NewCertificate
+from etcdmesos.protocol.orders import DescribeCertificates, NewCertificate
 from tests.executor.world import SPEC, TASK, World, launched
 
 SECURE = evolve(SPEC, scheme="https", members_name="members")
@@ -143,3 +144,25 @@ def test_after_a_crash_it_has_its_certificate_still() -> None:
     world.pass_time(5.0)
     world.settle()
     assert world.started == [1, 2]
+
+
+@pytest.mark.parametrize("renew", [False, True])
+def test_it_reports_the_expiry_to_a_new_scheduler(renew) -> None:
+    """That scheduler may also have the certificate renewed early."""
+    world = serving()
+    world.order(DescribeCertificates(task_id=TASK, epoch=4, renew=renew))
+    world.settle()
+    assert (len(world.certificate_reports), len(world.certificate_requests)) == (2, 1 + renew)
+
+
+@pytest.mark.parametrize(
+    ("reason", "epoch"),
+    [("its certificate is not trusted: certificate has expired", 3), ("no space left", 0)],
+)
+def test_it_reports_a_certificate_that_the_loaded_cas_reject(reason, epoch) -> None:
+    """A restart would help then, but not with a full disk."""
+    world = serving()
+    world.order(signed("another"))
+    world.fail(world.of(InstallCertificate)[0], reason)
+    world.settle()
+    assert world.certificate_reports[-1].rejected_epoch == epoch

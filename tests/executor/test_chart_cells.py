@@ -32,7 +32,14 @@ from etcdmesos.executor.commands import (
 )
 from etcdmesos.executor.crashes import REMOVED
 from etcdmesos.executor.model import LogEnd, Model
-from etcdmesos.protocol.orders import CancelBackup, CheckLog, DescribeCopy, SavedSnapshot, encode
+from etcdmesos.protocol.orders import (
+    CancelBackup,
+    CheckLog,
+    DescribeCertificates,
+    DescribeCopy,
+    SavedSnapshot,
+    encode,
+)
 from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.triggers import event_name
 from tests.executor.backups import NAME, WAY, backup
@@ -49,7 +56,7 @@ from tests.executor.reseeds import (
     stop,
     surviving,
 )
-from tests.executor.world import CONTROLLER, TASK, World, health, launched
+from tests.executor.world import CONTROLLER, EXPIRY_READ, TASK, World, health, launched
 
 DEFINITION = CONTROLLER.chart.definition
 EVENTS = [name for name in DEFINITION.events if name not in DEFINITION.automatic]
@@ -184,6 +191,7 @@ def orders(world: World) -> list[bytes]:
     later = [hold(3), hold(3, in_force=2), release(3), release(3, in_force=2), snapshot(3)]
     backups = (backup(), backup("another"), CancelBackup(task_id=TASK, epoch=4, name=NAME))
     old = (CheckLog(task_id=TASK, epoch=4), discard(0), discard(9), discard(9, in_force=9))
+    made.append(DescribeCertificates(task_id=TASK, epoch=1, renew=True))
     made.append(DescribeCopy(task_id=TASK, epoch=1))
     return [encode(one) for one in (*backups, *old, *made, *later, hold(1), hold(9, epoch=1))]
 
@@ -228,6 +236,7 @@ def examples(name: str, world: World) -> Iterator[Event]:
         "message_received": [
             ev.MessageReceived(data=data) for data in (b"", b"[]", b'{"epoch": 99}', *orders(world))
         ],
+        "expiry_read": [EXPIRY_READ],
         "key_made": [ev.KeyMade(public_key="k", key_file="f")],
         "etcd_prepared": [ev.EtcdPrepared(version="3.5.30")],
         "data_missing": [ev.DataMissing(reason="there is none")],

@@ -19,8 +19,9 @@ from etcdmesos.adapters.certificates.identity import check
 from etcdmesos.adapters.certificates.member_identity import MemberIdentity, NoIdentity
 from etcdmesos.certificates.contents import DAY, members_name, of_member
 from etcdmesos.cluster.state.commands import SignCertificate
-from etcdmesos.executor.commands import InstallCertificate, MakeKey
+from etcdmesos.executor.commands import InstallCertificate, MakeKey, ReadExpiry
 from etcdmesos.executor.events import CommandDone, CommandFailed, KeyMade
+from tests.authorities import Ca
 
 HOUR = 3600.0
 WITHIN = 60.0
@@ -51,6 +52,10 @@ class Member:
             framework="f", member="m", places=["h"], now=time.time() + clock, lifetime=lifetime
         )
         return self.take(by.sign((key or self.public_key).encode(), contents).decode(), by)
+
+    def expiry(self):
+        self.port.submit(ReadExpiry())
+        return self.said.get(timeout=WITHIN).expiry
 
     def take(self, certificate, by):
         """One that was signed."""
@@ -164,3 +169,53 @@ def test_a_certificate_for_another_key_is_refused(member) -> None:
     other.port.close()
     assert isinstance(refused, CommandFailed)
     assert "key" in refused.reason
+
+
+SOON, LATE = (int(time.time() + days * DAY) for days in (2, 900))
+
+
+def test_a_renewed_ca_does_not_extend_the_one_that_etcd_loaded(member) -> None:
+    """Only the member's own certificate lasts longer."""
+    ca = Ca("root")
+    old, renewed = (ca.install(member.folder, ca.certificate(until)) for until in (SOON, LATE))
+    member.install(old)
+    member.install(renewed, lifetime=30 * DAY)
+    expiry = member.expiry()
+    assert expiry.own_until > expiry.usable_until == expiry.chain_until == SOON
+    assert expiry.authorities == old.names != renewed.names
+
+
+@pytest.mark.parametrize(
+    ("of_root", "of_intermediate"), [(SOON, LATE), (LATE, SOON)], ids=["root", "intermediate"]
+)
+def test_the_whole_chain_counts(member, of_root, of_intermediate) -> None:
+    """Clients may depend on either certificate, but etcd needs only one of them."""
+    root = Ca("root")
+    ca = Ca("intermediate", root)
+    signer = ca.install(member.folder, ca.certificate(of_intermediate), root.certificate(of_root))
+    member.install(signer)
+    assert signer.chain_until == member.expiry().chain_until == SOON
+    assert member.expiry().trusted_until == LATE
+
+
+def test_superseded_and_unrelated_ca_certificates_do_not_count(member) -> None:
+    """Another CA may even have the same name."""
+    root = Ca("root")
+    ca = Ca("intermediate", root)
+    unused = [other.certificate(SOON) for other in (root, ca, Ca("other"))]
+    unused.append(Ca("root").certificate(LATE + 2 * DAY))
+    signer = ca.install(member.folder, *unused, ca.certificate(LATE + DAY), root.certificate(LATE))
+    member.install(signer)
+    assert signer.chain_until == member.expiry().chain_until == LATE
+
+
+def test_an_expired_intermediate_is_replaced_without_a_restart(member) -> None:
+    """The loaded root verifies the renewed one, for etcd and for the executor's own requests."""
+    root = Ca("root")
+    ca, top = Ca("intermediate", root), root.certificate(LATE)
+    loaded = root.install(member.folder, ca.certificate(time.time() - DAY), top)
+    member.install(loaded)
+    renewed = ca.install(member.folder, ca.certificate(LATE), top)
+    assert isinstance(member.install(renewed), CommandDone)
+    identity = member.port.tls_identity()
+    check(identity, identity.authorities)

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 from attrs import evolve
 
+from etcdmesos.certificates.expiry import Expiry
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import (
@@ -25,6 +26,7 @@ from etcdmesos.executor.commands import (
     ProbeMember,
     PutBack,
     ReadCopy,
+    ReadExpiry,
     ReadLog,
     RestoreSeed,
     RunCopy,
@@ -45,6 +47,7 @@ from etcdmesos.executor.settings import Settings
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.orders import (
     BackupReport,
+    CertificateReport,
     CertificateRequest,
     CopyReport,
     LogReport,
@@ -61,6 +64,9 @@ C = TypeVar("C", bound=Command)
 CONTROLLER = Controller()
 TASK = "etcd-1-1"
 MEMBER_ID = "00000000000000a1"
+EXPIRY_READ = ev.ExpiryRead(
+    expiry=Expiry(own_until=1.0, chain_until=2.0, trusted_until=3.0), clock=4.0
+)
 CLUSTER_ID = "00000000000000c1"
 SPEC = MemberSpec(
     name="etcd-1",
@@ -134,6 +140,7 @@ class World:
         self.log_reports: list[LogReport] = []
         self.copy_reports: list[CopyReport] = []
         self.certificate_requests: list[CertificateRequest] = []
+        self.certificate_reports: list[CertificateReport] = []
         self.keys_made = 0
 
     # Steps
@@ -250,6 +257,7 @@ class World:
             SendBackup: self._back_up,
             StopBackup: self._stop_backup,
             FetchTool: lambda command: self._post(CommandDone(command=command)),
+            ReadExpiry: lambda _: self._post(EXPIRY_READ),
             MakeKey: self._make_key,
             InstallCertificate: lambda command: self._post(CommandDone(command=command)),
         }.get(type(command), self._work)
@@ -341,6 +349,9 @@ class World:
         report = decode(command.data)
         if self.subscribed and isinstance(report, CertificateRequest):
             self.certificate_requests.append(report)
+            self._post(CommandDone(command=command))
+        elif self.subscribed and isinstance(report, CertificateReport):
+            self.certificate_reports.append(report)
             self._post(CommandDone(command=command))
         elif self.subscribed and isinstance(report, BackupReport):
             self.backup_reports.append(report)

@@ -16,7 +16,7 @@ from typing import Self
 
 from attrs import evolve, field, frozen
 from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
@@ -31,8 +31,10 @@ from etcdmesos.adapters.certificates.identity import (
 )
 from etcdmesos.certificates.contents import (
     CLOCKS_APART,
+    NO_EXPIRY,
     RENEWED_AFTER,
     Contents,
+    fingerprint,
     of_application,
     of_member,
 )
@@ -47,8 +49,6 @@ PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 
-_NO_EXPIRY = 253402300799.0
-"""The end of the year 9999, by which X.509 means that a certificate does not expire."""
 _NOT_YET_VALID = 9
 """OpenSSL's X509_V_ERR_CERT_NOT_YET_VALID."""
 
@@ -90,7 +90,7 @@ def self_signed() -> Identity:
     """A server's identity for clients that are given its very certificate.  It is valid whatever
     their clocks say, and its key lasts only as long as this process."""
     key, name = new_key(), _name(user="etcd-mesos-scheduler")
-    signed = _builder(key.public_key(), name, name, 0.0, _NO_EXPIRY).sign(key, hashes.SHA256())
+    signed = _builder(key.public_key(), name, name, 0.0, NO_EXPIRY).sign(key, hashes.SHA256())
     return Identity(authorities=_pem(signed), certificate=_pem(signed), key=private_pem(key))
 
 
@@ -125,9 +125,8 @@ class Authority:
     names: tuple[str, ...] = ()
     """The same, each as the beginning of its certificate's hash; the owner of the key is first."""
     _certificate: x509.Certificate = field(alias="certificate", repr=False)
-    _above: tuple[x509.Certificate, ...] = field(default=(), alias="above", repr=False)
-    """Its own, if another authority signed it, and further ones on the way to the top: for those
-    who trust the top alone."""
+    _chain: tuple[x509.Certificate, ...] = field(alias="chain", repr=False)
+    """Its own certificate, followed by its issuers as far as the file has them."""
     _key: PrivateKey = field(alias="key", repr=False)
 
     @classmethod
@@ -159,7 +158,7 @@ class Authority:
             certificates=certificates,
             names=tuple(names),
             certificate=certificate,
-            above=_way_up(certificate, trusted),
+            chain=_chain_of(certificate, trusted),
             key=key,
         )
 
@@ -167,6 +166,11 @@ class Authority:
     def until(self) -> float:
         """When its own certificate expires (Unix time); none that it signs is good for longer."""
         return self._certificate.not_valid_after_utc.timestamp()
+
+    @property
+    def chain_until(self) -> float:
+        """When the first certificate of its chain expires, including the root (Unix time)."""
+        return min(link.not_valid_after_utc for link in self._chain).timestamp()
 
     def issue(self, contents: Contents) -> Issued:
         """A new key, and a certificate for it."""
@@ -237,7 +241,8 @@ class Authority:
             alternative = x509.SubjectAlternativeName(names)
             builder = builder.add_extension(alternative, critical=not subject.rdns)
         signed = builder.sign(self._key, hashes.SHA256())
-        return b"".join(map(_pem, (signed, *self._above)))
+        intermediates = (link for link in self._chain if link.issuer != link.subject)
+        return b"".join(map(_pem, (signed, *intermediates)))
 
     def _identifier(self) -> x509.AuthorityKeyIdentifier:
         try:
@@ -248,19 +253,30 @@ class Authority:
 
 
 def _short(certificate: x509.Certificate) -> str:
-    return certificate.fingerprint(hashes.SHA256()).hex()[:8]
+    return fingerprint(_pem(certificate))
 
 
-def _way_up(
+def _chain_of(
     certificate: x509.Certificate, others: list[x509.Certificate]
 ) -> tuple[x509.Certificate, ...]:
-    """From `certificate` to the last one that somebody else has signed."""
-    way: list[x509.Certificate] = []
-    while certificate.issuer != certificate.subject and certificate not in way:
-        way.append(certificate)
-        above = (one for one in others if one.subject == certificate.issuer)
-        certificate = next(above, certificate)
-    return tuple(way)
+    """Return `certificate` and its issuers.  Of a renewed issuer, the latest certificate counts."""
+    chain = [certificate]
+    while (last := chain[-1]).issuer != last.subject:
+        issuers = [other for other in others if other not in chain and _issued(other, last)]
+        if not issuers:
+            break
+        chain.append(max(issuers, key=lambda issuer: issuer.not_valid_after_utc))
+    return tuple(chain)
+
+
+def _issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except InvalidSignature:
+        return False
+    except (ValueError, TypeError, UnsupportedAlgorithm):  # the signature cannot be checked
+        return issuer.subject == certificate.issuer
+    return True
 
 
 def _may_sign(certificate: x509.Certificate) -> bool:

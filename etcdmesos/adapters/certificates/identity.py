@@ -179,7 +179,7 @@ def of_files(
     def tls_identity() -> Identity:
         identity = read()
         if certificate:
-            _remind(certificate, *_validity(identity.certificate))
+            _remind(certificate, *validity(identity.certificate))
         return identity
 
     read()
@@ -216,7 +216,7 @@ _VALIDITY = re.compile(rb"0.(?:\x17\r|\x18\x0f)(\d+Z)(?:\x17\r|\x18\x0f)(\d+Z)",
 """A sequence of two moments, which nothing before it in a certificate can be."""
 
 
-def _validity(certificates: bytes) -> tuple[float, float]:
+def validity(certificates: bytes) -> tuple[float, float]:
     """Since when and until when the first of them is good, as Unix times.
 
     For ever where that is written in another way than the standard's, which Go, and so etcd, reads.

@@ -9,14 +9,17 @@ from __future__ import annotations
 import os
 import ssl
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdmesos.adapters.certificates.identity import Identity, check
+from etcdmesos.adapters.certificates.chain import verified
+from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.http.client import reason_of
 from etcdmesos.adapters.sandbox.files import write_whole
+from etcdmesos.certificates.expiry import Expiry
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.executor.commands import InstallCertificate, MakeKey
-from etcdmesos.executor.events import KeyMade
+from etcdmesos.executor.commands import InstallCertificate, MakeKey, ReadExpiry
+from etcdmesos.executor.events import ExpiryRead, KeyMade
 from etcdmesos.memory_file import memory_file
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
@@ -31,9 +34,9 @@ class NoIdentity(EtcdMesosError):
 
 
 class MemberIdentity(Port):
-    """A CommandPort for MakeKey and InstallCertificate; and who the member is."""
+    """A CommandPort for the member's key and certificates, which also provides its identity."""
 
-    carries_out = (MakeKey, InstallCertificate)
+    carries_out = (MakeKey, InstallCertificate, ReadExpiry)
     harmless = carries_out
     expected = (OSError, ValueError, EtcdMesosError)
     process = "executor"
@@ -46,6 +49,9 @@ class MemberIdentity(Port):
         self._key = b""
         self._public = ""
         self._identity: Identity | None = None
+        self._authorities = b""
+        """The CA certificates that etcd loads."""
+        self._expiry: Expiry | None = None
         self._descriptor: int | None = None
         """Of the file with the key."""
         if at_once:
@@ -73,6 +79,10 @@ class MemberIdentity(Port):
         if isinstance(command, InstallCertificate):
             self._install(command)
             return CommandDone(command=command)
+        if isinstance(command, ReadExpiry):
+            if self._expiry is None:
+                raise NoIdentity("this member has no certificate yet")
+            return ExpiryRead(expiry=self._expiry, clock=datetime.now(UTC).timestamp())
         assert isinstance(command, MakeKey)
         self._make()
         return KeyMade(public_key=self._public, key_file=f"/proc/self/fd/{self._descriptor}")
@@ -92,10 +102,10 @@ class MemberIdentity(Port):
 
     def _install(self, command: InstallCertificate) -> None:
         """Raises OSError, and ValueError for what is no certificate of this key."""
-        certificate, known = command.certificate.encode(), self._identity
+        certificate = command.certificate.encode()
         # etcd reads whom to trust only at its start, so that stays as it is until the task ends: a
         # certificate of anybody else would part the member from all others.
-        authorities = command.authorities.encode() if known is None else known.authorities
+        authorities = self._authorities or command.authorities.encode()
         identity = Identity(
             authorities=authorities,
             certificate=certificate,
@@ -103,10 +113,10 @@ class MemberIdentity(Port):
             server_name=command.server_name,
         )
         try:
-            check(identity, authorities)
+            identity, expiry = verified(identity)
         except ssl.SSLError as error:
             raise NoIdentity(reason_of(error)) from error
-        if known is None:
+        if not self._authorities:
             write_whole(self._sandbox / command.authorities_file, [authorities], durable=False)
         write_whole(self._sandbox / command.certificate_file, [certificate], durable=False)
-        self._identity = identity
+        self._identity, self._authorities, self._expiry = identity, authorities, expiry

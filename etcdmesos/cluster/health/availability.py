@@ -9,6 +9,7 @@ from __future__ import annotations
 from etcdmesos.cluster.corruption.comparing import disagree
 from etcdmesos.cluster.membership.departure import departing
 from etcdmesos.cluster.queries.busy_members import defragmenting
+from etcdmesos.cluster.queries.expiry import locked_out
 from etcdmesos.cluster.queries.health import (
     FRESH_INTERVALS,
     assess,
@@ -52,7 +53,7 @@ def availability(model: Model, now: float) -> Availability:
 
 
 def _commits(model: Model, now: float) -> bool:
-    if not model.record.served or model.record.uninstalling:
+    if not model.record.served or model.record.uninstalling or locked_out(model, now):
         return False
     if _replacing_cluster(model, now):
         return seed_serves(model, now)
@@ -130,7 +131,7 @@ def _with_writes(model: Model, now: float) -> State:
 def _without_writes(model: Model, now: float) -> State:
     config, progress = voters(model.record), model.progress
     hidden = {*unseen(model, now), *(m.name for m in config if refuses_status(model, m))}
-    if _replacing_cluster(model, now):
+    if _replacing_cluster(model, now) or locked_out(model, now):
         return State.DOWN
     following = {m.name for m in config if _has_leader(model, m, now)}
     shut_out = bool(hidden) or errors.refuses(progress.failure)

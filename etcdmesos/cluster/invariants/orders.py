@@ -22,6 +22,7 @@ from etcdmesos.protocol.orders import (
     Backup,
     CancelBackup,
     CheckLog,
+    DescribeCertificates,
     DescribeCopy,
     Discard,
     ExecutorState,
@@ -180,7 +181,7 @@ def _in_its_stage(restore: Restore, order: Order) -> bool:
 QUIET = (ExecutorState.HELD, ExecutorState.MEASURING, ExecutorState.SEEDING, ExecutorState.SEEDED)
 
 
-HARMLESS = (Backup, CancelBackup, CheckLog, DescribeCopy, NewCertificate)
+HARMLESS = (Backup, CancelBackup, CheckLog, DescribeCertificates, DescribeCopy, NewCertificate)
 
 
 def check_orders(before: Model, step: Step[Model, Record]) -> None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.invariants.orders import check_backups, check_orders, check_restore
 from etcdmesos.cluster.queries.alarms import CORRUPT
+from etcdmesos.cluster.queries.expiry import certificate_report
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS, serves
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.state.commands import (
@@ -104,6 +105,9 @@ def _check_kills(before: Model, step: Step[Model, Record]) -> None:
     serving = _seen_serving(model)
     begun = (task for task in tasks - before.kills.keys() if task not in model.down)
     for member in filter(None, map(record.owner, begun)):
+        report = certificate_report(model, member)
+        if member.renewal and report is not None and report.expiry.usable_until < report.clock:
+            continue  # by its own clock, it can accept no connection
         others = [m for m in voters(record) if m != member]
         spared = all(m.id in serving and not model.ending(m) for m in others)
         if not (member.renewal and spared and has_quorum(len(others), len(others) + 1)):

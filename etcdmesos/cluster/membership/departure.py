@@ -26,6 +26,7 @@ from etcdmesos.cluster.state.events import CommandDone
 from etcdmesos.cluster.state.model import Context, HandoverView, Model
 from etcdmesos.cluster.state.record import (
     BY_DRAIN,
+    BY_EXPIRY,
     BY_MAINTENANCE,
     BY_MOVE,
     BY_OPERATOR,
@@ -46,6 +47,7 @@ WHY = {
     BY_ROLLOUT: "it does not match the current flags",
     BY_MAINTENANCE: "its machine is scheduled for maintenance",
     BY_DRAIN: "its agent is being drained",
+    BY_EXPIRY: "its certificates have expired",
     BY_MOVE: "the cluster is being migrated",
 }
 """Why, by `Member.leaving`: the rest of a sentence."""

@@ -22,7 +22,7 @@ from etcdmesos.cluster.queries.launch_config import (
 from etcdmesos.cluster.queries.own_data import start_blocked_until
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, seed_of
-from etcdmesos.cluster.queries.restart_config import image_for, resource_choices
+from etcdmesos.cluster.queries.restart_config import image_for, resource_choices, restart_requested
 from etcdmesos.cluster.queries.tls_mode import with_restart_tls
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
@@ -136,7 +136,8 @@ def _replaced_instead(context: Context) -> Context:
     if has_quorum(size - 1, size):
         return context
     for member in voters(context.model.record):
-        if member.renewal and not (context.model.ending(member) or context.model.ended(member)):
+        stopped = context.model.ending(member) or context.model.ended(member)
+        if restart_requested(member) and not stopped:
             leaving = member.leaving or member.renewal
             context = context.update_member(evolve(member, renewal="", leaving=leaving))
     return context

@@ -13,9 +13,11 @@ from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.decisions import decide, refused_in
 from etcdmesos.cluster.defrag import running as defrag
 from etcdmesos.cluster.membership import departure, relaunch
+from etcdmesos.cluster.membership.expiry import certificate_blocker
 from etcdmesos.cluster.migration.failures import forget_failures, stopped
 from etcdmesos.cluster.migration.members import halved
 from etcdmesos.cluster.observe.tasks import take_end
+from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.readiness import readiness_blocker
 from etcdmesos.cluster.reseed.decisions import RESEED, Ordered, SeedFailed
@@ -186,6 +188,10 @@ def take_restart(context: Context) -> Context:
         return refused(context, objection)
     member = record.member(name)
     assert member is not None
+    if (blocker := certificate_blocker(context.model, context.now)) is not None:
+        return refused(context, str(blocker))
+    if member in expired_voters(context.model, context.now):
+        return accepted(context, f"{name} has expired certificates, and is already being recovered")
     if objection := relaunch.objection_to_restart(record, member):
         return refused(context, objection)
     context = context.update_member(evolve(member, renewal=BY_OPERATOR))
@@ -293,6 +299,8 @@ def take_rollout(context: Context) -> Context:
 
 def _start(context: Context, *, without_backup: bool) -> Context:
     model, rollout = context.model, context.model.record.rollout
+    if (blocker := certificate_blocker(model, context.now)) is not None:
+        return refused(context, str(blocker))
     if rollout is not None and not rollout.stopped:
         if rollout.undone:
             return refused(context, "the current rollout is being undone")

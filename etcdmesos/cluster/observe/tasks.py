@@ -15,6 +15,7 @@ from attrs import evolve
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.health.probes import missed_anew
 from etcdmesos.cluster.observe.copies import take_description, with_down
+from etcdmesos.cluster.observe.expiry import take_expiry
 from etcdmesos.cluster.queries.busy_members import may_load_data
 from etcdmesos.cluster.queries.health import assess, serves_others
 from etcdmesos.cluster.queries.launch_config import MACHINE
@@ -30,7 +31,14 @@ from etcdmesos.mesos.containers import with_work_dir
 from etcdmesos.mesos.tasks import ALIVE, REFUSED, TaskState, TaskStatus
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import DOWN, DRAINING, said_with
-from etcdmesos.protocol.orders import BadMessage, CopyReport, ExecutorState, LogReport, Report
+from etcdmesos.protocol.orders import (
+    BadMessage,
+    CertificateReport,
+    CopyReport,
+    ExecutorState,
+    LogReport,
+    Report,
+)
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.untrusted_text import cut_name
 
@@ -336,11 +344,13 @@ def take_message(context: Context) -> Context:
         return context
     if isinstance(report, CopyReport):
         return take_description(context, report, event.executor_id)
-    if not isinstance(report, Report | LogReport):
+    if not isinstance(report, Report | LogReport | CertificateReport):
         return context
     member = context.model.record.owner(report.task_id)
     if member is None or member.tasks[-1].executor_id != event.executor_id:
         return context
+    if isinstance(report, CertificateReport):
+        return take_expiry(context, member, report)
     if isinstance(report, LogReport):
         logs = _of_members(context, context.model.logs)
         return context.update(logs={**logs, report.task_id: report.obstacle})

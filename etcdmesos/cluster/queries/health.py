@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from attrs import frozen
 
+from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.members import STOPPED, last_report
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
@@ -56,11 +57,13 @@ def serves(record: Record, health: MemberHealth) -> bool:
 def assess(model: Model, now: float) -> Assessment:
     """Return the cluster's health at `now`, from the probes that are still valid."""
     record = model.record
-    config = voters(record)
+    config, expired = voters(record), expired_voters(model, now)
     fresh = {
         m.name: view
         for m in config
-        if (view := fresh_view(model, m, now)) is not None and not _stopped(model, m)
+        if (view := fresh_view(model, m, now)) is not None
+        and not _stopped(model, m)
+        and m not in expired
     }
     answers = {
         name: latest

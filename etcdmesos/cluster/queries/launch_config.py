@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 
+from etcdmesos.cluster.queries.expiry import loaded_other_ca
 from etcdmesos.cluster.queries.tls_mode import ONLY, launch_tls_mode
 from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.model import Model
@@ -132,6 +133,8 @@ def differences(model: Model, member: Member, wanted: Mapping[str, str]) -> tupl
         for name, value in wanted.items()
         if actual.get(name, "") != value  # older versions did not record every name
     ]
+    if actual.get("authority") == wanted["authority"] and loaded_other_ca(model, member):
+        changed.append("it has loaded the CA certificates of another scheduler")
     if role := foreign_volume_role(member, model.settings):
         changed.append(f"{ROLE} {role} -> {model.settings.role}")
     constraint = _violated_constraint(model, member)

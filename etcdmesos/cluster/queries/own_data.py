@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from etcdmesos.cluster.queries.alarms import corrupt_ids
+from etcdmesos.cluster.queries.expiry import locked_out
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import foreign_volume_role
 from etcdmesos.cluster.queries.members import dead_names, statuses
@@ -151,7 +152,7 @@ def quorum_missing(model: Model, now: float) -> bool:
 
     That includes the time in which a seed or restarted members do not serve yet.
     """
-    if seed_of(model.record) is not None:
+    if seed_of(model.record) is not None or locked_out(model, now):
         return True
     if quorum_impossible(configurations(model.record), dead_names(model), frozenset()):
         return model.record.served

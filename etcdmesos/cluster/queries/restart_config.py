@@ -18,12 +18,17 @@ from etcdmesos.cluster.queries.versions import (
     version_blocker,
 )
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import BY_ROLLOUT, Member
+from etcdmesos.cluster.state.record import BY_EXPIRY, BY_ROLLOUT, Member
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.etcd.versions import numbers
 
 OUT_OF_MEMORY = "REASON_CONTAINER_LIMITATION_MEMORY"
 """Mesos reports this reason when it kills a task for exceeding its memory limit."""
+
+
+def restart_requested(member: Member) -> bool:
+    """Return whether the operator or a rollout wants `member` restarted with the current flags."""
+    return member.renewal not in ("", BY_EXPIRY)
 
 
 def artifacts_with_quorum(model: Model, member: Member) -> Artifacts | None:
@@ -49,7 +54,7 @@ def artifacts_without_quorum(model: Model, member: Member) -> Artifacts | None:
     configured = (model.flags or model.settings).artifacts
     fits = data_version_blocker(model) is None
     # The operator wants this member updated, or rolled back if `settings` are the former ones.
-    if fits and (member.renewal or model.flags is not None):
+    if fits and (restart_requested(member) or model.flags is not None):
         return current
     for artifacts in (current, configured, *configured.kept):
         if _ran_same_etcd(member, artifacts):
@@ -66,7 +71,7 @@ def image_for(model: Model, member: Member, attempts: int) -> str:
     An unplanned restart first uses the member's last image, because the configured image may be
     untested.
     """
-    if member.renewal or attempts or not member.given:
+    if restart_requested(member) or attempts or not member.given:
         return model.settings.container_image
     return member.given.get("image", "")
 

@@ -16,6 +16,10 @@ What may stop a member?
 - An etcd that keeps failing, in order to restart or replace it: while a quorum serves, if a new
   task would have other flags, or if its data is gone or a reseed could not use it.  Never because
   its disk is full.
+- Certificates that have expired by the clocks of both the agent and the scheduler, if the member
+  does not answer and has rejected a new one (`expiry.py`).  The scheduler's CA must be valid.  One
+  member at a time restarts with its data, also in a closed cluster, and none whose vote may be
+  needed by a member that serves out of this scheduler's sight.
 - An abandoned bootstrap or restore, whose members have no acknowledged writes.
 - A reseed, or a restore over a running cluster.  It stops etcd and keeps the data.  It kills only
   an executor that does not confirm the stop.  If that member may have the newest copy, the attempt
@@ -71,6 +75,7 @@ from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.agreement import all_voters_agree
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing
+from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import current_launch_config, differences
 from etcdmesos.cluster.queries.leftovers import ignores_hold
@@ -84,7 +89,7 @@ from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.readiness import readiness_blocker
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, command_fields, seed_of
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety import acts, leftovers, origin, recovery, seed_choice
+from etcdmesos.cluster.safety import acts, expiry, leftovers, origin, recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Act, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.budget import disruption_blocker, serves_without, serving_ids
 from etcdmesos.cluster.safety.operations import Operation, closed, in_progress, operation_blocker
@@ -164,6 +169,8 @@ def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
         return Granted()
     if (failure := down_reason(model, member)) is not None:
         return _may_stop_failing(model, member, failure, now)
+    if member in expired_voters(model, now):
+        return expiry.may_stop_expired(model, member, now)
     size = len(voters(record))
     if not member.renewal or not has_quorum(size - 1, size):
         return _grant_if(False)

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.busy_members import is_loading
+from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, writes_stopped_at
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import (
@@ -97,6 +98,8 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return possible
     if watch is None:
         return Wait(Reason(Code.QUORUM_NOT_LOST))
+    if expired := expired_voters(model, now):
+        return Wait(Reason(Code.EXPIRED_BEFORE_RESEED, members=tuple(m.name for m in expired)))
     if in_force(model).manual_reseed:
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if (intact := _intact_data_blocker(model, now, "reseed") or _down_with_data(model)) is not None:

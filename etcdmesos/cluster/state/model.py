@@ -24,6 +24,7 @@ from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.views import (
     AdoptionView,
     BackupView,
+    CertificateView,
     CheckView,
     ClosingView,
     ComparisonView,
@@ -348,6 +349,8 @@ class Model(Stateful):
     """Why the record could not be protected from other users of ZooKeeper."""
     uncertified: str = ""
     """Why the last request of a member for a certificate failed."""
+    certificates: Mapping[str, CertificateView] = {}
+    """By task id."""
     mesos: MesosLink = MesosLink()
     offers: Mapping[str, HeldOffer] = {}
     awaited_hosts: frozenset[str] = frozenset()

@@ -96,7 +96,7 @@ NOWHERE = "unknown-"
 """So begins the agent's ID of a task that was made up when the record was rebuilt, as the master
 knew none of that member."""
 BY_OPERATOR, BY_ROLLOUT, BY_MAINTENANCE = "operator", "rollout", "maintenance"
-BY_DRAIN, BY_MOVE = "drain", "move"
+BY_DRAIN, BY_MOVE, BY_EXPIRY = "drain", "move", "expiry"
 """Why a member leaves, or is restarted."""
 
 

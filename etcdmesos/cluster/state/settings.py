@@ -212,7 +212,7 @@ class TlsSettings:
     authorities: tuple[str, ...] = ()
     """The authorities that members trust, by short names; the first one signs certificates."""
     until: float = math.inf
-    """When the authority's own certificate expires (Unix time)."""
+    """When the first certificate in the signing CA's chain expires (Unix time)."""
     domain: str = ""
     """The members' domain in DNS, such as etcd-mycluster.mesos."""
 

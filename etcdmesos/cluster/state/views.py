@@ -17,7 +17,14 @@ from etcdmesos.cluster.state.restore import RestorePoint, RestoreStage
 from etcdmesos.etcd.hashes import Comparison, DataHash
 from etcdmesos.etcd.members import Alarm, FoundCluster
 from etcdmesos.etcd.users import Users
-from etcdmesos.protocol.orders import BackupReport, Kept, Report, Sending, UploadTarget
+from etcdmesos.protocol.orders import (
+    BackupReport,
+    CertificateReport,
+    Kept,
+    Report,
+    Sending,
+    UploadTarget,
+)
 
 # What is known about backups: part of the model, but never on record.
 
@@ -440,3 +447,16 @@ class ClosingView:
     """Why closing was given up."""
     disarm_answered: bool = False
     """Whether etcd has answered the request to disarm it, since reopening began."""
+
+
+@frozen(kw_only=True)
+class CertificateView:
+    """What one executor has reported about its certificates."""
+
+    epoch: int
+    """The view is void in a later epoch, because another scheduler may have renewed them."""
+    report: CertificateReport | None = None
+    clock_offset: float = 0.0
+    """The agent's clock was this many seconds ahead when the report arrived."""
+    asked_at: float = -math.inf
+    times_asked: int = 0

@@ -7,6 +7,14 @@ reasons:
     Repair ZooKeeper.  If the record is damaged, [rebuild it](#the-record-is-lost).  If a newer version wrote it,
     install that version again
   waiting_for_master: Repair Mesos
+  clients_locked_out, authority_expired: >-
+    A scheduler with a valid CA [recovers the members](tls.md#when-certificates-have-expired) with their data.  Do not
+    reseed or restore
+  certificate_not_renewed: >-
+    The executor's log has the cause.  Check that the scheduler has the CA that the member trusts, and check the clocks
+  expiry_unconfirmed: >-
+    Start the scheduler with the CA that these members trust.  If their certificates have expired too, [restart them by
+    hand](tls.md#when-certificates-have-expired)
   waiting_for_election: >-
     Repair ZooKeeper.  If it denies access, give this scheduler the same [user](security.md#secrets) as the other
     schedulers
@@ -165,10 +173,10 @@ findings:
     means: The members' data could not be compared for ten minutes, or a voter is repeatedly left out
     do: The message includes each member's error; see [comparing the members](corruption.md#comparing-the-members)
   no_access:
-    means: etcd refuses this scheduler's requests.  The cluster is serving, but the scheduler cannot repair it
+    means: etcd refuses this scheduler's requests.  The scheduler cannot repair the cluster, which may or may not serve other clients
     do: >-
-      Give the scheduler [an etcd user](etcd.md#users-and-roles), or [the CA](tls.md#the-ca) that the members
-      trust
+      Give the scheduler [an etcd user](etcd.md#users-and-roles), or see [when certificates are
+      rejected](tls.md#when-certificates-are-rejected)
   cluster_id_mismatch:
     means: Another cluster answers at a member's address
     do: Find out which process uses that host and port
@@ -189,8 +197,10 @@ findings:
     do: >-
       Run `setAcl -R PATH digest:USER:HASH:cdrwa,world:anyone:r` as a ZooKeeper user who is allowed to change the ACL
   certificate:
-    means: The CA expires soon, or a member cannot start because the CA is not allowed to sign for its address
-    do: Switch to [a new CA](tls.md#rotate-the-ca)
+    means: A certificate that the scheduler or a member uses expires soon or has expired, or the CA is not allowed to sign for a member's address
+    do: >-
+      [Renew the CA](tls.md#renew-the-ca) and run a rollout, or switch to [a new CA](tls.md#rotate-the-ca).  After
+      [an expiry](tls.md#when-certificates-have-expired), a scheduler with a valid CA recovers the members
   principal:
     means: The cluster is still registered with Mesos without the configured principal
     do: >-

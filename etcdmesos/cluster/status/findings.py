@@ -19,6 +19,7 @@ from etcdmesos.cluster.data_loss import unacknowledged
 from etcdmesos.cluster.health.availability import is_up, moving_leader, planned_absence
 from etcdmesos.cluster.queries.alarms import CORRUPT, NOSPACE
 from etcdmesos.cluster.queries.closing_alarm import is_closing
+from etcdmesos.cluster.queries.expiry import expired_at
 from etcdmesos.cluster.queries.health import (
     FRESH_INTERVALS,
     Assessment,
@@ -39,6 +40,7 @@ from etcdmesos.cluster.reason import Code, Reason, of_a_task, of_an_end
 from etcdmesos.cluster.state.model import MemberView, Model
 from etcdmesos.cluster.state.record import Member, Role
 from etcdmesos.cluster.state.views import RISES, WINDOW
+from etcdmesos.cluster.status.certificates import certificate_warnings
 from etcdmesos.cluster.status.change_log import log_trouble
 from etcdmesos.cluster.status.closing import of_the_closure
 from etcdmesos.cluster.status.corruption import corruption
@@ -204,6 +206,9 @@ def trouble_of(model: Model, member: Member, now: float) -> Finding:
         answer = view.failure if silent else ""
         unreachable = of_a_task(Code.MEMBER_UNREACHABLE, name, status, answer=answer)
         return _finding(FindingKind.OUT_OF_REACH, unreachable, name)
+    if (until := expired_at(model, member, now)) is not None:
+        expired = Reason(Code.MEMBER_EXPIRED, member=name, until=iso(until))
+        return _finding(FindingKind.CERTIFICATE, expired, name)
     if status.state in (TaskState.STAGING, TaskState.STARTING):
         return _finding(FindingKind.STARTING, not_started(model, member, status, now), name)
     if silent:
@@ -356,10 +361,5 @@ def _of_secrets(model: Model, now: float) -> Iterator[Finding]:
     if model.exposure:
         reason = Reason(Code.RECORD_EXPOSED, said=model.exposure)
         yield _finding(FindingKind.RECORD_EXPOSED, reason)
-    if model.uncertified:
-        reason = Reason(Code.CERTIFICATE_REFUSED, said=model.uncertified)
-        yield _finding(FindingKind.CERTIFICATE, reason)
-    tls = model.settings.tls
-    if tls is not None and tls.until < model.unix_time(now) + 2 * tls.lifetime:
-        reason = Reason(Code.AUTHORITY_EXPIRES, until=iso(tls.until))
+    for reason in certificate_warnings(model, now):
         yield _finding(FindingKind.CERTIFICATE, reason)

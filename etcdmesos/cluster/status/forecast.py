@@ -29,6 +29,7 @@ from etcdmesos.cluster.safety.acts import BeginReseed, Wait
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.events import TimerFired
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.status.certificates import expiry_recovery
 from etcdmesos.cluster.status.findings import findings
 from etcdmesos.cluster.status.progress import ROLLOUT, Progress, progress_of, updating_now
 from etcdmesos.cluster.status.why import reasons
@@ -39,6 +40,7 @@ _REPAIRING = ("healthy", "degraded", "reconfiguring")
 _IN_THE_VERDICT = (
     Code.ALL_MEMBERS_HEALTHY,
     Code.ALL_MEMBERS_GONE,
+    Code.CLIENTS_LOCKED_OUT,
     Code.MEMBERS_MISSING,
     Code.NOT_SERVING,
     Code.QUORUM_LOST,
@@ -90,6 +92,8 @@ def forecast_stats(model: Model, now: float) -> dict[str, Any] | None:
 def forecast(model: Model, now: float) -> Forecast | None:
     """What happens next if nothing else changes."""
     found = availability(model, now)
+    if model.phase in _REPAIRING and (recovery := expiry_recovery(model, now)):
+        return Forecast(sentence([recovery]))
     if model.phase in _REPAIRING and found.state is State.DOWN:
         return _of_alarms(model, now) if found.commits else _of_the_reseed(model, now)
     if model.phase in _REPAIRING and (replacement := _of_failed_members(model, now)):

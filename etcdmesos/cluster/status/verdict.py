@@ -7,6 +7,7 @@ from typing import Any
 
 from etcdmesos.cluster.corruption.comparing import disagree
 from etcdmesos.cluster.health.availability import availability, is_up, seed_serves, unseen
+from etcdmesos.cluster.queries.expiry import locked_out
 from etcdmesos.cluster.queries.health import assess, fresh_view
 from etcdmesos.cluster.queries.members import refuses_status, silent_for
 from etcdmesos.cluster.queries.quorum import voters
@@ -68,6 +69,8 @@ def _why_down(model: Model, now: float) -> str:
     config = voters(model.record)
     if in_progress(model, Operation.RESTORE, now):
         return "a restore is in progress"
+    if locked_out(model, now):
+        return "the members' certificates have expired"
     if all(model.ended(member) for member in config):
         return "all members are dead"
     if in_progress(model, Operation.RESEED, now):

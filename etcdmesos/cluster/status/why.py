@@ -17,6 +17,7 @@ from etcdmesos.cluster.membership.replacement import blocked
 from etcdmesos.cluster.migration.adoption import adopts
 from etcdmesos.cluster.operator_tasks import obstacle_to_rebuild, tasks_left
 from etcdmesos.cluster.placement import offered
+from etcdmesos.cluster.queries.expiry import locked_out
 from etcdmesos.cluster.queries.health import Assessment, assess, health_unknown
 from etcdmesos.cluster.queries.members import external_members, refuses_status, silent_for, statuses
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
@@ -31,6 +32,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.backups import remedy
+from etcdmesos.cluster.status.certificates import expiry_recovery
 from etcdmesos.cluster.status.closing import of_the_closure
 from etcdmesos.cluster.status.findings import FindingKind, findings
 from etcdmesos.cluster.status.ignored_flags import ignored_origins
@@ -60,6 +62,8 @@ def why(model: Model, now: float) -> str:
 def reasons(model: Model, now: float) -> tuple[Reason, ...]:
     """The same for machines: first what the phase is about, then what is wrong or missing."""
     of_the_phase = tuple(_REASONS[model.phase](model, now)) or (Reason(Code.PHASE_OVER),)
+    if (recovery := expiry_recovery(model, now)) is not None and recovery not in of_the_phase:
+        of_the_phase += (recovery,)
     return (*of_the_phase, *of_the_room(model, now))
 
 
@@ -213,6 +217,8 @@ def _wanted(model: Model, now: float) -> Iterator[Reason]:
 
 
 def _counted(model: Model, state: Assessment, now: float) -> Reason:
+    if locked_out(model, now):
+        return Reason(Code.CLIENTS_LOCKED_OUT)
     if health_unknown(model, state, now):
         return Reason(Code.CHECKING_MEMBERS)
     wanted = model.record.target_size

@@ -1,0 +1,55 @@
+"""Finds the CA certificates on which a member depends, with only the standard library."""
+
+from __future__ import annotations
+
+import ssl
+
+from attrs import evolve
+
+from etcdmesos.adapters.certificates.identity import Identity, check, validity
+from etcdmesos.certificates.contents import NO_EXPIRY, fingerprint, split
+from etcdmesos.certificates.expiry import Expiry
+
+
+def verified(identity: Identity) -> tuple[Identity, Expiry]:
+    """Return `identity` without the CA certificates that it outlives, and its expiry.
+
+    etcd accepts any valid chain, but OpenSSL stops at a trusted intermediate even if that has
+    expired.  So each CA certificate is tried alone.  Raises ssl.SSLError if none verifies it.
+    """
+    loaded = split(identity.authorities)
+    # A renewed certificate supersedes the one with the same subject.
+    by_subject: dict[str, float] = {}
+    for authority in sorted(loaded, key=_until):
+        if _verifies(authority, identity):
+            by_subject[_subject(authority)] = _until(authority)
+    if not by_subject:
+        check(identity, identity.authorities)  # raises the exact reason
+        raise ValueError("no CA certificate verifies it")
+    dates = list(by_subject.values())
+    own, *intermediates = map(_until, split(identity.certificate))
+    expiry = Expiry(
+        own_until=own,
+        chain_until=min(dates + intermediates),
+        trusted_until=max(dates),
+        authorities=tuple(map(fingerprint, loaded)),
+    )
+    lasting = (authority for authority in loaded if _until(authority) >= expiry.trusted_until)
+    return evolve(identity, authorities=b"".join(lasting)), expiry
+
+
+def _verifies(authority: bytes, identity: Identity) -> bool:
+    try:
+        check(identity, authority)
+    except ssl.SSLError:
+        return False
+    return True
+
+
+def _subject(authority: bytes) -> str:
+    parsed = Identity(authorities=authority).context.get_ca_certs()
+    return repr([certificate["subject"] for certificate in parsed])
+
+
+def _until(certificate: bytes) -> float:
+    return min(validity(certificate)[1], NO_EXPIRY)

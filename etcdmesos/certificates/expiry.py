@@ -1,0 +1,27 @@
+"""When the certificates that a running member uses expire."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+
+@frozen(kw_only=True)
+class Expiry:
+    """All times are Unix times.
+
+    etcd reads its own certificate for each connection, and the CA certificates only at its start.
+    """
+
+    own_until: float
+    """The member's own certificate expires at this time."""
+    chain_until: float
+    """The first CA certificate in its chain expires at this time, which may lock out clients."""
+    trusted_until: float
+    """The last loaded CA certificate that verifies the member's own expires at this time."""
+    authorities: tuple[str, ...] = ()
+    """These are the fingerprints of all CA certificates that etcd has loaded."""
+
+    @property
+    def usable_until(self) -> float:
+        """After this time, new TLS connections to the member fail."""
+        return min(self.own_until, self.trusted_until)

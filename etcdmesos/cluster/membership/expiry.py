@@ -1,0 +1,43 @@
+"""This planner restarts members whose expired certificates cannot be renewed while etcd runs."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.cluster.membership.relaunch import end_task
+from etcdmesos.cluster.queries.expiry import answers, expired_at, expired_voters
+from etcdmesos.cluster.queries.members import refuses_status
+from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import StopTask
+from etcdmesos.cluster.safety.expiry import recovery_blocker
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import BY_EXPIRY
+from etcdmesos.etcd.errors import distrusts
+
+
+def restart_expired(context: Context) -> Context:
+    """Save the restart of the next expired voter, and kill its task.  `relaunch` starts it."""
+    model, now = context.model, context.now
+    for member in model.record.members:
+        if member.renewal == BY_EXPIRY and answers(model, member) and not model.ending(member):
+            # An earlier scheduler saved the restart, and this one could renew the certificate.
+            context = context.update_member(evolve(member, renewal=""))
+    for member in expired_voters(model, now):
+        if not model.ending(member) and gate.allows(model, StopTask.of(member.tasks[-1]), now):
+            marked = evolve(member, renewal=member.renewal or BY_EXPIRY)
+            return end_task(context.update_member(marked), marked)
+    return context
+
+
+def certificate_blocker(model: Model, now: float) -> Reason | None:
+    """Return the certificate problem for which a restart or rollout would wait forever, or None."""
+    for member in voters(model.record):
+        refusal = model.view(member.name).refusal
+        if expired_at(model, member, now) is not None:
+            if (reason := recovery_blocker(model, member, now)) is not None:
+                return reason
+        elif refuses_status(model, member) and distrusts(refusal):
+            return Reason(Code.MEMBER_DISTRUSTS, member=member.name, said=refusal)
+    return None

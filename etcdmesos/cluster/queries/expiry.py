@@ -1,0 +1,93 @@
+"""These queries decide which members have expired certificates.
+
+A failed handshake is no proof, because this scheduler may have the wrong CA or a wrong clock.  The
+executor must confirm the expiry, from the certificates that etcd uses and by etcd's own clock.
+"""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.queries.members import statuses
+from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.state.model import TAKES_ORDERS, Model
+from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.views import CertificateView
+from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.protocol.orders import CertificateReport
+
+
+def certificate_view(model: Model, member: Member) -> CertificateView | None:
+    """Return what is known about the member's certificates, or None if no executor has any."""
+    if not member.tasks or not (member.scheme == "https" or member.certified):
+        return None
+    status = model.tasks.get(member.tasks[-1].id)
+    if status is None or status.dead:
+        return None
+    view = model.certificates.get(status.task_id)
+    current = view is not None and view.epoch == model.record.epoch
+    return view if current else CertificateView(epoch=model.record.epoch)
+
+
+def certificate_report(model: Model, member: Member) -> CertificateReport | None:
+    """Return the last report about the member's certificates, or None."""
+    view = certificate_view(model, member)
+    return None if view is None else view.report
+
+
+def loaded_other_ca(model: Model, member: Member) -> bool:
+    """Return whether the member reports other CA certificates than those in -ca-cert-file."""
+    report, tls = certificate_report(model, member), model.settings.tls
+    return bool(report and tls and set(report.expiry.authorities) != set(tls.authorities))
+
+
+def answers(model: Model, member: Member) -> bool:
+    """Return whether `member` answered its last probe, which used a new connection."""
+    view = model.view(member.name)
+    failed = view.refusal or view.failing_since is not None or model.ended(member)
+    return view.latest is not None and not failed
+
+
+def expired_at(model: Model, member: Member, now: float) -> float | None:
+    """Return the Unix time at which the member's certificates expired, or None if they did not.
+
+    The agent's clock, this scheduler's clock and a failed probe must all agree.
+    """
+    report, view = certificate_report(model, member), model.view(member.name)
+    if report is None or not (view.refusal or view.failing_since is not None):
+        return None
+    until = report.expiry.usable_until
+    return until if until < min(report.clock, model.unix_time(now)) else None
+
+
+def expired_voters(model: Model, now: float) -> tuple[Member, ...]:
+    """Return the voters whose certificates have expired, and whose executors accept commands."""
+    if not model.certificates:
+        return ()
+    expired = (m for m in voters(model.record) if expired_at(model, m, now) is not None)
+    return tuple(m for m in expired if model.tasks[m.tasks[-1].id].state in TAKES_ORDERS)
+
+
+def may_serve_unseen(model: Model, member: Member, now: float) -> bool:
+    """Return whether `member` may accept clients although it does not answer this scheduler."""
+    if answers(model, member) or model.ended(member) or expired_at(model, member, now) is not None:
+        return False
+    healthy = any(s.state is TaskState.RUNNING and s.healthy for s in statuses(model, member))
+    silent = model.view(member.name).failing_since is not None
+    return healthy or not (silent or is_starting(model, member))
+
+
+def is_starting(model: Model, member: Member) -> bool:
+    """Return whether the member has a new task, whose executor has not seen it serve yet."""
+    status = model.tasks.get(member.tasks[-1].id) if member.tasks else None
+    if status is None:
+        return member.name in model.restarts
+    return status.state in (TaskState.STAGING, TaskState.STARTING)
+
+
+def locked_out(model: Model, now: float) -> bool:
+    """Return whether expired certificates leave no voter to which a client could connect."""
+    expired = expired_voters(model, now)
+    if not expired or any(member.scheme == "http" for member in expired):
+        return False
+    return not any(
+        answers(model, m) or may_serve_unseen(model, m, now) for m in voters(model.record)
+    )

@@ -1,0 +1,295 @@
+"""The scheduler warns before members' certificates expire, and recovers the members afterwards."""
+
+from __future__ import annotations
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.certificates.contents import DAY
+from etcdmesos.certificates.expiry import Expiry
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.rollout.running import outdated
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.settings import TlsSettings, VolumeSettings
+from etcdmesos.cluster.status.findings import FindingKind, findings
+from etcdmesos.cluster.status.forecast import forecast
+from etcdmesos.cluster.status.verdict import verdict
+from etcdmesos.protocol.member_spec import MemberSpec
+from etcdmesos.protocol.orders import CertificateReport, DescribeCertificates, decode, encode
+from tests.cluster import make
+from tests.cluster.stage import Stage
+
+END, YEAR = 100.0, 365 * DAY
+OLD = TlsSettings(lifetime=30 * DAY, authorities=("old",), until=END)
+NEW = TlsSettings(lifetime=30 * DAY, authorities=("new",), until=YEAR)
+ENDING = Expiry(own_until=END, chain_until=END, trusted_until=END, authorities=("old",))
+LASTING = Expiry(own_until=30 * DAY, chain_until=YEAR, trusted_until=YEAR, authorities=("new",))
+DATE = "1970-01-01T00:01:40Z"
+AGENTS = {f"etcd-{number}": agent for number, agent in enumerate("abcde", 1)}
+
+
+class Story(Stage):
+    """A healthy cluster whose CA expires at END.  The stage's time is the true Unix time."""
+
+    def __init__(self, size: int = 3, tls: TlsSettings = OLD, **settings) -> None:
+        super().__init__()
+        self.names = list(AGENTS)[:size]
+        self.settings = make.settings(size, tls=tls, wall_clock=0.0, **settings)
+        self.play("given healthy")
+        for name in self.names:
+            self.play(f"running {name} healthy=true sandbox=/{name}")
+
+    def task(self, name: str):
+        return self.model.record.member(name).tasks[-1]
+
+    def take_over(self, tls: TlsSettings = NEW, **settings) -> None:
+        self.settings = evolve(self.settings, tls=tls, **settings)
+        self.play("start\nrecord stored\nsubscribed fw-1")
+        running = " ".join(task.id for task in map(self.task, self.names) if not task.ended)
+        self.play(f"running {running} reconciled healthy=true\nstate\ntick 6")
+
+    def reports(self, expiry: Expiry, *names: str, rejected=False, ahead=0.0) -> None:
+        """These executors, or all, report; `rejected` is about this scheduler's certificate."""
+        for task in map(self.task, names or self.names):
+            report = CertificateReport(
+                task_id=task.id,
+                expiry=expiry,
+                clock=self.now + ahead,
+                rejected_epoch=self.model.record.epoch * rejected,
+            )
+            data = encode(report)
+            self.feed(e.ExecutorSaid(agent_id=task.agent_id, executor_id=task.id, data=data))
+
+    def handshakes_fail(self, *names: str) -> None:
+        self.play(f"etcd {' '.join(self.names)} distrusts={','.join(names or self.names)}\ntick 6")
+
+    def expire(self, *names: str) -> None:
+        self.play(f"tick {END}")
+        self.handshakes_fail(*names)
+        self.reports(ENDING, *names, rejected=True)
+
+    def relaunch(self, name: str) -> None:
+        """Mesos ends the killed task, and starts the next one, which must use the same data."""
+        volume = f":volume={name}" if self.settings.volumes else ""
+        self.play(f"killed {name}\noffers {AGENTS[name]}{volume}")
+        [task] = [sent for sent in self.asked if isinstance(sent, c.Launch)][-1].tasks
+        assert (task.id, MemberSpec.from_json(task.data).data_from) == (f"{name}-2", f"/{name}")
+        self.play(f"starting {task.id}")
+
+    def killed(self) -> list[str]:
+        return list(dict.fromkeys(x.task_id[:-2] for x in self.asked if isinstance(x, c.Kill)))
+
+    def renewals(self) -> set[str]:
+        sent = (decode(x.data) for x in self.asked if isinstance(x, c.SendMessage))
+        return {x.task_id[:-2] for x in sent if isinstance(x, DescribeCertificates) and x.renew}
+
+    def warnings(self) -> str:
+        listed = findings(self.model, assess(self.model, self.now), self.now)
+        return "\n".join(x.text for x in listed if x.kind is FindingKind.CERTIFICATE)
+
+    def headline(self) -> str:
+        return verdict(self.model, self.now)["text"]
+
+    def next(self) -> str:
+        return forecast(self.model, self.now).text
+
+
+def test_the_warning_stays_until_every_member_has_loaded_the_renewed_ca() -> None:
+    """Their own certificates are renewed at once, but that does not end the warning."""
+    story = Story()
+    story.take_over()
+    story.reports(ENDING)
+    story.play("tick 11")
+    assert story.renewals() == set(story.names)
+    story.reports(evolve(ENDING, own_until=30 * DAY))
+    assert f"valid only until {DATE}: run etcd-mesos-ctl rollout start" in story.warnings()
+    assert list(outdated(story.model)) == story.names
+    story.reports(LASTING, "etcd-1", "etcd-2")
+    assert "loaded by etcd-3 is" in story.warnings()
+    story.reports(LASTING, "etcd-3")
+    assert (story.warnings(), story.killed()) == ("", [])
+
+
+def test_a_rollout_trusts_the_member_rather_than_the_record() -> None:
+    """A standby with the old CA may have signed for a member that another scheduler launched."""
+    story = Story(tls=NEW)
+    story.reports(LASTING)
+    story.reports(ENDING, "etcd-2")
+    assert list(outdated(story.model)) == ["etcd-2"]
+
+
+@pytest.mark.parametrize("launched_with", [OLD, NEW])
+def test_executors_that_never_report_are_judged_by_the_record(launched_with) -> None:
+    """Executors of earlier versions ignore the question."""
+    story = Story(tls=launched_with)
+    story.take_over()
+    assert ("whose expiry is unknown" in story.warnings()) is (launched_with is OLD)
+
+
+def test_a_certificate_that_is_not_renewed_is_a_finding() -> None:
+    """Its CA may be valid for years."""
+    story = Story(tls=NEW)
+    story.reports(evolve(LASTING, own_until=END), "etcd-2")
+    assert f"etcd-2 has not been renewed, and is valid only until {DATE}" in story.warnings()
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_without_a_valid_ca_the_status_names_the_remedy(size) -> None:
+    """Nothing is stopped, and requests that could never finish are refused."""
+    story = Story(size)
+    story.expire()
+    story.play("tick 600")
+    assert story.headline() == "Clients cannot write: the members' certificates have expired."
+    for text in (story.next(), story.play("restart etcd-1"), story.play("rollout start")):
+        assert "start the schedulers with a renewed or new CA" in text
+    assert story.killed() == []
+
+
+def test_silent_members_with_expired_certificates_are_not_reseeded() -> None:
+    """An etcd that restarts after the expiry finds no peers, and so never answers."""
+    story = Story()
+    story.expire()
+    story.play("etcd\nrunning etcd-1 etcd-2 etcd-3 healthy=false")
+    assert "reseeding" not in story.play("tick 600")
+    story.take_over()
+    story.reports(ENDING, rejected=True)
+    assert story.killed() == ["etcd-1"]
+
+
+@pytest.mark.parametrize("size", [1, 3, 5])
+@pytest.mark.parametrize("volumes", [None, VolumeSettings(size=512, role="etcd")])
+def test_a_valid_ca_recovers_the_members_on_their_data(size, volumes) -> None:
+    """Each restart is saved first, and waits until the previous member has its data again."""
+    story = Story(size, volumes=volumes, role="etcd")
+    story.expire()
+    story.take_over()
+    story.reports(ENDING, rejected=True)
+    for number, name in enumerate(story.names, 1):
+        assert story.stored.member(name).renewal == "expiry"
+        story.relaunch(name)
+        assert story.killed() == story.names[:number]
+        story.reports(LASTING, name)
+    tasks = " ".join(story.task(name).id for name in story.names)
+    story.play(f"running {tasks} healthy=true\netcd {' '.join(story.names)}\ntick 20")
+    assert (story.model.phase, story.stored.generation, story.warnings()) == ("healthy", 1, "")
+
+
+def recovering(size: int = 3, tls: TlsSettings = OLD) -> Story:
+    """Return a story in which the first expired member has just been sent a KILL."""
+    story = Story(size, tls)
+    story.take_over(evolve(NEW, optional=tls.optional))
+    story.expire()
+    assert story.killed() == ["etcd-1"]
+    return story
+
+
+def test_the_next_scheduler_continues_the_recovery() -> None:
+    """The member that was restarted first is silent, because it has no quorum yet."""
+    story = recovering()
+    story.play("etcd etcd-2 etcd-3 distrusts=etcd-2,etcd-3")
+    story.relaunch("etcd-1")
+    story.take_over()
+    story.play("starting etcd-1-2 reconciled")
+    story.reports(ENDING, "etcd-2", "etcd-3", rejected=True)
+    assert story.killed() == ["etcd-1"]
+    story.reports(LASTING, "etcd-1")
+    assert story.killed() == ["etcd-1", "etcd-2"]
+
+
+def test_the_outage_lasts_while_a_member_is_launched() -> None:
+    """Otherwise each restart would begin another incident."""
+    story = recovering()
+    story.etcd = None  # no probe has ended yet
+    story.play("killed etcd-1\noffers a")
+    assert story.headline() == "Clients cannot write: the members' certificates have expired."
+
+
+def test_a_member_that_does_not_return_only_delays_the_others() -> None:
+    """The other two are a quorum."""
+    story = recovering()
+    story.play("killed etcd-1\ntick 200")
+    assert story.killed() == ["etcd-1"]
+    story.play("tick 50")
+    assert story.killed() == ["etcd-1", "etcd-2"]
+
+
+def test_with_optional_tls_each_member_serves_before_the_next_one_stops() -> None:
+    """Clients without TLS can still write."""
+    story = recovering(tls=evolve(OLD, optional=True))
+    assert "cannot write" not in story.headline()
+    story.play("etcd etcd-2 etcd-3 distrusts=etcd-2,etcd-3")
+    story.relaunch("etcd-1")
+    story.reports(LASTING, "etcd-1")
+    assert story.killed() == ["etcd-1"]
+    story.handshakes_fail("etcd-2", "etcd-3")
+    assert story.killed() == ["etcd-1", "etcd-2"]
+
+
+def test_a_renewal_is_tried_before_a_restart() -> None:
+    """It is enough if only the member's own certificate or an intermediate has expired."""
+    story = Story()
+    story.expire()
+    story.take_over()
+    story.reports(ENDING)
+    story.play("tick 60")
+    assert (story.renewals(), story.killed()) == (set(story.names), [])
+
+
+def test_a_pause_delays_the_recovery() -> None:
+    """A paused scheduler kills no member."""
+    story = Story()
+    story.take_over()
+    story.play("pause")
+    story.expire()
+    assert story.killed() == []
+    story.play("resume")
+    assert story.killed() == ["etcd-1"]
+
+
+@pytest.mark.parametrize(
+    ("scheduler_ahead", "agents_ahead"), [(0.0, 0.0), (3600.0, 0.0), (DAY, 0.0), (0.0, 3600.0)]
+)
+def test_a_wrong_ca_or_one_wrong_clock_restarts_nothing(scheduler_ahead, agents_ahead) -> None:
+    """Handshakes fail and certificates are rejected, exactly as after an expiry."""
+    story = Story()
+    story.take_over(wall_clock=scheduler_ahead)
+    story.handshakes_fail()
+    story.reports(ENDING, rejected=True, ahead=agents_ahead)
+    story.play("tick 30")
+    assert story.headline() == "Cannot test writes: etcd rejects this scheduler."
+    for request in ("restart etcd-1", "rollout start"):
+        assert "certificate verification" in story.play(request)
+    assert (story.killed(), story.stored.rollout) == ([], None)
+
+
+def test_a_scheduler_whose_certificates_would_not_be_valid_yet_restarts_nothing() -> None:
+    """The members could not start again."""
+    story = Story()
+    story.take_over(wall_clock=DAY)
+    story.expire()
+    assert story.killed() == []
+    assert "differ by 86400 s" in story.next()
+
+
+def test_expired_members_keep_voting_for_a_member_that_may_serve() -> None:
+    """This scheduler has the wrong CA for etcd-3, whose certificates are valid."""
+    story = Story()
+    story.take_over()
+    story.play(f"tick {END}")
+    story.handshakes_fail()
+    story.reports(LASTING, "etcd-3", rejected=True)
+    story.reports(ENDING, "etcd-1", "etcd-2", rejected=True)
+    story.play("tick 600")
+    assert story.killed() == []
+    assert "etcd-3 may still serve" in story.next()
+
+
+def test_one_expired_member_is_restarted_while_the_others_serve() -> None:
+    """A rollout did not finish in time."""
+    story = Story()
+    story.take_over()
+    story.expire("etcd-3")
+    assert story.headline().startswith("Clients can write")
+    assert story.killed() == ["etcd-3"]
+    story.relaunch("etcd-3")
