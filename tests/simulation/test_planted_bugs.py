@@ -131,7 +131,7 @@ WHERE_FOUND = {
     "removes_before_another_one_serves": 10,
     "removes_the_live_with_the_dead": 1,
     "removes_without_counting_the_rest": 38,
-    "reseeds_though_data_may_return": 19,
+    "reseeds_though_data_may_return": 29,
     "reseeds_unasked": 4,
     "reservations_stay": 13,
     "restores_though_members_live": 250,
