@@ -180,3 +180,13 @@ def test_the_service_user_can_read_the_secrets_and_write_backups_and_the_record(
         )
         assert succeeds("nobody", f"test ! -w {folder}")
         assert succeeds("daemon", f"test ! -r {folder}/ca.key")
+        # runuser keeps root's PATH, with folders that other users cannot enter.
+        as_daemon = ("setpriv", "--reuid=daemon", "env", f"PATH={folder}/record/etcd-default:/bin")
+        cache = Path(root, "cache")
+        cache.mkdir()
+        shutil.chown(cache, "daemon")
+        denied = execute(
+            *as_daemon, f"XDG_CACHE_HOME={cache}", *command[:2], f"{root}/other", *command[4:]
+        )
+        assert denied.returncode == 2, denied.stderr
+        assert f"cannot create {root}/other: Permission denied" in denied.stderr

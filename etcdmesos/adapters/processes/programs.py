@@ -23,7 +23,7 @@ def binary(flag: str, given: str, name: str, beside: Path, *others: Path) -> Pat
     """
     folders = (beside, *map(Path, filter(None, os.get_exec_path())), *others)
     for candidate in [Path(given)] if given else [folder / name for folder in folders]:
-        if candidate.is_file():
+        if os.path.isfile(candidate):  # False in a folder that this user cannot enter
             if not os.access(candidate, os.R_OK | os.X_OK):
                 raise BadUsage(f"-{flag}={candidate}: must be readable and executable by this user")
             return candidate
