@@ -100,7 +100,7 @@ def create(folder: Path, chosen: FlagTexts, account: Account, parse: Parse) -> C
         proxy_files=(proxy.config.name, *proxy_files, proxy.unit.name),
         copies={file_name(flag): str(chosen[flag]) for flag in planned.files if flag in chosen},
         off_site=planned.off_site,
-        proxy_valid_until=min(now + CLIENT_LIFETIME, authority.until),
+        proxy_valid_until=min(now + CLIENT_LIFETIME, authority.chain_until),
     )
 
 

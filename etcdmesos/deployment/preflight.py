@@ -40,6 +40,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record
 from etcdmesos.cluster.state.settings import Settings
+from etcdmesos.cluster.status.certificates import CA_NOTICE
 from etcdmesos.config.addresses import choose_addresses
 from etcdmesos.config.backups import BackupSetup
 from etcdmesos.config.certificates import Certificates
@@ -165,8 +166,8 @@ class _Preflight:
         if (authority := self._certificates.authority) is None:
             log.warning("members will accept any client without TLS: set -ca-cert-file")
             return ""
-        until = authority.until
-        if until < self._now + 2 * certificate_lifetime(self._config):
+        until = authority.chain_until
+        if until < self._now + CA_NOTICE * certificate_lifetime(self._config):
             log.warning(Reason(Code.AUTHORITY_EXPIRES, until=iso(until)))
         return f"the CA can sign for members, and is valid until {iso(until)}"
 
