@@ -441,6 +441,10 @@ class Code(enum.Enum):
         "members with expired certificates are not restarted, because {members} may still serve "
         "clients and need their votes"
     )
+    RESTART_INTERRUPTS_CLIENTS = (
+        "{member} needs a restart to load valid certificates, which interrupts the clients without "
+        "TLS: run etcd-mesos-ctl restart {member} to allow that"
+    )
     EXPIRED_BEFORE_RESEED = "no reseed begins until the certificates of {members} are valid again"
     CLOCKS_DIFFER = (
         "the clocks of this scheduler and of the agent of {member} differ by {seconds:.0f} s: "

@@ -226,6 +226,21 @@ def test_with_optional_tls_each_member_serves_before_the_next_one_stops() -> Non
     assert story.killed() == ["etcd-1", "etcd-2"]
 
 
+@pytest.mark.parametrize("size", [1, 2])
+def test_only_the_operator_interrupts_clients_without_tls(size) -> None:
+    """The other members are not a quorum."""
+    story = Story(size, evolve(OLD, optional=True))
+    story.take_over(evolve(NEW, optional=True))
+    story.expire()
+    story.play("tick 600")
+    assert story.killed() == []
+    assert "run etcd-mesos-ctl restart etcd-1" in story.next()
+    story.play("restart etcd-1")
+    assert story.killed() == ["etcd-1"]
+    story.play("etcd" if size == 1 else "etcd etcd-2 distrusts=etcd-2")
+    story.relaunch("etcd-1")
+
+
 def test_a_renewal_is_tried_before_a_restart() -> None:
     """It is enough if only the member's own certificate or an intermediate has expired."""
     story = Story()

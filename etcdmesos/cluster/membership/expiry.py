@@ -13,7 +13,7 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.safety.expiry import recovery_blocker
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import BY_EXPIRY
+from etcdmesos.cluster.state.record import BY_EXPIRY, BY_OPERATOR, Member
 from etcdmesos.etcd.errors import distrusts
 
 
@@ -29,6 +29,14 @@ def restart_expired(context: Context) -> Context:
             marked = evolve(member, renewal=member.renewal or BY_EXPIRY)
             return end_task(context.update_member(marked), marked)
     return context
+
+
+def allow_interruption(context: Context, member: Member) -> Context:
+    """Save the operator's request to restart an expired member, if the gate waits only for that."""
+    blocker = gate.blocker(context.model, StopTask.of(member.tasks[-1]), context.now)
+    if blocker is None or blocker.code is not Code.RESTART_INTERRUPTS_CLIENTS:
+        return context
+    return context.update_member(evolve(member, renewal=BY_OPERATOR))
 
 
 def certificate_blocker(model: Model, now: float) -> Reason | None:

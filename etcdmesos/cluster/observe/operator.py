@@ -13,7 +13,7 @@ from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.decisions import decide, refused_in
 from etcdmesos.cluster.defrag import running as defrag
 from etcdmesos.cluster.membership import departure, relaunch
-from etcdmesos.cluster.membership.expiry import certificate_blocker
+from etcdmesos.cluster.membership.expiry import allow_interruption, certificate_blocker
 from etcdmesos.cluster.migration.failures import forget_failures, stopped
 from etcdmesos.cluster.migration.members import halved
 from etcdmesos.cluster.observe.tasks import take_end
@@ -191,7 +191,8 @@ def take_restart(context: Context) -> Context:
     if (blocker := certificate_blocker(context.model, context.now)) is not None:
         return refused(context, str(blocker))
     if member in expired_voters(context.model, context.now):
-        return accepted(context, f"{name} has expired certificates, and is already being recovered")
+        context = allow_interruption(context, member)
+        return accepted(context, f"{name} has expired certificates, and is being recovered")
     if objection := relaunch.objection_to_restart(record, member):
         return refused(context, objection)
     context = context.update_member(evolve(member, renewal=BY_OPERATOR))

@@ -8,18 +8,22 @@ from etcdmesos.cluster.queries.expiry import (
     certificate_report,
     certificate_view,
     expired_at,
+    expired_voters,
     is_starting,
     locked_out,
     may_serve_unseen,
 )
 from etcdmesos.cluster.queries.own_data import has_usable_data, volume_role_blocker
+from etcdmesos.cluster.queries.protections import (
+    reseed_timeout,
+)
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, version_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.record import BY_OPERATOR, Member
 from etcdmesos.units import iso
 
 
@@ -41,7 +45,18 @@ def may_stop_expired(model: Model, member: Member, now: float) -> Verdict:
     unseen = tuple(m.name for m in config if may_serve_unseen(model, m, now))
     if unseen and not has_quorum(sum(answers(model, m) for m in config), len(config)):
         return Wait(Reason(Code.EXPIRY_UNCONFIRMED, members=unseen))
+    if member.renewal != BY_OPERATOR and _interrupts_plain_clients(model, member, now):
+        return Wait(Reason(Code.RESTART_INTERRUPTS_CLIENTS, member=member.name))
     return Granted()
+
+
+def _interrupts_plain_clients(model: Model, member: Member, now: float) -> bool:
+    """Return whether clients of a member with -tls-optional need the vote of `member`."""
+    config, expired = voters(model.record), expired_voters(model, now)
+    voting = [m for m in config if m in expired or answers(model, m)]
+    others = sum(m != member for m in voting)
+    serving = has_quorum(len(voting), len(config)) and any(m.scheme == "http" for m in voting)
+    return serving and not has_quorum(others, len(config))
 
 
 def recovery_blocker(model: Model, member: Member, now: float) -> Reason | None:
@@ -65,7 +80,7 @@ def _restarting(model: Model, member: Member, now: float) -> bool:
     Only one sandbox at a time is left without a task.  A member whose agent fails during its
     restart delays the others by -reseed-timeout.
     """
-    timeout, restart = model.settings.reseed_timeout, model.restarts.get(member.name)
+    timeout, restart = reseed_timeout(model), model.restarts.get(member.name)
     if model.ending(member) and not model.tasks[member.tasks[-1].id].out_of_reach:
         return True
     if member.renewal and model.ended(member):

@@ -19,7 +19,8 @@ What may stop a member?
 - Certificates that have expired by the clocks of both the agent and the scheduler, if the member
   does not answer and has rejected a new one (`expiry.py`).  The scheduler's CA must be valid.  One
   member at a time restarts with its data, also in a closed cluster, and none whose vote may be
-  needed by a member that serves out of this scheduler's sight.
+  needed by a member that serves out of this scheduler's sight.  If clients without TLS need its
+  vote, the operator must request the restart.
 - An abandoned bootstrap or restore, whose members have no acknowledged writes.
 - A reseed, or a restore over a running cluster.  It stops etcd and keeps the data.  It kills only
   an executor that does not confirm the stop.  If that member may have the newest copy, the attempt
