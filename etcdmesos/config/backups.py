@@ -77,7 +77,7 @@ class BackupSetup:
             return []
         file = f"-{PRIVATE_KEY_FILE}"
         if not self.public_keys:
-            return [f"new backups are not encrypted: {file} only decrypts; set -{PUBLIC_KEY}"]
+            return [f"{file} only decrypts: set -{PUBLIC_KEY} to encrypt new backups"]
         return [f"{file} cannot decrypt new backups: it has no key for any -{PUBLIC_KEY}"]
 
 

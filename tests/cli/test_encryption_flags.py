@@ -61,7 +61,7 @@ def test_keys_that_do_not_fit_together_get_a_warning() -> None:
     def warned(*arguments: str) -> str:
         return "".join(parsed(*arguments).warnings())
 
-    assert "new backups are not encrypted" in warned(PRIVATE + "key")
+    assert "set -backup-public-key to encrypt" in warned(PRIVATE + "key")
     assert "cannot decrypt new backups" in warned(PRIVATE + "key", PUBLIC + OTHER.public)
     assert warned(PRIVATE + "key", PUBLIC + OTHER.public, PUBLIC + KEY.public) == ""
     assert warned(PUBLIC + KEY.public) == ""
