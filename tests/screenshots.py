@@ -113,7 +113,7 @@ def lose_the_leader(admin: str, control: str) -> str:
     time.sleep(15)
     printed = run(BIN / "etcd-mesos-ctl", f"-admin={admin}", "status")
     until(lambda: status(admin)["verdict"]["state"] == "healthy", "the member is replaced", 1)
-    return printed
+    return printed.replace(f" {socket.gethostname()} (", " localhost (")  # the scheduler's host
 
 
 def photograph(admin: str, folder: Path) -> str:
