@@ -13,6 +13,7 @@ from etcdmesos.certificates.contents import DAY
 from tests.authorities import Ca
 from tests.end_to_end.clusters import cluster
 from tests.end_to_end.credentials import Certificates
+from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.stand import until
 from tests.real_etcd import PATIENCE
 from tests.waiting import LIMIT
@@ -85,6 +86,25 @@ def test_a_valid_ca_recovers_an_expired_cluster(tmp_path, remedy, size, flags) -
         here.etcdctl("put", "after", "the expiry")
         assert (here.etcds().keys(), here.stats()["generation"]) == (began.keys(), generation)
         assert (here.etcds() == began) is (remedy == "intermediate")
+
+
+@pytest.mark.long
+def test_only_the_operator_restarts_an_expired_member_with_plain_clients(tmp_path) -> None:
+    """With -tls-optional, the only member still serves the clients that use no TLS."""
+    ca = Ca("root")
+    tls = Certificates.issued_by(tmp_path / "tls", ca, ca.certificate(time.time() + 45))
+    with cluster(tmp_path, "-tls-optional", *tls.scheduler_flags, size=1) as here:
+        began, [url] = here.etcds(), here.endpoints()
+        until(lambda: here.about("member_expired"), "the expiry", pause=1.0)
+        ca.install(tls.folder, ca.certificate(time.time() + 900 * DAY))
+        here.restart_scheduler()
+        until(lambda: here.about("restart_interrupts_clients"), "the scheduler waits")
+        put(url, "key-1", "after the expiry")
+        assert here.etcds() == began
+        here.ctl("restart", "etcd-1")
+        [member] = here.healthy()["members"]
+        assert keys(member["clientURL"], "key-") == {"key-1": "after the expiry"}
+        assert (member["name"], here.etcds() == began) == ("etcd-1", False)
 
 
 def _serial(place: tuple[str, int]) -> int:
