@@ -1,6 +1,6 @@
 """Warnings about values that are valid, but probably do not mean what their author intended.
 
-They depend on how a value was typed, which a config no longer shows.  None changes a value.
+They depend on how a value was typed, which a config does not show.  None changes a value.
 """
 
 from __future__ import annotations

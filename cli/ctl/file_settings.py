@@ -16,6 +16,7 @@ from etcdmesos.cli import flags as f
 from etcdmesos.cli.settings import FlagValues, Setting
 from etcdmesos.config.master import framework_name, master_hosts, zookeeper_url
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.members import bracketed
 
 from . import FLAGS, TOKEN_VARIABLE
 from .definition import Command
@@ -78,4 +79,4 @@ def _address(scheduler: FlagValues) -> str:
     if host in ("", "0.0.0.0", "::"):  # noqa: S104 - nothing listens here
         master = scheduler["master"]
         host = address_towards_any(master_hosts(master)) if master else "127.0.0.1"
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+    return f"{bracketed(host)}:{port}"

@@ -13,9 +13,7 @@ from etcdmesos.cluster.connections import read_state
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.migration.decisions import named
 from etcdmesos.cluster.migration.members import OURS, as_listed, outsider
-from etcdmesos.cluster.queries.protections import (
-    with_protections,
-)
+from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.queries.stale_record import generations, member_name, newer_than_record
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.reason import Code, Reason

@@ -13,7 +13,7 @@ from etcdmesos.adapters.stores.file import directory_of
 from etcdmesos.backups.source import shown
 from etcdmesos.certificates.contents import DAY, LIFETIME
 from etcdmesos.cluster.membership.departure import LARGEST
-from etcdmesos.cluster.state.settings import RunMode, Settings
+from etcdmesos.cluster.state.settings import RESEED_TIMEOUT, RunMode, Settings
 from etcdmesos.config import syntax
 from etcdmesos.config.etcd_options import EtcdOptions, parse_options
 from etcdmesos.config.master import MasterConfig, zookeeper_url
@@ -80,7 +80,7 @@ class SchedulerConfig(TargetConfig, MasterConfig):
     probe_interval_seconds: float = 2.0
     probe_timeout_seconds: float = 2.0
     auto_reseed: bool = True
-    reseed_timeout: float = 240.0
+    reseed_timeout: float = RESEED_TIMEOUT
     reseed_policy: Literal["timeout", "proven"] = "timeout"
 
     # Backups

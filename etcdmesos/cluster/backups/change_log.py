@@ -14,9 +14,7 @@ from etcdmesos.cluster.corruption.suspect_log import plan_marks
 from etcdmesos.cluster.cutover import revision_of
 from etcdmesos.cluster.queries.copies import base_backups, older_logs, open_log
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.protections import (
-    in_force,
-)
+from etcdmesos.cluster.queries.protections import in_force
 from etcdmesos.cluster.state.commands import SaveHash
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member

@@ -16,10 +16,7 @@ from etcdmesos.cluster.backups.schedule import ask_for_backup, chosen, size_of
 from etcdmesos.cluster.queries.copies import base_backups, installation
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
-from etcdmesos.cluster.queries.protections import (
-    in_force,
-    with_protections,
-)
+from etcdmesos.cluster.queries.protections import in_force, with_protections
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.commands import (
     CheckRestorable,

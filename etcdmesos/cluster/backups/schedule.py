@@ -20,9 +20,7 @@ from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.busy_members import defragmenting, is_loading
 from etcdmesos.cluster.queries.copies import current_backups
 from etcdmesos.cluster.queries.health import Assessment, assess
-from etcdmesos.cluster.queries.protections import (
-    in_force,
-)
+from etcdmesos.cluster.queries.protections import in_force
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.commands import (

@@ -7,9 +7,7 @@ from attrs import evolve
 from etcdmesos.cluster.membership.departure import with_size_given
 from etcdmesos.cluster.migration.members import halved
 from etcdmesos.cluster.queries.new_cluster import awaits
-from etcdmesos.cluster.queries.protections import (
-    with_protections,
-)
+from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.safety.origin import with_origin
 from etcdmesos.cluster.state import commands as c

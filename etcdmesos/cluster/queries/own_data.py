@@ -14,9 +14,7 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import foreign_volume_role
 from etcdmesos.cluster.queries.members import dead_names, statuses
 from etcdmesos.cluster.queries.memo import memoised
-from etcdmesos.cluster.queries.protections import (
-    reseed_timeout,
-)
+from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.quorum import configurations, quorum_impossible
 from etcdmesos.cluster.queries.quorum_loss import quorum_gone
 from etcdmesos.cluster.queries.recovery_attempt import seed_of

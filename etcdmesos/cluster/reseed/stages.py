@@ -20,9 +20,7 @@ from etcdmesos.cluster.queries.members import (
     only_learners_reason,
     reachable_members,
 )
-from etcdmesos.cluster.queries.protections import (
-    reseed_timeout,
-)
+from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.quorum_loss import majority_reachable, quorum_gone
 from etcdmesos.cluster.queries.recovery_attempt import (
     awaiting_snapshot,

@@ -14,9 +14,7 @@ from etcdmesos.cluster.queries.expiry import (
     may_serve_unseen,
 )
 from etcdmesos.cluster.queries.own_data import has_usable_data, volume_role_blocker
-from etcdmesos.cluster.queries.protections import (
-    reseed_timeout,
-)
+from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, version_of
 from etcdmesos.cluster.reason import Code, Reason

@@ -83,9 +83,7 @@ from etcdmesos.cluster.queries.leftovers import ignores_hold
 from etcdmesos.cluster.queries.members import down_reason, statuses
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.own_data import MAX_RESTARTS
-from etcdmesos.cluster.queries.protections import (
-    in_force,
-)
+from etcdmesos.cluster.queries.protections import in_force
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.readiness import readiness_blocker
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, command_fields, seed_of

@@ -29,10 +29,7 @@ from etcdmesos.cluster.queries.own_data import (
     start_blocked_until,
     wait_for,
 )
-from etcdmesos.cluster.queries.protections import (
-    in_force,
-    reseed_timeout,
-)
+from etcdmesos.cluster.queries.protections import in_force, reseed_timeout
 from etcdmesos.cluster.queries.quorum import (
     Configuration,
     configurations,

@@ -12,11 +12,7 @@ from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.members import STOPPED, last_report, reachable_members
 from etcdmesos.cluster.queries.own_data import has_data
-from etcdmesos.cluster.queries.protections import (
-    in_force,
-    reseed_timeout,
-    unread_backups,
-)
+from etcdmesos.cluster.queries.protections import in_force, reseed_timeout, unread_backups
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of
 from etcdmesos.cluster.reason import Code, Reason

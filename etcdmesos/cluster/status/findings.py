@@ -30,9 +30,7 @@ from etcdmesos.cluster.queries.health import (
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.mixed_versions import mixed_versions_warning
 from etcdmesos.cluster.queries.own_data import missing_etcd_blocker, volume_role_blocker
-from etcdmesos.cluster.queries.protections import (
-    weakened,
-)
+from etcdmesos.cluster.queries.protections import weakened
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.versions import running_versions, version_blocker
