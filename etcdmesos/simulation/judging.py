@@ -7,14 +7,18 @@ things are no outcomes inside a simulated world, which are values.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+import inspect
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Protocol
 
 from attrs import frozen
 
 from etcdmesos.errors import EtcdMesosError
 
-__all__ = ["Books", "Fact", "ImpossibleWorld", "Judge", "Oracle", "Runaway", "Violation"]
+__all__ = [
+    "Books", "Fact", "ImpossibleWorld", "Judge", "Oracle", "Runaway", "Verdict", "Violation",
+    "not_run",
+]  # fmt: skip
 
 
 class Violation(EtcdMesosError):
@@ -47,18 +51,39 @@ class Fact:
     """Base of all that happens in a world, as oracles see it."""
 
 
-Judgement = Callable[[Any, Any], Iterator[str]]
-"""A function of (books, fact) that yields what is wrong, in words; most yield nothing."""
+Verdict = Iterable[str] | str | bool | None
+"""What an oracle's function returns.  A message or False is a violation."""
 
 
 @frozen
 class Oracle:
-    """A function that judges facts of some kinds by one invariant."""
+    """A function of (books, fact) that checks one invariant."""
 
     name: str
     invariant: Any
     kinds: tuple[type[Fact], ...]
-    judge: Judgement
+    """The oracle receives facts of these classes and their subclasses.  Empty means all facts."""
+    judge: Callable[[Any, Any], Verdict]
+
+    def __attrs_post_init__(self) -> None:
+        for kind in self.kinds:
+            if Fact not in getattr(kind, "__mro__", ()):
+                advice = "list subclasses of Fact, or none to receive all facts"
+                raise TypeError(f"oracle {self.name}: {kind!r} is not a kind of fact; {advice}")
+        if inspect.iscoroutinefunction(self.judge) or inspect.isasyncgenfunction(self.judge):
+            raise TypeError(f"oracle {self.name} is async and would never run; use a plain def")
+
+    def complaints(self, books: Books, fact: Fact) -> Iterator[str]:
+        """Yield a message for each violation that the function yields or returns."""
+        verdict: Any = self.judge(books, fact)
+        if hasattr(verdict, "__iter__") and not isinstance(verdict, str):
+            verdict = yield from verdict  # a generator can also return a verdict
+        if verdict is None or verdict is True or verdict == "":
+            return
+        if isinstance(verdict, str):
+            yield verdict
+        else:
+            yield f"returned {verdict!r} for {type(fact).__name__}"
 
 
 class Books(Protocol):
@@ -81,23 +106,29 @@ class Judge:
 
     def __init__(self, books: Books, oracles: Iterable[Oracle]) -> None:
         self._books = books
+        self._oracles = list(oracles)
         self._by_kind: dict[type[Fact], list[Oracle]] = {}
-        for one in oracles:
-            books.checks[one.name] = 0
-            for kind in one.kinds:
-                self._by_kind.setdefault(kind, []).append(one)
+        """A cache of the oracles that receive each class of facts."""
+        books.checks.update((oracle.name, 0) for oracle in self._oracles)
 
     def keep_only(self, wanted: Callable[[Oracle], bool]) -> None:
         """From now on, ask only these oracles."""
-        for kind, oracles in self._by_kind.items():
-            self._by_kind[kind] = [one for one in oracles if wanted(one)]
+        self._oracles = list(filter(wanted, self._oracles))
+        self._by_kind.clear()
 
     def see(self, fact: Fact) -> None:
         """Raises Violation, quoting the invariant, if an oracle finds fault with the fact."""
-        books, checks = self._books, self._books.checks
+        books, checks, kind = self._books, self._books.checks, type(fact)
+        if kind not in self._by_kind:
+            self._by_kind[kind] = [o for o in self._oracles if issubclass(kind, o.kinds or Fact)]
         books.hear(fact)
-        for oracle in self._by_kind.get(type(fact), ()):
+        for oracle in self._by_kind[kind]:
             checks[oracle.name] += 1
-            for detail in oracle.judge(books, fact):
+            for detail in oracle.complaints(books, fact):
                 raise Violation(oracle.invariant, oracle.name, detail)
         books.note(fact)
+
+
+def not_run(checks: Mapping[str, int]) -> list[str]:
+    """Return the sorted names of the oracles that received no fact."""
+    return sorted(name for name, count in checks.items() if not count)

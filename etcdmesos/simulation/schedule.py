@@ -19,6 +19,7 @@ from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.invariants import ImpossibleWorld, Runaway, Violation
+from etcdmesos.simulation.judging import not_run
 from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.oracles.change_log import unstored
 from etcdmesos.simulation.oracles.corruption import unrepaired
@@ -53,10 +54,16 @@ class Outcome:
     simulated_seconds: float
     steps: int
     faults: Mapping[str, int]
+    faults_skipped: Mapping[str, int] = field(factory=dict)
     phases: Mapping[str, int]
     checks: Mapping[str, int]
     writes: int
     """Acknowledged."""
+
+    @property
+    def oracles_not_run(self) -> list[str]:
+        """The names of the oracles that received no fact."""
+        return not_run(self.checks)
 
     @property
     def counts(self) -> bool:
@@ -112,6 +119,7 @@ def judged(world: World, story: Callable[[], None]) -> Outcome:
         simulated_seconds=world.clock.now,
         steps=world.steps,
         faults=world.faults_injected,
+        faults_skipped=world.faults_skipped,
         phases=world.books.phases,
         checks=world.books.checks,
         writes=world.workload.acknowledged,
@@ -224,6 +232,7 @@ class Report:
     phases: Counter[str] = field(factory=Counter)
     checks: Counter[str] = field(factory=Counter)
     violations: list[Outcome] = field(factory=list)
+    faults_skipped: Counter[str] = field(factory=Counter)
 
     def add(self, outcome: Outcome) -> None:
         """Count one more."""
@@ -233,6 +242,7 @@ class Report:
         self.steps += outcome.steps
         self.writes += outcome.writes
         self.faults.update(outcome.faults)
+        self.faults_skipped.update(outcome.faults_skipped)
         self.phases.update(outcome.phases)
         self.checks.update(outcome.checks)
         if outcome.violation:
@@ -249,11 +259,11 @@ class Report:
             f"simulated   {self.simulated_seconds:,.0f} s ({days:.1f} days), {done}",
             f"rate        {self.schedules / seconds:.1f} schedules/s, {times}",
             *_table("faults", self.faults),
+            *_table("skipped", self.faults_skipped),
             *_table("phases", self.phases),
             *_table("checks", self.checks),
         ]
-        unchecked = sorted(name for name, count in self.checks.items() if not count)
-        if unchecked:
+        if unchecked := not_run(self.checks):
             lines.append(f"not checked {', '.join(unchecked)}")
         lines.append(f"violations  {len(self.violations)}")
         return "\n".join(lines)

@@ -56,6 +56,8 @@ class VirtualWorld:
         self.network = Network(self.clock, self.random)
         self.hosts = Hosts(self.clock, self.network, self.random)
         self.faults_injected: dict[str, int] = {}
+        self.faults_skipped: dict[str, int] = {}
+        """How often `inject` skipped each fault because it was not available."""
         self.healed = False
         """No fault happens any more."""
         self._undo: dict[int, Callable[[], object]] = {}
@@ -89,13 +91,16 @@ class VirtualWorld:
         """Let time pass."""
         self.clock.run_until(self.clock.now + seconds)
 
-    def inject(self, fault: Fault) -> None:
-        """Let a fault happen now, if it can."""
+    def inject(self, fault: Fault) -> bool:
+        """Inject a fault now, or skip it if it is not available.  Return True if injected."""
         if not fault.available(self):
-            return
+            self.faults_skipped[fault.name] = self.faults_skipped.get(fault.name, 0) + 1
+            self.say("skipped", f"{fault!r} is not possible now")
+            return False
         self.faults_injected[fault.name] = self.faults_injected.get(fault.name, 0) + 1
         self.say("fault", repr(fault))
         fault.inject(self)
+        return True
 
     def undo_after(self, seconds: float, undo: Callable[[], object]) -> None:
         """Undo a fault in `seconds`, or when everything is healed."""
@@ -190,9 +195,7 @@ def break_down(world: VirtualWorld, course: Course, kinds: Mapping[str, type[Fau
         for _ in range(len(names)):
             kind = kinds[random.choices(names, weights)[0]]
             seconds = round(random.expovariate(1.0 / course.fault_seconds), 3)
-            fault = kind(pick=random.randrange(PICKS), seconds=seconds)
-            if fault.available(world):
-                world.inject(fault)
+            if world.inject(kind(pick=random.randrange(PICKS), seconds=seconds)):
                 world.check()
                 break
     world.run(random.expovariate(1.0 / course.fault_pause))

@@ -21,7 +21,7 @@ from etcdmesos.simulation.clock import ProcessClock
 from etcdmesos.simulation.etcd import EtcdWorld
 from etcdmesos.simulation.executor_host import ExecutorHosts
 from etcdmesos.simulation.facts import Fact, RecordReplaced
-from etcdmesos.simulation.judging import Judge
+from etcdmesos.simulation.judging import Judge, not_run
 from etcdmesos.simulation.mesos.options import EVERYBODY, FrameworkInfo, MesosOptions
 from etcdmesos.simulation.mesos.world import SimulatedMesos
 from etcdmesos.simulation.narrator import Narrator
@@ -166,6 +166,11 @@ class World(VirtualWorld):
         self.settings = evolve(self.settings, **flags)
         for scheduler in self.schedulers:
             scheduler.kill()
+
+    @property
+    def oracles_not_run(self) -> list[str]:
+        """The names of the oracles that have received no fact so far."""
+        return not_run(self.books.checks)
 
     @property
     def steps(self) -> int:

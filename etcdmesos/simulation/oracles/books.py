@@ -6,8 +6,8 @@ but `oracle` registers the functions that do.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Callable
+from typing import Any, TypeVar
 
 from attrs import define, field, frozen
 
@@ -20,7 +20,7 @@ from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.invariants import Invariant
-from etcdmesos.simulation.judging import Fact, Oracle
+from etcdmesos.simulation.judging import Fact, Oracle, Verdict
 from etcdmesos.simulation.oracles.damage_books import DamageBooks
 from etcdmesos.simulation.oracles.data_books import DataBooks
 from etcdmesos.simulation.oracles.restore_books import (
@@ -393,13 +393,15 @@ _NOTES: dict[type[f.Fact], Callable[[Books, Any], None]] = {
 # in words; most yield nothing.  It judges facts of the kinds it names, after the books have heard
 # what was told and before they note what was done.
 
-Judgement = Callable[[Books, Any], Iterator[str]]
+Judgement = TypeVar("Judgement", bound=Callable[[Books, Any], Verdict])
 
 _registered: dict[str, Oracle] = {}
 
 
 def oracle(invariant: Invariant, *kinds: type[Fact]) -> Callable[[Judgement], Judgement]:
-    """Register a function as an oracle of `invariant` for facts of these kinds."""
+    """Register a function as an oracle of `invariant` for these kinds of facts, by default all."""
+    if callable(invariant):
+        raise TypeError("@oracle needs an invariant first, as in @oracle(Invariant.STRAYS)")
 
     def register(function: Judgement) -> Judgement:
         name = function.__name__

@@ -1,0 +1,139 @@
+"""Every oracle runs, is rejected, or is reported as not run.  Skipped faults are reported, too."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Generator
+from typing import Any
+
+import pytest
+
+from etcdmesos.simulation import schedule
+from etcdmesos.simulation.facts import Erased, Fact, RecordReplaced, Settled
+from etcdmesos.simulation.faults import registered
+from etcdmesos.simulation.invariants import Invariant
+from etcdmesos.simulation.judging import Violation
+from etcdmesos.simulation.options import Options
+from etcdmesos.simulation.oracles import books
+from etcdmesos.simulation.oracles.books import oracle
+from etcdmesos.simulation.world import World
+
+
+class Alarm(Fact): ...
+
+
+class FireAlarm(Alarm): ...
+
+
+@pytest.fixture(autouse=True)
+def _forget_new_oracles(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(books, "_registered", {o.name: o for o in books.registered()})
+
+
+@pytest.mark.parametrize("kinds", [(), (Fact,)])
+def test_an_oracle_for_all_facts_fails_a_run(kinds: tuple[type[Fact], ...]) -> None:
+    @oracle(Invariant.STRAYS, *kinds)
+    def always_objects(_books: Any, _fact: Fact) -> Generator[str]:
+        yield "wrong"
+
+    assert schedule.run(Options()).oracle == "always_objects"
+
+
+@pytest.mark.parametrize("kinds", [(Alarm,), (Alarm, FireAlarm)])
+def test_an_oracle_receives_each_subclass_once(kinds: tuple[type[Fact], ...]) -> None:
+    received: list[Fact] = []
+    oracle(Invariant.STRAYS, *kinds)(lambda _, fact: received.append(fact))
+    world = World(Options())
+    for fact in (Fact(), Alarm(), FireAlarm()):
+        world.see(fact)
+    assert received == [Alarm(), FireAlarm()]
+
+
+def test_an_oracle_that_needs_the_record_stops_when_the_record_is_lost() -> None:
+    received: list[Fact] = []
+    oracle(Invariant.STRAYS, Alarm)(lambda _, fact: received.append(fact))
+    world = World(Options())
+    for fact in (Alarm(), RecordReplaced(record=None), Alarm(), FireAlarm()):
+        world.see(fact)
+    assert received == [Alarm()]
+
+
+def returning(verdict: Any) -> Generator[str, None, Any]:
+    yield from ()
+    return verdict
+
+
+@pytest.mark.parametrize(
+    ("verdict", "detail"),
+    [
+        (lambda: False, "returned False for Alarm"),
+        (lambda: 0, "returned 0 for Alarm"),
+        (lambda: "it burns", "it burns"),
+        (lambda: ["it burns"], "it burns"),
+        (lambda: returning(False), "returned False for Alarm"),
+        (lambda: returning("it burns"), "it burns"),
+    ],
+)
+def test_a_returned_complaint_is_a_violation(verdict: Any, detail: str) -> None:
+    oracle(Invariant.STRAYS)(lambda *_: verdict())
+    with pytest.raises(Violation) as raised:
+        World(Options()).see(Alarm())
+    assert raised.value.detail == detail
+
+
+@pytest.mark.parametrize("verdict", [None, True, "", []])
+def test_an_oracle_without_a_complaint_passes(verdict: Any) -> None:
+    oracle(Invariant.STRAYS)(lambda *_: verdict)
+    world = World(Options())
+    assert "<lambda>" in world.oracles_not_run
+    world.see(Alarm())
+    assert "<lambda>" not in world.oracles_not_run
+
+
+async def coroutine(*_: Any) -> None: ...
+
+
+async def async_generator(*_: Any) -> AsyncIterator[str]:
+    yield "wrong"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "function", "message"),
+    [
+        ((returning,), returning, "needs an invariant"),
+        ((Settled,), returning, "needs an invariant"),
+        ((Invariant.STRAYS, World), returning, "oracle returning: .*World.* is not a kind of fact"),
+        ((Invariant.STRAYS, Erased(process=1)), returning, "is not a kind of fact"),
+        ((Invariant.STRAYS,), coroutine, "oracle coroutine is async"),
+        ((Invariant.STRAYS,), async_generator, "is async"),
+    ],
+)
+def test_an_oracle_that_cannot_run_is_rejected(arguments: Any, function: Any, message: str) -> None:
+    with pytest.raises(TypeError, match=message):
+        oracle(*arguments)(function)
+
+
+def test_inject_reports_a_skipped_fault() -> None:
+    trace: list[str] = []
+    world = World(Options(), write=trace.append)
+    fault = registered()["EtcdKilled"]()
+    assert world.inject(fault) is False
+    assert trace[-1].endswith(f"skipped        {fault!r} is not possible now")
+    world.start()
+    world.run(10.0)
+    assert world.inject(fault) is True
+    assert world.faults_skipped == world.faults_injected == {"EtcdKilled": 1}
+
+
+def test_the_outcome_and_the_summary_show_what_was_not_tested() -> None:
+    @oracle(Invariant.STRAYS, Alarm)
+    def nothing_burns(_books: Any, _fact: Alarm) -> bool:
+        return False
+
+    outcome = schedule.run(Options(faults={"BackupRots": 1.0}, faults_wanted=2))  # no backups
+    assert outcome.faults_skipped == {"BackupRots": 2}
+    assert "nothing_burns" in outcome.oracles_not_run
+    report = schedule.Report()
+    report.add(outcome)
+    report.add(outcome)
+    assert "\nskipped     BackupRots 4\n" in report.text(1.0)
+    assert "nothing_burns" in report.text(1.0).partition("\nnot checked ")[2]
