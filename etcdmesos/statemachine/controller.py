@@ -7,9 +7,9 @@ matches the model.  Finally, that state's `reconcile` actions decide which comma
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
-from inspect import iscoroutinefunction
+from inspect import isasyncgenfunction, iscoroutinefunction
 from types import FunctionType, ModuleType
 from typing import Any, Generic, Self, TypeVar
 
@@ -57,8 +57,9 @@ R = TypeVar("R")
 C = TypeVar("C", bound=StepContext[Any])
 K = TypeVar("K")
 
-Invariant = Callable[[M, Step[M, R]], None]
-"""Takes the previous model and a step, and raises InvariantBroken to reject the step."""
+Invariant = Callable[[M, Step[M, R]], object]
+"""Takes the previous model and a step.  To reject the step, it raises InvariantBroken, returns
+False, or returns or yields a message."""
 
 
 class Controller(Generic[C, M, R]):
@@ -107,7 +108,7 @@ class Controller(Generic[C, M, R]):
         if model and issubclass(model, Durable) and not model.custom_format:
             saved_types(model, self.commands)
         self._invariants = tuple(invariants)
-        if any(map(iscoroutinefunction, self._invariants)):
+        if any(iscoroutinefunction(f) or isasyncgenfunction(f) for f in self._invariants):
             raise TypeError("an invariant is never awaited: define it with `def`, not `async def`")
         self._bind(definition, conditions or {}, actions or {})
 
@@ -127,8 +128,7 @@ class Controller(Generic[C, M, R]):
         InvariantBroken if the step would violate an invariant.  In both cases `model` stays valid.
         """
         step = self._finish(model, react(self.chart, self._begin(model, event, now)))
-        for invariant in self._invariants:
-            invariant(model, step)
+        _check_invariants(self._invariants, model, step)
         return step
 
     def variant(self, definition: Definition | None = None, /, **functions: Any) -> Self:
@@ -178,6 +178,16 @@ class Controller(Generic[C, M, R]):
         )
 
 
+def _check_invariants(invariants: Iterable[Invariant[M, R]], before: M, step: Step[M, R]) -> None:
+    for invariant in invariants:
+        result = invariant(before, step)
+        if isinstance(result, Iterator | list):
+            result = next((str(item) for item in result if item not in (None, True, "")), None)
+        if result is False or (isinstance(result, str | Exception) and result):
+            name = getattr(invariant, "__name__", invariant)
+            raise InvariantBroken(f"{name}: {result or 'the invariant returned False'}")
+
+
 def tolerant_if_variant(
     controller: Controller[C, M, R], note: Callable[[Exception], None]
 ) -> Controller[C, M, R]:
@@ -190,8 +200,7 @@ def tolerant_if_variant(
 
     def check(before: M, step: Step[M, R]) -> None:
         try:
-            for invariant in controller._invariants:
-                invariant(before, step)
+            _check_invariants(controller._invariants, before, step)
         except Exception as error:
             note(error)
 
