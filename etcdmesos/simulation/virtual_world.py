@@ -94,13 +94,16 @@ class VirtualWorld:
     def inject(self, fault: Fault) -> bool:
         """Inject a fault now, or skip it if it is not available.  Return True if injected."""
         if not fault.available(self):
-            self.faults_skipped[fault.name] = self.faults_skipped.get(fault.name, 0) + 1
-            self.say("skipped", f"{fault!r} is not possible now")
+            self._skip(fault)
             return False
         self.faults_injected[fault.name] = self.faults_injected.get(fault.name, 0) + 1
         self.say("fault", repr(fault))
         fault.inject(self)
         return True
+
+    def _skip(self, fault: Fault) -> None:
+        self.faults_skipped[fault.name] = self.faults_skipped.get(fault.name, 0) + 1
+        self.say("skipped", f"{fault!r} is not possible now")
 
     def undo_after(self, seconds: float, undo: Callable[[], object]) -> None:
         """Undo a fault in `seconds`, or when everything is healed."""
@@ -195,7 +198,11 @@ def break_down(world: VirtualWorld, course: Course, kinds: Mapping[str, type[Fau
         for _ in range(len(names)):
             kind = kinds[random.choices(names, weights)[0]]
             seconds = round(random.expovariate(1.0 / course.fault_seconds), 3)
-            if world.inject(kind(pick=random.randrange(PICKS), seconds=seconds)):
+            fault = kind(pick=random.randrange(PICKS), seconds=seconds)
+            if not fault.available(world):
+                world._skip(fault)
+            else:
+                world.inject(fault)
                 world.check()
                 break
     world.run(random.expovariate(1.0 / course.fault_pause))
