@@ -17,13 +17,12 @@ from etcdmesos.simulation.clock import Clock, Timer
 from etcdmesos.statemachine.loop import (
     Loop,
     Ports,
-    Save,
     StepFunction,
     StepWatcher,
     Turn,
-    after_loading,
 )
-from etcdmesos.statemachine.ports import CommandPort, RecordStore
+from etcdmesos.statemachine.ports import CommandPort
+from etcdmesos.statemachine.saving import Read, Save
 from etcdmesos.statemachine.step import (
     Command,
     CommandFailed,
@@ -36,7 +35,7 @@ from etcdmesos.statemachine.step import (
     TimerFired,
 )
 
-__all__ = ["CoreHost", "ErasableStore", "Immediate", "Store"]
+__all__ = ["CoreHost", "ErasableStore", "Store"]
 
 M = TypeVar("M")
 R = TypeVar("R")
@@ -73,34 +72,6 @@ class ErasableStore(Store[R], Protocol[R]):
     def put_aside(self, done: Callable[[str | StoreError], None], /) -> None:
         """Keep what is stored under another name, which `done` gets."""
         ...
-
-
-class Immediate(Generic[R]):
-    """An ordinary RecordStore, which answers in no virtual time, as a Store."""
-
-    def __init__(self, store: RecordStore[R]) -> None:
-        self._store = store
-
-    def load(self, done: Callable[[R | StoreError | None], None], /) -> None:
-        try:
-            answer: R | StoreError | None = self._store.load()
-        except StoreError as error:
-            answer = error
-        done(answer)
-
-    def save(self, record: R, done: Callable[[StoreError | None], None], /) -> None:
-        try:
-            self._store.save(record)
-        except StoreError as error:
-            done(error)
-        else:
-            done(None)
-
-    def close(self) -> None:
-        self._store.close()
-
-    def abandon(self) -> None:
-        self._store.close()
 
 
 class CoreHost(Generic[M, R]):
@@ -146,8 +117,8 @@ class CoreHost(Generic[M, R]):
         self._woken: Timer | None = None
         self._turn: Turn[R] | None = None
         """What is left of the event under way."""
-        self._answer: StoreError | None = None
-        """What became of the save that its turn waits for."""
+        self._answer: R | StoreError | None = None
+        """The store's answer to the turn's last request."""
 
     # Its life
 
@@ -270,12 +241,16 @@ class CoreHost(Generic[M, R]):
             if self.exit_status is not None and self._alive:
                 self._leave(self.exit_status)
             return
+        if isinstance(asked, Read):
+            self._blocked = True
+            self._store.load(self._store_answered)
+            return
         if isinstance(asked, Save):
             if self.before_save is not None and not self.before_save():
                 self.kill()
             else:
                 self._blocked = True
-                self._store.save(asked.record, self._save_ended)
+                self._store.save(asked.record, self._store_answered)
             return
         if self.before_command is not None and not self.before_command(asked):
             self.kill()
@@ -291,9 +266,9 @@ class CoreHost(Generic[M, R]):
             raise error
         self.on_error(event, error)
 
-    def _save_ended(self, error: StoreError | None) -> None:
+    def _store_answered(self, answer: R | StoreError | None) -> None:
         if self._alive:
-            self._answer = error
+            self._answer = answer
             self._unblock()
 
     def _unblock(self) -> None:
@@ -315,7 +290,7 @@ class CoreHost(Generic[M, R]):
 
     def _load_ended(self, answer: R | StoreError | None) -> None:
         if self._alive:
-            self.post(after_loading(answer))
+            self.post(self._core.loaded(answer))
             self._unblock()
 
     def _erase(self, command: DeleteRecord | PutRecordAside) -> None:

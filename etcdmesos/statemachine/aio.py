@@ -9,26 +9,23 @@ from contextlib import suppress
 from inspect import isawaitable
 from typing import Any, TypeVar
 
-from etcdmesos.statemachine.loop import Save
+from etcdmesos.statemachine.loop import STORE_COMMANDS
 from etcdmesos.statemachine.ports import AsyncPort, CommandPort, Post
 from etcdmesos.statemachine.runtime import BaseRuntime
+from etcdmesos.statemachine.saving import Read, Save
 from etcdmesos.statemachine.step import (
     Command,
-    CommandDone,
     CommandUnknown,
-    DeleteRecord,
     Event,
-    LoadRecord,
-    PutRecordAside,
     TimerFired,
 )
-from etcdmesos.statemachine.threads import Functions, outcome
+from etcdmesos.statemachine.threads import Functions, outcome, result_event
 
 M = TypeVar("M")
 R = TypeVar("R")
 A = TypeVar("A")
 
-FOR_THE_STORE = (Save, LoadRecord, DeleteRecord, PutRecordAside)
+FOR_THE_STORE = (Save, Read, *STORE_COMMANDS)
 
 
 class AsyncRuntime(BaseRuntime[M, R]):
@@ -138,8 +135,7 @@ class Coroutines:
 
     async def _carry_out(self, command: Command) -> Event:
         result = self._functions[type(command)](command)
-        event = await result if isawaitable(result) else result
-        return event or CommandDone(command=command)
+        return result_event(command, await result if isawaitable(result) else result)
 
     def _report(self, task: asyncio.Task[Event]) -> None:
         command = self._tasks.pop(task)

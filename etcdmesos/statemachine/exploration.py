@@ -143,7 +143,7 @@ class _Process(VirtualProcess):
         other._environment, other._transcript = deepcopy(self._environment), Transcript()
         if hasattr(self, "loop"):
             other.loop = other._new_loop(self.loop.model)
-            other.loop.wake_at = self.loop.wake_at
+            other.loop.wake_at, other.loop.store = self.loop.wake_at, copy(self.loop.store)
         return other
 
     def identity(self, number: Numbering) -> int:

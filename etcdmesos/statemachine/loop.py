@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Generator
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
-from attrs import frozen
+from attrs import evolve
 
 from etcdmesos.errors import (
     RecordTooNew,
@@ -22,16 +22,20 @@ from etcdmesos.errors import (
     StoreForbidden,
 )
 from etcdmesos.statemachine.asking import ended, ended_by
-from etcdmesos.statemachine.context import changed, queue_field, queue_of
+from etcdmesos.statemachine.context import Durable, changed, queue_field, queue_of
 from etcdmesos.statemachine.ordering import advanced
 from etcdmesos.statemachine.ports import CommandPort
+from etcdmesos.statemachine.saving import Read, Save, StoreView
 from etcdmesos.statemachine.step import (
     Command,
     CommandDone,
     CommandFailed,
     CommandUnknown,
+    DeleteRecord,
     Event,
     Exit,
+    LoadRecord,
+    PutRecordAside,
     RecordLoaded,
     RecordPutAside,
     RecordUnavailable,
@@ -50,16 +54,11 @@ loop."""
 StepFunction = Callable[[M, Event, float], Step[M, R]]
 StepWatcher = Callable[[Event, M, Step[M, R]], None]
 
+Request = Save[R] | Read | Command
+Turn = Generator[Request[R], Any, None]
+"""What one event asks of the driver, in order.  A Save and a Read need an answer."""
 
-@frozen
-class Save(Generic[R]):
-    """`record` is to be made durable; answered with None, or with the error."""
-
-    record: R
-
-
-Turn = Generator[Save[R] | Command, StoreError | None, None]
-"""What one event asks of the driver, one thing after the other.  Only a Save wants an answer."""
+STORE_COMMANDS = (LoadRecord, DeleteRecord, PutRecordAside)
 
 
 class Loop(Generic[M, R]):
@@ -82,6 +81,7 @@ class Loop(Generic[M, R]):
         """When TimerFired is wanted, unless another event comes first."""
         self.urgent: deque[Event] = deque()
         """Events to be taken before any other."""
+        self.store: StoreView[R] = StoreView()
         self._latest = model
         """The core's: what it decided may not be saved yet."""
         self._step = step
@@ -92,7 +92,7 @@ class Loop(Generic[M, R]):
         """Let the core step, and ask for what the step wants."""
         before = self._latest
         try:
-            step = self._step(before, event, now)
+            step = self._with_missing_save(self._step(before, event, now))
         except Exception as error:
             # The model stays as it was: an event that cannot be taken in must not end the loop.
             # But the command that it ended is under way no more.
@@ -102,7 +102,7 @@ class Loop(Generic[M, R]):
             return
         self._latest = step.model
         self.wake_at = step.wake_at
-        failure = None if step.save is None else (yield Save(step.save))
+        failure = None if step.save is None else (yield from self.store.save(step.save))
         if failure is None:
             self.model = step.model
             yield from step.commands
@@ -110,9 +110,31 @@ class Loop(Generic[M, R]):
             self._drop(step.commands, failure)
         self._on_step(event, before, step)
 
+    def _with_missing_save(self, step: Step[M, Any]) -> Step[M, R]:
+        """Save a Durable model before its commands if the store may hold something else.
+
+        The core saves only what a step changes, which excludes the fields that `start` has set.
+        """
+        model, commands = step.model, step.commands
+        if not isinstance(model, Durable) or step.save is not None or model.save_at is not None:
+            return step
+        sends = any(not isinstance(command, Exit) for command in commands)
+        uses_store = any(isinstance(command, STORE_COMMANDS) for command in commands)
+        if not sends or uses_store or not self.store.lacks(model.record):
+            return step
+        return evolve(step, save=model.record)
+
+    def loaded(self, answer: R | StoreError | None) -> Event:
+        """Note the store's answer to LoadRecord, and return the event for the core."""
+        if not isinstance(answer, StoreError):
+            self.store.confirm(answer)
+        return after_loading(answer)
+
     def erased(self, command: Command, answer: str | StoreError | None) -> None:
         """Tell the core next how `command` ended, which was to take the record away: whatever it
         took in before that would be saved, and be a record again."""
+        if not isinstance(answer, StoreError):
+            self.store.confirm(None, erased=True)
         self.urgent.append(_after_erasing(command, answer))
 
     def _drop(self, commands: tuple[Command, ...], failure: StoreError) -> None:

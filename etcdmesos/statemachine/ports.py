@@ -70,7 +70,8 @@ class RecordStore(Protocol[R]):
         """Write `record` over the version last seen, and return only when it is durable.
 
         Raises SaveConflict (not written, because another process changed the record), SaveUnknown
-        (the response was lost) or StoreUnavailable (not written).
+        (the response was lost) or StoreUnavailable (not written).  After SaveUnknown, the runtime
+        calls `load` and compares the result with the records that it has sent.
         """
         ...
 

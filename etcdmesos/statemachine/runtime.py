@@ -17,14 +17,14 @@ from etcdmesos.errors import StoreError
 from etcdmesos.statemachine.loop import (
     Loop,
     Ports,
-    Save,
+    Request,
     StepFunction,
     StepWatcher,
     Turn,
-    after_loading,
     endless,
 )
 from etcdmesos.statemachine.ports import AsyncPort, Clock, CommandPort, ErasableStore, RecordStore
+from etcdmesos.statemachine.saving import Read, Save
 from etcdmesos.statemachine.step import (
     Command,
     CommandFailed,
@@ -124,13 +124,13 @@ class BaseRuntime(Generic[M, R]):
         self._ports.close()
         self._store.close()
 
-    def _do(self, asked: Save[R] | Command) -> StoreError | None:
+    def _do(self, asked: Request[R]) -> R | StoreError | None:
         if isinstance(asked, Save):
-            error = _answer(lambda: self._store.save(asked.record))
-            self._say_whether_saved("" if error is None else str(error))
-            return error
+            return _answer(lambda: self._store.save(asked.record))
+        if isinstance(asked, Read):
+            return _answer(self._store.load)
         if isinstance(asked, LoadRecord):
-            self.post(after_loading(_answer(self._store.load)))
+            self.post(self._loop.loaded(_answer(self._store.load)))
         elif isinstance(asked, DeleteRecord | PutRecordAside):
             self._erase(asked)
         elif isinstance(asked, Exit):
@@ -140,7 +140,7 @@ class BaseRuntime(Generic[M, R]):
             self.post(failure)
         return None
 
-    def _say_whether_saved(self, error: str) -> None:
+    def _log_save(self, error: str) -> None:
         """Log only changes.  Saves are retried every second, and the log may be on a full disk."""
         if error == self._not_saved:
             return
@@ -166,6 +166,7 @@ class BaseRuntime(Generic[M, R]):
             log.warning("the controller has a bug: %s", mistake)
 
     def _show(self, event: Event, before: M, step: Step[M, R]) -> None:
+        self._log_save(self._loop.store.last_error)
         if mistake := endless(event, before, step, self._taken_at or 0.0):
             self._warn(mistake)
         if self._on_step is None:

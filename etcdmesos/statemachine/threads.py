@@ -226,7 +226,19 @@ class Functions(Port):
         result = self._functions[type(command)](command)
         if isinstance(result, Coroutine):
             result = _awaited(command, result)
-        return result or CommandDone(command=command)
+        return result_event(command, result)
+
+
+def result_event(command: Command, result: object) -> Event:
+    """The event for a function's result.  An empty result, such as exit status 0, is a success."""
+    if isinstance(result, Event):
+        return result
+    if result or result is False:
+        raise TypeError(
+            f"{type(command).__name__} returned {result!r}, which is not an event:"
+            " return None for success, a CommandFailed, or an observation"
+        )
+    return CommandDone(command=command)
 
 
 def _awaited(command: Command, coroutine: Coroutine[Any, Any, Event | None]) -> Event | None:

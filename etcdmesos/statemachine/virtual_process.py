@@ -23,7 +23,8 @@ from etcdmesos.statemachine.checks import (
 )
 from etcdmesos.statemachine.context import SOON
 from etcdmesos.statemachine.environment import Environment, happenings, listed, possible
-from etcdmesos.statemachine.loop import Loop, Save, after_loading, endless
+from etcdmesos.statemachine.loop import Loop, Request, endless
+from etcdmesos.statemachine.saving import Read, Save
 from etcdmesos.statemachine.step import (
     Command,
     CommandDone,
@@ -303,13 +304,15 @@ class VirtualProcess:
             if instant:
                 self._complete(instant[0])
 
-    def do(self, asked: Save[Any] | Command) -> StoreError | None:
-        """Save a record or send a command."""
+    def do(self, asked: Request[Any]) -> Any:
+        """Save or read the record, or send a command."""
+        if isinstance(asked, Read):
+            return self.record
         if isinstance(asked, Save):
             return self._save_record(asked.record)
         self._transcript.then("sends", asked)
         if isinstance(asked, LoadRecord):
-            self.loop.urgent.append(after_loading(self.record))
+            self.loop.urgent.append(self.loop.loaded(self.record))
         elif isinstance(asked, DeleteRecord | PutRecordAside):
             self.record = None
             self.loop.erased(asked, None if isinstance(asked, DeleteRecord) else "aside")

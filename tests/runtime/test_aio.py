@@ -45,15 +45,16 @@ def test_a_command_runs_on_the_callers_loop_after_the_save(tmp_path):
     RecordFile(tmp_path / "bell", Bell).close()  # the lock is free
 
 
-@pytest.mark.parametrize("error", [TimeoutError, KeyError, asyncio.CancelledError])
+@pytest.mark.parametrize("error", [TimeoutError, KeyError, asyncio.CancelledError, False])
 @pytest.mark.parametrize("port", [Coroutines, Functions])
-def test_a_coroutine_that_raises_is_retried(error, port, monkeypatch):
+def test_a_coroutine_that_raises_or_returns_false_is_retried(error, port, monkeypatch):
     monkeypatch.setattr(Ring, "first_pause", 0.01)
-    errors, events = [error], []
+    errors, events = [error, None], []
 
     async def ring(_command):
-        if errors:
-            raise errors.pop()
+        if result := errors.pop(0):
+            raise result
+        return result
 
     runtime = runtime_with(ring, NoRecord(), port, on_step=lambda event, *_: events.append(event))
     assert asyncio.run(asyncio.wait_for(runtime.run(Pressed()), 60)) == 7

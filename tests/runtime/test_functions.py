@@ -41,6 +41,11 @@ def raising(error):
     return work
 
 
+def not_an_event(result):
+    advice = "return None for success, a CommandFailed, or an observation"
+    return TypeError(f"Call returned {result!r}, which is not an event: {advice}")
+
+
 GATE = threading.Event()
 WORK = {
     "nothing": lambda: None,
@@ -51,6 +56,8 @@ WORK = {
     "exited": raising(subprocess.CalledProcessError(2, "fence")),
     "bug": raising(KeyError("planted")),
     "forgotten": lambda: "db-1",
+    "declined": lambda: False,
+    "exit status": lambda: subprocess.check_call(["true"]),
     "main": raising(SystemExit(1)),
     "slow": lambda: GATE.wait(WITHIN) and None,
 }
@@ -66,11 +73,9 @@ WORK = {
         ("refused", CommandFailed, "down"),
         ("exited", CommandUnknown, "Command 'fence' returned non-zero exit status 2."),
         ("bug", CommandUnknown, "error in the program: KeyError('planted')"),
-        (
-            "forgotten",
-            CommandUnknown,
-            "error in the program: TypeError(\"Call returned 'db-1', which is not an event\")",
-        ),
+        ("forgotten", CommandUnknown, f"error in the program: {not_an_event('db-1')!r}"),
+        ("declined", CommandUnknown, f"error in the program: {not_an_event(False)!r}"),
+        ("exit status", CommandDone, ""),
         ("main", CommandUnknown, "error in the program: SystemExit(1)"),
     ],
 )

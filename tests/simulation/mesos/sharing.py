@@ -12,13 +12,14 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.clock import Clock
-from etcdmesos.simulation.core_host import CoreHost, Immediate
+from etcdmesos.simulation.core_host import CoreHost
 from etcdmesos.simulation.hosts import Hosts
 from etcdmesos.simulation.mesos.agent import Container
 from etcdmesos.simulation.mesos.options import AgentSpec, FrameworkInfo, MesosOptions
 from etcdmesos.simulation.mesos.world import SimulatedMesos
 from etcdmesos.simulation.network import Network
 from etcdmesos.statemachine.step import TimerFired
+from tests.simulation.mesos.immediate_store import Immediate
 
 CONTROLLER = Controller()
 Gang = CoreHost[Model, Record]

@@ -14,7 +14,7 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.simulation.clock import Clock
-from etcdmesos.simulation.core_host import CoreHost, Immediate
+from etcdmesos.simulation.core_host import CoreHost
 from etcdmesos.simulation.etcd.world import EtcdClient, EtcdWorld
 from etcdmesos.simulation.executor_host import ExecutorHosts
 from etcdmesos.simulation.hosts import Hosts
@@ -23,6 +23,7 @@ from etcdmesos.simulation.mesos.world import SimulatedMesos
 from etcdmesos.simulation.network import Network
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandFailed, Event, TimerFired
+from tests.simulation.mesos.immediate_store import Immediate
 
 SCHEDULER = "scheduler"
 CONTROLLER = Controller()
