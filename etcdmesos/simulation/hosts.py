@@ -251,11 +251,11 @@ class Supervised(Generic[M, R]):
         self._begun(core, self._clock)
         core.start(TimerFired())
 
-    def kill(self) -> None:
-        """SIGKILL; the supervisor starts the next one."""
+    def kill(self, downtime: float = RESTART_AFTER) -> None:
+        """SIGKILL.  The supervisor starts the next process after `downtime` seconds."""
         if self._core is not None and self.running:
             self._core.kill()
-            self._ended("killed")
+            self._ended("killed", downtime)
 
     def post(self, event: Event) -> None:
         """Have an event arrive at the running process."""
@@ -324,12 +324,12 @@ class Supervised(Generic[M, R]):
         self.last_exit = f"exit {status}: {reason}" if reason else f"exit {status}"
         self._ended(self.last_exit)
 
-    def _ended(self, how: str) -> None:
+    def _ended(self, how: str, downtime: float = RESTART_AFTER) -> None:
         if self in self.host.processes:
             self.host.processes.remove(self)
         self._say(how)
         if self.supervised:
-            self._world.clock.call_after(RESTART_AFTER, self.start)
+            self._world.clock.call_after(downtime, self.start)
 
     def _say(self, what: str) -> None:
         self._world.say(f"{self.name} {self.process}", what)

@@ -13,7 +13,8 @@ docs/simulation.md has a whole one.
 from __future__ import annotations
 
 import warnings
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable
 from random import Random
 from typing import Any, ClassVar, TypeVar
 
@@ -21,16 +22,20 @@ from attrs import frozen
 
 from etcdmesos.simulation.accidents import ACCIDENTS, Fault
 from etcdmesos.simulation.hosts import Supervised
-from etcdmesos.simulation.judging import Fact, Judge, Oracle, Violation
+from etcdmesos.simulation.judging import Fact, Judge, Oracle, Verdict, Violation, not_run
 from etcdmesos.simulation.trial_program import CarriedOut, Program, Stepped
 from etcdmesos.simulation.virtual_world import VirtualWorld, break_down, draw
 from etcdmesos.statemachine.controller import Controller
+from etcdmesos.statemachine.coverage import Coverage
 from etcdmesos.statemachine.environment import (
     Environment,
     Events,
     happenings,
     listed,
     possible,
+)
+from etcdmesos.statemachine.faults import (
+    RandomFaults,
 )
 from etcdmesos.statemachine.step import (
     Command,
@@ -46,9 +51,11 @@ overtake each other."""
 BETWEEN_HAPPENINGS = (0.1, 1.0, 10.0, 100.0)
 """Mean seconds, drawn for each pause."""
 HAPPENINGS_WITHIN = 600.0
-"""Seconds after the last fault for which a run waits for the environment's remaining events."""
+"""Seconds after the last fault for which a run waits for its job and its outside events."""
+UNDISTURBED = 0.2
+"""The share of runs without timed faults and outside events, which could wake a hung controller."""
 
-F = TypeVar("F", bound=Callable[..., Iterator[str]])
+F = TypeVar("F", bound=Callable[..., Verdict])
 
 
 @frozen(kw_only=True)
@@ -64,8 +71,7 @@ def oracle(invariant: str, *kinds: type[Fact]) -> Callable[[F], F]:
         raise TypeError('write @oracle("what always holds") before the method')
 
     def mark(method: F) -> F:
-        judged = kinds or (Stepped, CarriedOut, Settled)
-        method.of_oracle = Oracle(method.__name__, invariant, judged, method)  # type: ignore[attr-defined]
+        method.of_oracle = Oracle(method.__name__, invariant, kinds, method)  # type: ignore[attr-defined]
         return method
 
     return mark
@@ -165,14 +171,20 @@ class Trial(VirtualWorld):
     def _run_faults_and_settle(self) -> None:
         kinds = {kind.name: kind for kind in self.faults}
         self.program.slowest = self.apart("slowest").choice(SLOWEST_COMMANDS)
+        self.program.random_faults = RandomFaults(self.apart("calls"))
         self.program.start()
-        left = happenings(self._environment)
-        self._plan_happening(self.apart("happenings"), left)
-        break_down(self, draw(self.apart("swarm"), list(kinds)), kinds)
+        random = self.apart("happenings")
+        undisturbed = random.random() < UNDISTURBED
+        events = _OutsideEvents(self, random, omitted_share=1.0 if undisturbed else 0.1)
+        if undisturbed:
+            self._wait(lambda: self.program.has_moved and self._has_settled(), HAPPENINGS_WITHIN)
+        if not (undisturbed and self.program.has_moved):
+            break_down(self, draw(self.apart("swarm"), list(kinds)), kinds)
         self.run(max(0.0, self.program.last_request_at - self.clock.now))
-        self._wait(lambda: not possible(self._environment, left), HAPPENINGS_WITHIN)
+        self._wait(lambda: not events.possible() and self._has_settled(), HAPPENINGS_WITHIN)
         self.heal()
         self.run(LOOKS_EVERY)  # a process that was paused still has events in its queue
+        self._wait(lambda: not self.program.idle, Command.longest_pause)  # it may await a retry
         self._wait(lambda: not self.program.busy and self._has_settled(), self.settles_within)
         if not self._has_settled():
             state = getattr(self.model, "phase", "not running")
@@ -194,41 +206,70 @@ class Trial(VirtualWorld):
             raise NotImplementedError(f"{type(self).__name__} {said}")
         return self._environment
 
-    def _plan_happening(self, random: Random, left: dict[str, float]) -> None:
-        """After a random pause, call one of the environment's marked methods, and repeat."""
 
-        def happen() -> None:
-            if self.healed:
-                return
-            names = possible(self._environment, left)
-            if names and self.program.running:
-                left[name := random.choice(names)] -= 1
-                self.say("environment", name.replace("_", " "))
-                for event in listed(getattr(self._environment, name)()):
-                    self.program.post(event)
-            self._plan_happening(random, left)
+class _OutsideEvents:
+    """Calls the environment's marked methods, at random times and soon after changes of state."""
 
-        self.clock.call_after(random.expovariate(1 / random.choice(BETWEEN_HAPPENINGS)), happen)
+    def __init__(self, world: Trial, random: Random, omitted_share: float) -> None:
+        self._world, self._program, self._random = world, world.program, random
+        self._left = happenings(world.program.environment)
+        self._omitted = {name for name in self._left if random.random() < omitted_share}
+        world.program.on_new_state = self._race
+        self._plan()
+
+    def possible(self) -> list[str]:
+        """The methods that may be called now.  A controller without work may need any of them."""
+        names = possible(self._program.environment, self._left)
+        return [name for name in names if name not in self._omitted or self._program.idle]
+
+    def _race(self) -> None:
+        for name in self._left:
+            if self._random.random() < 0.35:
+                self._world.clock.call_after(self._random.uniform(0.0, 0.01), self._happen, [name])
+
+    def _plan(self) -> None:
+        if not self._world.healed:
+            pause = self._random.expovariate(1 / self._random.choice(BETWEEN_HAPPENINGS))
+            self._world.clock.call_after(pause, self._happen, self._left)
+            self._world.clock.call_after(pause, self._plan)
+
+    def _happen(self, candidates: Collection[str]) -> None:
+        names = [name for name in self.possible() if name in candidates]
+        if names and self._program.running and not self._world.healed:
+            self._left[name := self._random.choice(names)] -= 1
+            self._world.say("environment", name.replace("_", " "))
+            for event in listed(getattr(self._program.environment, name)()):
+                self._program.post(event)
 
 
 class IdleRuns(UserWarning):
     """Some runs passed without testing anything."""
 
 
-def simulate(trial: type[Trial], seeds: Iterable[int]) -> tuple[int, ...]:
+class IdleSeeds(tuple[int, ...]):
+    """The seeds of the runs that did nothing."""
+
+    coverage: Coverage
+
+
+def simulate(trial: type[Trial], seeds: Iterable[int]) -> IdleSeeds:
     """Run the trial once for each seed.  Raises Violation, with the call that replays the run.
 
-    Returns the seeds of the runs that did nothing, and warns with IdleRuns if there are any.
+    Returns the seeds of the runs that did nothing, and warns with IdleRuns if there are any.  The
+    result's `coverage` lists what no run has tested, which is also logged.
 
     If a variant only breaks its own invariant, the other seeds still run, because an oracle may
     find the bug in one of them.
     """
     idle, runs, dropped = [], 0, 0
+    coverage, checks = Coverage(), Counter[str]()
+    injected, skipped = set[str](), set[str]()
     postponed: Violation | None = None
     for seed in seeds:
         world, replay = None, f"replay: {trial.__name__}({seed}, print).go()"
         try:
             world = trial(seed)
+            world.program.coverage = coverage = coverage if runs else Coverage.of(world.controller)
             world.go()
         except Violation as broken:
             broken.add_line(replay)
@@ -243,6 +284,9 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> tuple[int, ...]:
             error.add_note(replay)
             raise
         runs += 1
+        checks.update(world.checks)
+        injected.update(world.faults_injected)
+        skipped.update(world.faults_skipped)
         if world.program.idle:
             idle.append(seed)
             dropped += world.program.lost_events
@@ -253,4 +297,8 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> tuple[int, ...]:
         said = f"{len(idle)} of {runs} runs did nothing, such as {first}"
         why = "events were lost while the process was down" if dropped else "no command was sent"
         warnings.warn(f"{said}: {why}; deliver events with `send`", IdleRuns, stacklevel=2)
-    return tuple(idle)
+    coverage.oracles, coverage.faults = not_run(checks), sorted(skipped - injected)
+    coverage.log("simulate")
+    result = IdleSeeds(idle)
+    result.coverage = coverage
+    return result

@@ -3,29 +3,47 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from attrs import define, frozen
 
-from etcdmesos.errors import StoreError, StoreUnavailable
+from etcdmesos.errors import StoreError
+from etcdmesos.simulation.accidents import (
+    CrashesAtCommand,
+    CrashesAtSave,
+    DiskFull,
+    Fault,
+    MessagesLost,
+)
 from etcdmesos.simulation.clock import ProcessClock
 from etcdmesos.simulation.core_host import CoreHost
 from etcdmesos.simulation.hosts import Host, Supervised
 from etcdmesos.simulation.judging import Fact, ImpossibleWorld, Violation
 from etcdmesos.simulation.network import CallFailure, Exchange
-from etcdmesos.statemachine.asking import ended_by
 from etcdmesos.statemachine.checks import (
     AnyController,
     check_outcome,
-    pure_step,
+    completed_by,
     requested_in,
     stored,
 )
 from etcdmesos.statemachine.controller import tolerant_if_variant
+from etcdmesos.statemachine.coverage import Coverage
 from etcdmesos.statemachine.environment import Environment, check, listed
+from etcdmesos.statemachine.faults import (
+    CRASHES_AFTER,
+    CRASHES_BEFORE,
+    FAILS,
+    SAVE_FAULTS,
+    CallFault,
+    RandomFaults,
+    command_faults,
+    report_save,
+)
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import (
     Command,
@@ -42,6 +60,8 @@ if TYPE_CHECKING:
 PORT = 1
 CALL_SECONDS = 5.0
 """The timeout of a command."""
+FAULTS_PER_CALL = 3
+"""In one run, for each state and class of command.  Otherwise, they would drown a polling job."""
 
 
 @frozen(kw_only=True)
@@ -65,6 +85,7 @@ class _Call:
     """A command on its way to a machine."""
 
     command: Command
+    fault: CallFault | None
     expires: float = math.inf
     """From this time on, it can no longer take effect."""
 
@@ -84,6 +105,10 @@ class Program(Supervised[Any, Any]):
         self.slowest = 0.0
         """The longest delay in seconds before a command starts, until faults stop."""
         self.last_request_at = 0.0
+        self.coverage = Coverage()
+        self.on_new_state: Callable[[], None] = lambda: None
+        self.random_faults: RandomFaults | None = None
+        self._faults_drawn: Counter[tuple[str, type]] = Counter()
         self.broken_invariant: Violation | None = None
         """The first invariant that a variant broke while that was tolerated."""
         self._tolerant = False
@@ -97,7 +122,9 @@ class Program(Supervised[Any, Any]):
         self._unsaved: list[Event] = []
         """The events that this process has taken since the record was last up to date."""
         self._sent_in: list[tuple[Command, str]] = []
-        self._has_sent = self._has_moved = False
+        self._first_state = self._state = ""
+        """The first state of the run, and the last one that was saved."""
+        self._has_sent = self.has_moved = False
 
     @property
     def busy(self) -> bool:
@@ -120,7 +147,7 @@ class Program(Supervised[Any, Any]):
     def idle(self) -> bool:
         """Whether the controller stayed in its first state, and either sent no command or missed
         an event."""
-        return not self._has_moved and (not self._has_sent or self.lost_events > 0)
+        return not self.has_moved and (not self._has_sent or self.lost_events > 0)
 
     def post(self, event: Event) -> None:
         """Deliver an event if the process is running."""
@@ -182,6 +209,7 @@ class Program(Supervised[Any, Any]):
         self._unsaved, self._sent_in = [], []
         self.environment.process_started()
         model = type(world).start(world.record, world.clock.now)
+        self._first_state = self._first_state or model.phase
         core = CoreHost(world.clock, self._step, model, _Disk(world, self), self._stepped)
         core.attach(_Calls(world, clock, core.post))
         return core
@@ -195,7 +223,7 @@ class Program(Supervised[Any, Any]):
             controller = tolerant_if_variant(controller, note)
         try:
             self._check_outcome(controller, model, event, now)
-            step = pure_step(controller, model, event, now)
+            step = self.coverage.step(controller, model, event, now)
         except Exception as error:
             raise _failed_step(model, event, error) from error
         if world.trace.on and step.model.phase != model.phase:
@@ -206,15 +234,18 @@ class Program(Supervised[Any, Any]):
             self.record_is_current()
         return step
 
-    def _stepped(self, _event: Event, before: Any, _step: Step[Any, Any]) -> None:
-        self._has_moved |= self.model is not None and self.model.phase != before.phase
+    def _stepped(self, _event: Event, _before: Any, _step: Step[Any, Any]) -> None:
+        saved = getattr(self.model, "save_at", None) is None
+        if saved and self.model is not None and self.model.phase != self._state:
+            self._state = self.model.phase
+            self.has_moved |= self._state != self._first_state
+            self.on_new_state()
         self._check_environment()
 
     def _check_outcome(
         self, controller: AnyController, model: Any, event: Event, now: float
     ) -> None:
-        asked = ended_by(getattr(model, "commands_asked", ()), event)
-        ended = asked.command if asked else getattr(event, "command", None)
+        ended = completed_by(model, event)
         for command, state in self._sent_in:
             if command == ended:
                 self._sent_in.remove((command, state))
@@ -232,14 +263,48 @@ class Program(Supervised[Any, Any]):
         self._sent_in = [*others, (command, requested_in(self.model, command))]
         self._say(f"asks  {command}")
 
+    # Faults of single commands and saves
+
+    def draw_fault(self, command: Command | None) -> CallFault | None:
+        """Draw the fault of a command, or of a save for None."""
+        random, place = self.random_faults, (getattr(self.model, "phase", ""), type(command))
+        spared = self._world.healed or isinstance(command, self.environment.instant)
+        if random is None or spared or self._faults_drawn[place] >= FAULTS_PER_CALL:
+            return None
+        if command is None:
+            fault = random.for_save(self._enabled(SAVE_FAULTS, DiskFull, CrashesAtSave))
+        else:
+            faults = command_faults(local=isinstance(command, self.environment.local))
+            fault = random.for_command(self._enabled(faults, MessagesLost, CrashesAtCommand))
+        if fault:
+            self._faults_drawn[place] += 1
+            crash = f", and the process is down for {fault.downtime:g} s"
+            text = fault.description + (crash if fault.result == "crash" else "")
+            self._world.say("fault", f"{command or 'the save'} {text}")
+        return fault
+
+    def _enabled(
+        self, faults: Sequence[CallFault], errors: type[Fault], crashes: type[Fault]
+    ) -> list[CallFault]:
+        """A trial that omits an accident also omits the faults that it stands for."""
+        accidents = self._world.faults
+        return [f for f in faults if (crashes if f.result == "crash" else errors) in accidents]
+
     # Commands at the machines
 
     def delay_of(self, command: Command) -> float:
         """Draw the seconds until a command starts."""
         if self._world.healed or isinstance(command, self.environment.instant):
             return 0.0
-        self._quiet_at = self._world.clock.now + self.slowest + 2 * CALL_SECONDS
+        arrived_by = self._world.clock.now + self.slowest + 2 * CALL_SECONDS
+        self._quiet_at = max(self._quiet_at, arrived_by)
         return self._delays.uniform(0.0, self.slowest)
+
+    def delay_of_lost(self, command: Command) -> float:
+        """Draw the seconds until a lost request arrives.  Half of them expire before that."""
+        delay = self._delays.uniform(0.0, 2 * min(command.longest_delay, 2 * CALL_SECONDS))
+        self._quiet_at = max(self._quiet_at, self._world.clock.now + delay + self.slowest)
+        return delay
 
     def serve_commands(self, machine: str) -> None:
         """Make a machine carry out the commands that reach it."""
@@ -292,25 +357,29 @@ class _Disk:
         self._world.clock.call_after(self._disk.fsync_seconds(), self._written, done)
 
     def _written(self, done: Callable[[StoreError | None], None]) -> None:
-        if self._writing is not None:
-            self._finish(durable=not self._disk.full)
-            done(StoreUnavailable("the disk is full") if self._disk.full else None)
+        if self._writing is None:
+            return
+        fault = FAILS if self._disk.full else self._program.draw_fault(None)
+        error = self._finish(fault)
+        if fault and fault.result == "crash":
+            self._program.kill(fault.downtime)
+        else:
+            done(error)
 
     def close(self) -> None:
         """Nothing is held open."""
 
     def abandon(self) -> None:
         if self._writing is not None:
-            self._finish(durable=not self._disk.full and self._world.random.random() < 0.5)
+            crash = self._world.random.choice((*CRASHES_BEFORE, *CRASHES_AFTER))
+            self._finish(FAILS if self._disk.full else crash)
 
-    def _finish(self, *, durable: bool) -> None:
-        if durable:
-            self._world.record = self._writing
+    def _finish(self, fault: CallFault | None) -> StoreError | None:
+        record, self._writing = self._writing, None
+        if fault is None or fault.takes_effect:
+            self._world.record = record
             self._program.record_is_current()
-            self._program.environment.record_saved(self._writing)
-        elif self._disk.full:
-            self._program.environment.save_failed()
-        self._writing = None
+        return report_save(self._program.environment, record, fault)
 
 
 class _Calls:
@@ -324,10 +393,16 @@ class _Calls:
         self._open: list[_Call] = []
 
     def submit(self, command: Command, /) -> None:
-        world, environment = self._world, self._world.program.environment
-        self._open.append(call := _Call(command))
-        delay = world.program.delay_of(command)
-        if isinstance(command, (*environment.local, *environment.instant)):
+        world, program = self._world, self._world.program
+        self._open.append(call := _Call(command, program.draw_fault(command)))
+        delay = program.delay_of(command)
+        local = isinstance(command, (*program.environment.local, *program.environment.instant))
+        if call.fault and not call.fault.takes_effect:
+            world.clock.call_after(delay, self._done, call, ())
+            if local or call.fault == FAILS:
+                return
+            delay += program.delay_of_lost(command)
+        if local:
             world.clock.call_after(delay, self._run_locally, call)
             return
         if (where := world.where(command)) not in world.machines:
@@ -344,7 +419,12 @@ class _Calls:
             return
         self._open.remove(call)
         call.lose_track(self._world.clock.now)
-        if isinstance(answer, CallFailure):
+        if call.fault and call.fault.result == "crash":
+            self._world.program.kill(0.0 if self._world.healed else call.fault.downtime)
+            return
+        if call.fault:
+            answer = (call.fault.outcome(call.command),)
+        elif isinstance(answer, CallFailure):
             never_left = answer in (CallFailure.REFUSED, CallFailure.NO_CONNECTION)
             outcome = CommandFailed if never_left else CommandUnknown
             answer = (outcome(command=call.command, reason=answer.value),)

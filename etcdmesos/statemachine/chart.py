@@ -46,6 +46,9 @@ class Chart(Generic[C]):
     Holds no state of its own: the state is an argument, and any number of threads may use it.
     """
 
+    on_transition: Callable[[Transition], None] | None = None
+    """The testers set this on their own copy, to measure coverage."""
+
     def __init__(
         self,
         definition: Definition,
@@ -105,6 +108,8 @@ class Chart(Generic[C]):
         cursor = _Cursor(state, context)
         if (state, event) in self._handled:
             self._machine.events[event].trigger(cursor)
+        if self.on_transition and cursor.last_transition:
+            self.on_transition(cursor.last_transition)
         return Fired(state=cursor.state, context=cursor.context, transition=cursor.last_transition)
 
 

@@ -7,6 +7,7 @@ from functools import lru_cache
 from typing import Any
 
 from etcdmesos.errors import StoreError
+from etcdmesos.statemachine.asking import ended_by
 from etcdmesos.statemachine.context import Durable, Saved, queue_of
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.definition import Transition
@@ -53,6 +54,12 @@ def pure_step(controller: AnyController, model: Any, event: Event, now: float) -
         if [getattr(model, name)] != [value]:  # in a list, NaN equals itself
             raise Broken(f"{name} was changed in place: pass a new value to `context.update`")
     return step
+
+
+def completed_by(model: Any, event: Event) -> Command | None:
+    """The command whose outcome or observation `event` is."""
+    asked = ended_by(getattr(model, "commands_asked", ()), event)
+    return asked.command if asked else getattr(event, "command", None)
 
 
 def requested_in(model: Any, command: Command) -> str:

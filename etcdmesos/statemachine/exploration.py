@@ -2,20 +2,30 @@
 
 from __future__ import annotations
 
+import heapq
 import math
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from copy import copy, deepcopy
-from typing import Any, ClassVar, Self
+from itertools import count
+from typing import Any, Self
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
-from etcdmesos.errors import StoreError
 from etcdmesos.statemachine.checks import AnyController, Broken
+from etcdmesos.statemachine.coverage import Coverage
 from etcdmesos.statemachine.environment import Environment
+from etcdmesos.statemachine.faults import (
+    CRASHES_BEFORE,
+    FAILS,
+    QUICK_RESTART,
+    SAVE_FAULTS,
+    CallFault,
+)
 from etcdmesos.statemachine.numbering import Numbering
-from etcdmesos.statemachine.step import Command, Event, Step
+from etcdmesos.statemachine.step import Command, CommandFailed, Event
 from etcdmesos.statemachine.transcript import Transcript
+from etcdmesos.statemachine.triggers import outcome_trigger
 from etcdmesos.statemachine.virtual_process import Answers, VirtualProcess
 
 
@@ -42,6 +52,7 @@ class Exploration:
     seconds: float
     unreached: tuple[str, ...]
     """The states of the chart in which no step started or ended within the bounds."""
+    coverage: Coverage = field(factory=Coverage, eq=False)
 
     def __bool__(self) -> bool:
         return self.complete and self.counterexample is None
@@ -55,9 +66,10 @@ class Exploration:
         said = f"no error in {self.states:,} states ({bounds})."
         if self.unreached:
             said += f"  Never reached: {', '.join(self.unreached)}."
-        if self.complete:
-            return f"Complete: {said}"
-        return f"Incomplete: {said}  Lower `seconds` or `faults`, or raise `max_states`."
+        if not self.complete:
+            said += "  Lower `seconds` or `faults`, or raise `max_states`."
+        verdict = "Complete" if self.complete else "Incomplete"
+        return f"{verdict}: {said}\n{self.coverage}".rstrip()
 
 
 def explore(
@@ -68,7 +80,7 @@ def explore(
     answers: Answers | None = None,
     *,
     environment: Callable[[], Environment] | None = None,
-    faults: int = 1,
+    faults: int | None = None,
     crashes: bool = True,
     seconds: float = math.inf,
     max_states: int = 20_000,
@@ -77,13 +89,14 @@ def explore(
 
     The counterexample is the shortest of those with the fewest faults.
 
-    Each of `events` occurs at most once in a run.  A run has at most `faults` faults: failed or
-    lost commands, failed saves and, with `crashes`, crashes.  Timers after `seconds` are not
-    explored.  The other arguments are those of `faulty_world`.
+    Each of `events` occurs at most once in a run.  A run has at most `faults` faults, which include
+    crashes if `crashes` is true.  By default it has one, and if that loses a command's
+    response, the next command may also fail.  Time after `seconds` is not explored.  The other
+    arguments are those of `faulty_world`.
 
-    Time advances only when the timer fires, so nothing happens between two timers.
+    Time advances only to the next timer or restart, so nothing happens between two timers.
     """
-    if faults < 0:
+    if faults is not None and faults < 0:
         raise ValueError(f"faults must be 0 or more, not {faults}")
     for event in events:
         if not issubclass(type(event), Event):
@@ -93,22 +106,35 @@ def explore(
         pass
 
     Process.configure(controller, start, settled, answers, environment)
-    # A search with fewer faults is much smaller, and its counterexamples are easier to understand.
-    for allowed in range(faults + 1):
-        Process.reached = set()
-        search = _Search(Process(tuple(events), allowed), crashes, seconds, max_states)
-        counterexample = search.first_error()
-        reached = set(Process.reached)  # settling goes beyond the bounds, in one order only
-        if counterexample := counterexample or search.first_unsettled():
-            break
+    bounds = _Bounds(1 if faults is None else faults, faults is None, crashes, seconds, max_states)
+    root = Process(tuple(events), bounds)
+    search, coverage = _Search(root), root._coverage
+    if (counterexample := search.run()) is None:
+        coverage.log("explore")
     return Exploration(
         counterexample=counterexample,
         complete=counterexample is None and search.exhausted,
-        states=len({node.identity for node in search.nodes}),
-        faults=faults,
+        states=search.largest_round,
+        faults=bounds.faults,
         seconds=seconds,
-        unreached=tuple(s for s in controller.chart.definition.states if s not in reached),
+        unreached=tuple(coverage.states),
+        coverage=coverage,
     )
+
+
+@frozen
+class _Bounds:
+    faults: int
+    failed_retry: bool
+    """Whether the command after a lost response may fail in addition to `faults`."""
+    crashes: bool
+    seconds: float
+    max_states: int
+
+    @property
+    def shortest_downtime(self) -> float:
+        """A restart in no time matters only under a time limit, which a downtime would use up."""
+        return QUICK_RESTART if self.seconds == math.inf else 0.0
 
 
 @frozen
@@ -117,22 +143,26 @@ class _Move:
 
     method: Callable[..., None]
     arguments: tuple[Any, ...] = ()
-    faults: int = 0
-    saves: tuple[str, ...] = ()
-    """What happens to the step's first saves: "succeeds", "fails" or "crashes"."""
+    fault: CallFault | None = None
+    saves: tuple[CallFault | None, ...] = ()
+    """The faults of the step's first saves."""
+
+    @property
+    def faults(self) -> tuple[CallFault, ...]:
+        return tuple(filter(None, (self.fault, *self.saves)))
 
 
 class _Process(VirtualProcess):
     """A VirtualProcess that can be copied and compared, and that lists its possible moves."""
 
-    reached: ClassVar[set[str]]
-
-    def __init__(self, events: tuple[Event, ...], faults: int) -> None:
+    def __init__(self, events: tuple[Event, ...], bounds: _Bounds) -> None:
         super().__init__()
-        self.events_left, self.faults_left = events, faults
+        self.events_left, self.bounds = events, bounds
+        self.faults: tuple[CallFault, ...] = ()
+        self.retry_may_fail = False
         self.saves = 0
         """How many the last move attempted."""
-        self._planned: Iterator[str] = iter(())
+        self._planned: Iterator[CallFault | None] = iter(())
 
     def fork(self) -> Self:
         """An independent copy with an empty transcript."""
@@ -153,37 +183,52 @@ class _Process(VirtualProcess):
         return number(
             (
                 *(self.loop.model, self.loop.wake_at, self.record, self.unsaved),
+                bool(self.loop.store.known),
                 *(self.now, self.wakes_at_once, self._environment, self._happenings),
                 *(sorted(map(number, values)) for values in unordered),
             )
         )
 
-    def moves(self, crashes: bool, seconds: float) -> Iterator[_Move]:
+    def moves(self) -> Iterator[_Move]:
         """All that can happen next."""
         for command in self.under_way:
             yield _Move(_Process.end, (command, "done"))
         yield from (_Move(_Process._happen, (name,)) for name in self._possible_happenings())
         yield from (_Move(_Process._send, (n,)) for n in range(len(self.events_left)))
         wake_at = self._next_timer
-        if wake_at is not None and wake_at <= seconds:
+        if wake_at is not None and wake_at <= self.bounds.seconds:
             yield _Move(_Process.wake, (wake_at,))
         for command in filter(self._can_respond_late, self.under_way):
             yield _Move(_Process._take_effect, (command,))
         yield from (_Move(_Process._take_effect_late, (n,)) for n in range(len(self._delayed)))
-        if self.faults_left > 0:
-            for command in self.under_way:
-                if self._response(command) is None:
-                    yield _Move(_Process.end, (command, "failed"), faults=1)
-                if not self._is_local(command):
-                    yield _Move(_Process.end, (command, "lost"), faults=1)
-                elif crashes:
-                    yield _Move(_Process._crash_after, (command,), faults=1)
-            if crashes:
-                yield _Move(_Process._crash, faults=1)
+        for command in self.under_way:
+            for fault in self._faults_of(command):
+                free = fault == FAILS and self.retry_may_fail and self._handles_failure(command)
+                if free or (self.allows(fault) and fault not in CRASHES_BEFORE):
+                    yield _Move(_Process._inject, (command, fault), fault)
+        for fault in filter(self.allows, CRASHES_BEFORE):  # they hit all commands at once
+            yield _Move(_Process._crash, (fault.downtime,), fault)
+
+    def _handles_failure(self, command: Command) -> bool:
+        """Otherwise, a failure only delays the next attempt."""
+        chart = self.controller.chart.definition
+        return outcome_trigger(chart, command, CommandFailed) in chart.events
+
+    def allows(self, fault: CallFault) -> bool:
+        """Whether one more fault of this kind is within the bounds."""
+        bounds = self.bounds
+        in_time = bounds.shortest_downtime <= fault.downtime <= bounds.seconds - self.now
+        possible = fault.result != "crash" or (bounds.crashes and in_time)
+        return possible and len(self.faults) < bounds.faults
 
     def make(self, move: _Move) -> None:
         """Raises whatever a check raises."""
-        self.faults_left -= move.faults
+        if move.fault and self.bounds.failed_retry:
+            soon = move.fault.downtime <= self.bounds.shortest_downtime
+            self.retry_may_fail = move.fault.takes_effect and soon
+        elif move.method is _Process.end:
+            self.retry_may_fail = False
+        self.faults += move.faults
         self.saves, self._planned = 0, iter(move.saves)
         move.method(self, *move.arguments)
 
@@ -192,107 +237,104 @@ class _Process(VirtualProcess):
         self.events_left = events[:which] + events[which + 1 :]
         self.hear(events[which])
 
-    def _crash_after(self, command: Command) -> None:
-        """A local command cannot outlive the process, but its effect can."""
-        self._transcript.step(self.now, command, "takes effect")
-        self.answer(command)
-        self._crash()
-
-    def _save_record(self, record: Any) -> StoreError | None:
+    def _next_save_fault(self) -> CallFault | None:
         self.saves += 1
-        fate = next(self._planned, "succeeds")
-        self.save_fails, self.dies_after_save = fate == "fails", fate == "crashes"
-        return super()._save_record(record)
-
-    def check(self, event: Event, before: Any, step: Step[Any, Any]) -> None:
-        self.reached.update((before.phase, step.model.phase))
-        super().check(event, before, step)
+        return next(self._planned, None)
 
 
-@frozen
-class _Node:
-    """A state, and the shortest way to it."""
-
-    process: _Process
-    identity: int
-    path: tuple[_Move, ...]
+_Path = tuple[_Move, ...]
 
 
 class _Search:
-    """Breadth-first, so the first error that it finds has the fewest steps."""
+    """Searches in rounds, one for each number of faults and downtime, and each breadth-first.
 
-    def __init__(self, root: _Process, crashes: bool, seconds: float, max_states: int) -> None:
-        self.nodes: list[_Node] = []
+    The first error therefore has the fewest faults, and a state needs no second visit.
+    """
+
+    def __init__(self, root: _Process) -> None:
         self.exhausted = True
+        self.largest_round = 0
         self._root = root
-        self._crashes, self._seconds, self._max_states = crashes, seconds, max_states
         self._number = Numbering()
-        self._faults_left: dict[int, int] = {}
-        """By identity.  A second visit matters only if more faults can follow it."""
+        self._rounds: dict[tuple[int, float], list[tuple[int, int, _Process, _Path]]] = {}
+        """The moves that are left: heaps of a path, and of the process before its last move."""
+        self._order = count()
+        self._visited: dict[int, bool] = {}
+        """By identity, with `retry_may_fail`."""
+        self._settling: set[int] = set()
 
-    def first_error(self) -> Counterexample | None:
-        """Visit every state."""
-        if found := self._try(self._root, (), _Move(_Process._start)):
-            return found
-        for node in self.nodes:  # it grows
-            for move in node.process.moves(self._crashes, self._seconds):
-                if found := self._try(node.process, node.path, move):
-                    return found
-            if node.process.identity(self._number) != node.identity:
-                said = "the next step changes the model in place: use `context.update`"
-                return self._replay(node.path, Broken(said))
-            if not self.exhausted:
-                break
+    def run(self) -> Counterexample | None:
+        """Visit every state, and check that the controller settles from it."""
+        self._plan(self._root, (_Move(_Process._start),))
+        while self._rounds:
+            key = min(self._rounds)
+            if counterexample := self._search_round(self._rounds[key]):
+                return counterexample
+            del self._rounds[key]
         return None
 
-    def _try(self, before: _Process, path: tuple[_Move, ...], move: _Move) -> Counterexample | None:
-        """Make the move, and then make it again with a fault at each of its saves."""
-        after = before.fork()
-        try:
-            after.make(move)
-        except Exception as error:
-            return self._replay((*path, move), error)
-        self._add(_Node(after, after.identity(self._number), (*path, move)))
-        for succeeding in range(after.saves - len(move.saves) if after.faults_left > 0 else 0):
-            for fate in ("crashes", "fails") if self._crashes else ("fails",):
-                saves = (*move.saves, *["succeeds"] * succeeding, fate)
-                faulty = evolve(move, saves=saves, faults=move.faults + 1)
-                if found := self._try(before, path, faulty):
-                    return found
-        return None
+    def _plan(self, before: _Process, path: _Path) -> None:
+        faults = (*before.faults, *path[-1].faults)
+        key = (len(faults), sum(fault.downtime for fault in faults))
+        entry = (len(path), next(self._order), before, path)
+        heapq.heappush(self._rounds.setdefault(key, []), entry)
 
-    def _add(self, node: _Node) -> None:
-        if self._faults_left.get(node.identity, -math.inf) >= node.process.faults_left:
-            return
-        if len(self.nodes) >= self._max_states:
-            self.exhausted = False
-            return
-        self._faults_left[node.identity] = node.process.faults_left
-        self.nodes.append(node)
-
-    def first_unsettled(self) -> Counterexample | None:
-        """Check that the controller settles if faults stop in any of the states."""
-        settling: set[int] = set()
-        for node in self.nodes:
+    def _search_round(self, heap: list[tuple[int, int, _Process, _Path]]) -> Counterexample | None:
+        states: dict[int, tuple[_Process, _Path]] = {}
+        while heap:
+            _, _, before, path = heapq.heappop(heap)
+            after = before.fork()
             try:
-                if node.identity not in settling:
-                    settling |= self._settle(node.process.fork(), settling)
+                after.make(path[-1])
             except Exception as error:
-                return self._replay((*node.path, _Move(_Process._settle)), error)
+                return self._replay(path, error)
+            self._plan_save_faults(before, after, path)
+            identity = after.identity(self._number)
+            if identity in self._visited and self._visited[identity] >= after.retry_may_fail:
+                continue
+            if len(states) >= after.bounds.max_states:
+                self.exhausted = False
+                break
+            self._visited[identity] = after.retry_may_fail
+            states.setdefault(identity, (after, path))
+            self.largest_round = max(self.largest_round, len(states))
+            for move in after.moves():
+                self._plan(after, (*path, move))
+        return self._check_states(states)
+
+    def _plan_save_faults(self, before: _Process, after: _Process, path: _Path) -> None:
+        """Plan the last move again, with each fault at each of its saves."""
+        *earlier, move = path
+        for succeeding in range(after.saves - len(move.saves)):
+            for fault in filter(after.allows, SAVE_FAULTS):
+                saves = (*move.saves, *[None] * succeeding, fault)
+                self._plan(before, (*earlier, evolve(move, saves=saves)))
+
+    def _check_states(self, states: dict[int, tuple[_Process, _Path]]) -> Counterexample | None:
+        for identity, (process, path) in states.items():
+            if process.identity(self._number) != identity:
+                message = "a later step changes the model in place: use `context.update`"
+                return self._replay(path, Broken(message))
+            try:
+                if identity not in self._settling:
+                    self._settle(process.fork())
+            except Exception as error:
+                return self._replay((*path, _Move(_Process._settle)), error)
         return None
 
-    def _settle(self, process: _Process, settling: set[int]) -> set[int]:
-        """Returns the states on the way."""
+    def _settle(self, process: _Process) -> None:
         passed = set()
 
         def known() -> bool:
             passed.add(identity := process.identity(self._number))
-            return identity in settling
+            return identity in self._settling
 
+        # Settling goes beyond the bounds, in one order only, so it does not count as coverage.
+        process._coverage = Coverage()
         process._settle(known)
-        return passed
+        self._settling |= passed
 
-    def _replay(self, path: tuple[_Move, ...], error: Exception) -> Counterexample:
+    def _replay(self, path: _Path, error: Exception) -> Counterexample:
         process = self._root.fork()
         with suppress(Exception):  # the same error
             for move in path:

@@ -19,9 +19,14 @@ class Numbering:
 
     def __call__(self, value: Any) -> int:
         """Raises TypeError for a value whose contents cannot be read."""
-        key: Hashable = (type(value), value)
-        if type(value) not in ATOMS:
-            key = (type(value), self._contents(value), self._attributes(value))
+        kind = type(value)
+        key: Hashable
+        if kind in ATOMS:
+            key = (kind, value)
+        elif kind is tuple or kind is list:  # the most common case, without further calls
+            key = (kind, *map(self, value))
+        else:
+            key = (kind, self._contents(value), self._attributes(value))
         return self._numbers.setdefault(key, len(self._numbers))
 
     def _attributes(self, value: Any) -> Hashable:

@@ -2,17 +2,31 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
+from inspect import getmembers_static
+from operator import attrgetter
 from random import Random
-from typing import Any
+from typing import Any, ClassVar
 
-from hypothesis import currently_in_test_context, note
+from hypothesis import Phase, currently_in_test_context, note, settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
 from etcdmesos.statemachine.checks import AnyController, Broken, check_outcome
+from etcdmesos.statemachine.coverage import Coverage
 from etcdmesos.statemachine.environment import Environment
+from etcdmesos.statemachine.faults import (
+    CRASHES_AFTER,
+    DOWNTIMES,
+    ERRORS,
+    FAILS,
+    REQUEST_LOST,
+    SAVE_FAULTS,
+    CallFault,
+    RandomFaults,
+)
 from etcdmesos.statemachine.hints import accepts
 from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.triggers import OUTCOMES
@@ -24,6 +38,8 @@ WHICH = st.integers(0, 99)
 """Picks one of several, modulo their number."""
 FEWEST_STEPS = 6
 """Before faults stop.  Otherwise, most runs would finish the controller's job undisturbed."""
+SHORT_RUN_STEPS = 150
+"""The steps of all short runs in one example."""
 
 
 def faulty_world(
@@ -50,6 +66,8 @@ def faulty_world(
         pass
 
     FaultyWorld.configure(controller, start, settled, answers, environment)
+    FaultyWorld.coverage = FaultyWorld._coverage
+    FaultyWorld._event_lists = st.lists(st.one_of(*events), max_size=4) if events else st.just([])
     if events:
 
         @rule(event=st.one_of(*events))
@@ -67,12 +85,61 @@ def faulty_world(
     return FaultyWorld
 
 
+class _OfClass:
+    """A property of a class, which a subclass or an instance may replace."""
+
+    def __init__(self, getter: Callable[[Any], Any]) -> None:
+        self._getter = getter
+
+    def __get__(self, _instance: object, owner: type) -> Any:
+        return self._getter(owner)
+
+
+def _test_case(world: type[World]) -> Any:
+    """hypothesis' test case, which also logs the coverage after the last example."""
+    case: Any = super(World, world).TestCase
+    if "tearDown" not in vars(case):
+        case.tearDown = lambda _: world._coverage.log("faulty_world")
+        # The explain phase varies seeds, which takes minutes and explains nothing.
+        case.settings = settings(case.settings, phases=set(case.settings.phases) - {Phase.explain})
+    return case
+
+
 class World(VirtualProcess, RuleBasedStateMachine):
     """The rules are faults, outcomes of commands, and the passing of time."""
 
+    TestCase: Any = _OfClass(_test_case)
+    coverage: ClassVar[Coverage]
+    _event_lists: ClassVar[st.SearchStrategy[list[Event]]]
+    _passed_short_runs: ClassVar[deque[object]]
+    """The latest arguments of `short_runs`, which hypothesis often repeats."""
+    _can_start_over: ClassVar[bool] = True
+
+    def __init_subclass__(cls) -> None:
+        """Skip `short_runs` if it would bypass a replaced rule, or undo the subclass's setup."""
+        super().__init_subclass__()
+        cls._passed_short_runs = deque(maxlen=100)
+        for name, member in getmembers_static(cls):
+            ours = vars(World).get(name)
+            sets_up = name == "__init__" or hasattr(member, "hypothesis_stateful_initialize_rule")
+            if member is not ours and (sets_up or hasattr(ours, "hypothesis_stateful_rule")):
+                cls._can_start_over = False
+
     def __init__(self) -> None:
         super().__init__()
+        self.dies_after_save = self.save_fails = False
+        self._save_failure, self._save_crash = FAILS, CRASHES_AFTER[0]
+        self._random_faults: RandomFaults | None = None
         self._may_settle_at = FEWEST_STEPS
+        self._start()
+
+    def _start_over(self) -> None:
+        """Begin a new run, in which a subclass's attributes have their defaults again."""
+        for name in list(vars(self)):
+            if hasattr(type(self), name) and not hasattr(World, name):
+                delattr(self, name)
+        self._may_settle_at = FEWEST_STEPS
+        self._reset_run()
         self._start()
 
     def teardown(self) -> None:
@@ -87,9 +154,19 @@ class World(VirtualProcess, RuleBasedStateMachine):
         """
         super().take(event)
         for command, state in list(zip(self.under_way, self.asked_while, strict=True)):
-            for how in ("failed", "lost"):
-                if self._would_mistake(self._failure(command, how), command, state):
-                    self.end(command, how)
+            for fault in self._faults_of(command):
+                outcome = fault.outcome(command)
+                if fault in (FAILS, REQUEST_LOST) and self._would_mistake(outcome, command, state):
+                    self._inject(command, fault)
+
+    def _next_save_fault(self) -> CallFault | None:
+        if self.save_fails:
+            self.save_fails = False
+            return self._save_failure
+        if self.dies_after_save:
+            self.dies_after_save = False
+            return self._save_crash
+        return self._random_faults.for_save(SAVE_FAULTS) if self._random_faults else None
 
     def end_in(self, event: Event, asked_while: str) -> None:
         """Deliver the outcome of a command after `forget`, which returns `asked_while`."""
@@ -106,6 +183,26 @@ class World(VirtualProcess, RuleBasedStateMachine):
         except Exception:  # the real step raises it again, and is then in the transcript
             return True
         return False
+
+    @initialize(
+        seed=st.integers(0, 1 << 16), events=st.runner().flatmap(attrgetter("_event_lists"))
+    )
+    def short_runs(self, seed: int, events: list[Event]) -> None:
+        """Run the job several times, and draw a fault for each command and save.
+
+        The other rules seldom hit a short job, because any of them may finish it.
+        """
+        if not self._can_start_over or (seed, events) in self._passed_short_runs:
+            return
+        random, steps = Random(seed), 0  # noqa: S311 - not a secret
+        while steps < SHORT_RUN_STEPS:
+            self._random_faults = RandomFaults(random)
+            self._random_walk(random, random.randint(5, 30), list(events))
+            self._random_faults = None
+            self.faults_stop()
+            steps += len(self._transcript)
+            self._start_over()
+        self._passed_short_runs.append((seed, events))
 
     @rule(seconds=st.integers(1, 600))
     def time_passes(self, seconds: int) -> None:
@@ -158,34 +255,55 @@ class World(VirtualProcess, RuleBasedStateMachine):
     @rule(seed=st.integers(0, 1 << 16), steps=st.integers(1, 20))
     def work_goes_on(self, seed: int, steps: int) -> None:
         """Steps without a fault, in random order.  The other rules seldom get far in a long job."""
-        random = Random(seed)  # noqa: S311 - not a secret
+        self._random_walk(Random(seed), steps, [])  # noqa: S311 - not a secret
+
+    def _random_walk(self, random: Random, steps: int, events: list[Event]) -> None:
+        """Take random steps.  In many walks, timers and outside events seldom cut the job short."""
+        outside, timers = random.choice((0.02, 0.2, 0.5)), random.choice((0.02, 0.02, 1.0))
         for _ in range(steps):
-            moves = [partial(self.end, command, "done") for command in self.under_way]
-            moves += [partial(self._happen, name) for name in self._possible_happenings()]
+            moves: dict[Callable[[], None], float] = {
+                **{partial(self._finish_command, command): 1 for command in self.under_way},
+                **{partial(self._take_effect_late, n): 0.5 for n in range(len(self._delayed))},
+                **{partial(self._happen, name): outside for name in self._possible_happenings()},
+            }
+            if events:
+                moves[lambda: self.hear(events.pop(0))] = outside
             if (at := self._next_timer) is not None:
-                moves.append(partial(self.wake, at))
-            if moves:
-                random.choice(moves)()
+                moves[partial(self.wake, at)] = timers if self.under_way else 1
+            elif not self.under_way and not self._is_settled() and random.random() < 0.5:
+                return  # an outside event could hide that the controller hangs
+            if not moves:
+                return
+            if self._random_faults and not self.under_way:
+                moves[partial(self._crash, random.choice(DOWNTIMES))] = sum(moves.values()) / 3
+            random.choices(list(moves), list(moves.values()))[0]()
+
+    def _finish_command(self, command: Command) -> None:
+        faults = self._random_faults
+        if faults and (fault := faults.for_command(self._faults_of(command))):
+            self._inject(command, fault)
+        else:
+            self.end(command, "done")
 
     def _overtake(self, cause: Callable[[], None]) -> None:
         """Separate rules produce this order too seldom."""
         cause()
         self.commands_complete_newest_first()
 
-    @rule()
-    def the_process_is_killed(self) -> None:
+    @rule(downtime=st.sampled_from(DOWNTIMES))
+    def the_process_is_killed(self, downtime: float = 0.0) -> None:
         """Commands in progress may or may not take effect."""
-        self._crash()
+        self._crash(downtime)
 
-    @rule()
-    def the_process_dies_after_a_save(self) -> None:
+    @rule(which=WHICH)
+    def the_process_dies_after_a_save(self, which: int = 0) -> None:
         """After the next save, before its commands are sent."""
-        self.dies_after_save = True
+        self.dies_after_save, self._save_crash = True, CRASHES_AFTER[which % len(CRASHES_AFTER)]
 
-    @rule()
-    def a_save_fails(self) -> None:
-        """The next one."""
-        self.save_fails = True
+    @rule(which=WHICH)
+    def a_save_fails(self, which: int = 0) -> None:
+        """The next save fails or times out."""
+        self.save_fails, self._save_failure = True, ERRORS[which % len(ERRORS)]
 
     @precondition(lambda self: len(self._transcript) >= self._may_settle_at)
     @rule()

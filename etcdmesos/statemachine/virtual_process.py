@@ -10,25 +10,31 @@ import math
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, ClassVar
 
-from etcdmesos.errors import StoreError, StoreUnavailable
+from etcdmesos.errors import StoreError
 from etcdmesos.statemachine import environment
 from etcdmesos.statemachine.asking import ended_by, find
 from etcdmesos.statemachine.checks import (
     AnyController,
     Broken,
     check_outcome,
-    pure_step,
     requested_in,
     stored,
 )
 from etcdmesos.statemachine.context import SOON
+from etcdmesos.statemachine.coverage import Coverage
 from etcdmesos.statemachine.environment import Environment, happenings, listed, possible
+from etcdmesos.statemachine.faults import (
+    FAILS,
+    REQUEST_LOST,
+    CallFault,
+    command_faults,
+    report_save,
+)
 from etcdmesos.statemachine.loop import Loop, Request, endless
 from etcdmesos.statemachine.saving import Read, Save
 from etcdmesos.statemachine.step import (
     Command,
     CommandDone,
-    CommandFailed,
     CommandUnknown,
     DeleteRecord,
     Event,
@@ -63,11 +69,14 @@ class VirtualProcess:
     make_environment: ClassVar[Callable[[], Environment] | None] = None
     never_lost: ClassVar[tuple[type[Command], ...]] = ()
     """Commands whose outcome is always known."""
+    _coverage: Coverage
 
     def __init__(self) -> None:
         super().__init__()
+        self._reset_run()
+
+    def _reset_run(self) -> None:
         self.record: Any = None
-        self.dies_after_save = self.save_fails = False
         self.now = 0.0
         self._exits_in_a_row = 0
         # Lists, because a command may have fields that cannot be hashed.
@@ -94,6 +103,7 @@ class VirtualProcess:
             raise TypeError("each run needs a new environment: pass its class, not an instance")
         cls.controller, cls.start, cls.settled = controller, start, settled
         cls.answers, cls.make_environment = answers or {}, make_environment
+        cls._coverage = Coverage.of(controller)
 
     @property
     def state(self) -> str:
@@ -125,8 +135,16 @@ class VirtualProcess:
         self._transcript.step(self.now, "the process starts")
         self.begin()
 
-    def _crash(self) -> None:
+    def _crash(self, downtime: float) -> None:
         self._transcript.step(self.now, "the process crashes and restarts")
+        self._restart(downtime)
+
+    def _restart(self, downtime: float) -> None:
+        while self.under_way:
+            self._lose_track(self.under_way.pop(0))
+        if downtime:
+            self._transcript.then(f"it is down for {downtime:g} s")
+            self._advance(self.now + downtime)
         self.begin()
 
     def wake(self, at: float) -> None:
@@ -177,19 +195,35 @@ class VirtualProcess:
 
     def end(self, command: Command, how: str) -> None:
         """Complete a command.  `how` is "done", "failed" or "lost"."""
-        response = self._response(command)
         if how == "done":
-            said = (command, "completes") if response is None else (command, "responds")
-            self._transcript.step(self.now, *said)
+            response = self._response(command)
+            self._transcript.step(
+                self.now, command, "completes" if response is None else "responds"
+            )
             self._complete(command, response)
+        else:
+            wanted, faults = FAILS if how == "failed" else REQUEST_LOST, self._faults_of(command)
+            self._inject(command, wanted if wanted in faults else faults[0])
+
+    def _faults_of(self, command: Command) -> list[CallFault]:
+        """The faults that can still hit a command in progress."""
+        faults = command_faults(local=self._is_local(command))
+        if self._response(command) is not None:
+            return [fault for fault in faults if fault != FAILS and not fault.takes_effect]
+        modelled = type(self).make_environment is not None
+        return [fault for fault in faults if modelled or not fault.takes_effect]
+
+    def _inject(self, command: Command, fault: CallFault) -> None:
+        self._transcript.step(self.now, command, fault.description)
+        if fault.takes_effect:
+            self._responses.append((command, tuple(self.answer(command))))
+        if fault.result == "crash":
+            self._crash(fault.downtime)
             return
-        outcome = self._failure(command, how)
-        failed = isinstance(outcome, CommandFailed)
-        self._transcript.step(self.now, command, "fails" if failed else "times out")
-        if not failed:
+        if fault.result == "unknown":
             self._lose_track(command)
         self.failed.append((command, self.now))
-        self._deliver(outcome, command, self.forget(command))
+        self._deliver(fault.outcome(command), command, self.forget(command))
 
     def _settle(self, known_to_settle: Callable[[], bool] = lambda: False) -> None:
         """Complete all commands, oldest first, and fire timers until the controller has settled."""
@@ -254,10 +288,6 @@ class VirtualProcess:
     def _response(self, command: Command) -> tuple[Event, ...] | None:
         return next((events for one, events in self._responses if one == command), None)
 
-    def _failure(self, command: Command, how: str) -> Event:
-        certain = self._response(command) is None and (how == "failed" or self._is_local(command))
-        return (CommandFailed if certain else CommandUnknown)(command=command, reason=how)
-
     def _is_local(self, command: Command) -> bool:
         return isinstance(command, (*self.never_lost, *self._environment.local))
 
@@ -278,7 +308,7 @@ class VirtualProcess:
     def _checked_step(self, model: Any, event: Event, now: float) -> Step[Any, Any]:
         if not isinstance(event, TimerFired | CommandDone | CommandUnknown):
             self._transcript.then("receives", event)
-        step = pure_step(self.controller, model, event, now)
+        step = self._coverage.step(self.controller, model, event, now)
         if step.model.phase != model.phase:
             self._transcript.then(model.phase, "->", step.model.phase)
         return step
@@ -290,12 +320,12 @@ class VirtualProcess:
             while True:
                 answer = self.do(turn.send(answer))
         except StopIteration:
-            killed = False
-        except _Killed:
-            killed = True
+            downtime = None
+        except _Killed as killed:
+            (downtime,) = killed.args
         instant = [one for one in self.under_way if isinstance(one, self._environment.instant)]
-        if killed:
-            self.begin()
+        if downtime is not None:
+            self._restart(downtime)
         elif self.loop.urgent:
             self.take(self.loop.urgent.popleft())
         else:
@@ -323,20 +353,22 @@ class VirtualProcess:
             if self._exits_in_a_row > MOST_AT_ONCE:
                 raise Broken(f"while {self.state}, every new process exits before it has settled")
             self._transcript.then("its supervisor restarts the process")
-            raise _Killed
+            raise _Killed(0.0)
         return None
 
     def _save_record(self, record: Any) -> StoreError | None:
-        if self.save_fails:
-            self.save_fails, self.unsaved = False, True
-            self._environment.save_failed()
-            return StoreUnavailable("the store does not answer")
-        self.record, self.unsaved = stored(self.controller, self.loop.model, record), False
-        self._environment.record_saved(self.record)
-        if self.dies_after_save:
-            self.dies_after_save = False
+        fault = self._next_save_fault()
+        if fault is None or fault.takes_effect:
+            self.record = stored(self.controller, self.loop.model, record)
+        error = report_save(self._environment, self.record, fault)
+        self.unsaved = error is not None
+        if fault and fault.result == "crash":
             self._transcript.then("the process crashes after the save, and restarts")
-            raise _Killed
+            raise _Killed(fault.downtime)
+        return error
+
+    def _next_save_fault(self) -> CallFault | None:
+        """Each tester chooses the fault in its own way."""
         return None
 
     # Checks
@@ -381,7 +413,7 @@ class VirtualProcess:
 
 
 class _Killed(Exception):
-    """The process ends at this very point."""
+    """The process ends at this point.  The argument is its downtime."""
 
 
 def _asked(step: Step[Any, Any]) -> list[Command]:

@@ -561,6 +561,13 @@ class AnyEvents(
             case _:
                 yield e.CommandDone(command=command)
 
+    def hear(self, event):
+        """The tester cannot see that an observation completes a command of the nested follower."""
+        for command in list(self.under_way):
+            if isinstance(command, FollowerCommand) and isinstance(command, event.ends):
+                self.forget(command)
+        super().hear(event)
+
     def submit(self, command):
         self.unsaved = False  # until it has read its record again, invariants allow questions alone
         if isinstance(command, REPEATED):

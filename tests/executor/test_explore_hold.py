@@ -51,6 +51,9 @@ class Host(Environment):
         self.order_unsaved = False  # whether a save has failed since it arrived
         self.told = None  # the generation and the state in the last report
         self.confirmed = False  # true from a report of a hold until a valid release
+        self.releasing = False  # whether the current step has stored a valid release
+        # If that save times out, the executor keeps its hold, and retries saving it.
+        self.release_in_doubt = False
 
     # The scheduler
 
@@ -65,9 +68,9 @@ class Host(Environment):
     def receive(self, report):
         self.told = (report.generation, report.standing)
         if report.standing is ExecutorState.HELD:
-            assert self.disk.held, "a hold is confirmed but not stored"
+            assert self.disk.held or self.release_in_doubt, "a hold is confirmed but not stored"
             # If a later hold cannot be saved, the stored one still keeps etcd stopped.
-            if not self.order_unsaved:
+            if self.disk.held and not self.order_unsaved:
                 stored = self.disk.held.generation
                 assert stored == report.generation, "only an earlier hold is stored"
             self.confirmed = True
@@ -75,10 +78,12 @@ class Host(Environment):
     # The disk
 
     def record_saved(self, record):
-        self.disk = record
+        self.disk, self.release_in_doubt = record, False
+        self.releasing = isinstance(self.order, Release) and not record.held
 
     def save_failed(self):
         self.order_unsaved = True
+        self.release_in_doubt |= self.releasing
 
     # etcd
 
@@ -122,9 +127,11 @@ class Host(Environment):
     # The promises
 
     def check(self, _model):
+        self.releasing = False
         if self.confirmed:
             assert self.etcd is None, "etcd runs during a confirmed hold"
-            assert self.disk.held, "a confirmed hold was erased without a valid release"
+            stored = self.disk.held or self.release_in_doubt
+            assert stored, "a confirmed hold was erased without a valid release"
 
     def settled(self, _model):
         """The last valid order is obeyed and answered, even if etcd hangs after SIGTERM.

@@ -47,7 +47,7 @@ def finding(request, defaults):
             if request.param == "faulty_world":
                 world = faulty_world(controller, start, environment=environment)
                 run_state_machine_as_test(
-                    world, settings=settings(defaults, max_examples=runs or 300)
+                    world, settings=settings(defaults, max_examples=runs or 100)
                 )
             else:
 

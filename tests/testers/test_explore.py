@@ -17,7 +17,11 @@ def explored(variant=controller, **options):
 def test_a_complete_search_states_its_bounds():
     result = explored(faults=0)
     assert result
-    assert str(result) == "Complete: no error in 3 states (at most 0 faults)."
+    assert str(result).splitlines() == [
+        "Complete: no error in 3 states (at most 0 faults).",
+        "Transition never taken: pressed in ringing, rung (bell.yaml:10)",
+        "Outcomes never seen: ring_failed, ring_unknown",
+    ]
 
 
 def test_states_that_were_never_reached_are_named():
@@ -38,7 +42,7 @@ def test_an_incomplete_search_does_not_pass():
 def test_a_crash_between_a_save_and_its_command_is_tried():
     forgetful = controller.variant(count=lambda context: ring(count(context)), ring=rest)
     assert explored(forgetful, faults=0)
-    found = explored(forgetful).counterexample
+    found = explored(forgetful, seconds=0).counterexample
     assert len(found.steps) == 3
     assert "crashes after the save" in found.steps[1]
     assert str(found.error) == "waits forever while ringing"

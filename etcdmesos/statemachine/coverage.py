@@ -1,0 +1,79 @@
+"""Tracks the transitions and the outcomes of commands that a test has not reached."""
+
+from __future__ import annotations
+
+import logging
+from copy import copy
+from typing import Any
+
+from attrs import define, field
+
+from etcdmesos.statemachine.checks import AnyController, completed_by, pure_step
+from etcdmesos.statemachine.definition import RECONCILE, Transition
+from etcdmesos.statemachine.step import CommandDone, Event, Step
+from etcdmesos.statemachine.triggers import OUTCOMES, outcome_name
+
+logger = logging.getLogger(__name__)
+
+
+@define
+class Coverage:
+    """What all runs of one test have missed.  Its text has a line for each gap."""
+
+    chart: str = ""
+    states: list[str] = field(factory=list)
+    """The states in which no step started or ended."""
+    transitions: list[str] = field(factory=list)
+    """The chart's entries under `transitions` and `automatic` that never applied."""
+    outcomes: list[str] = field(factory=list)
+    """The outcomes that the controller never received.  An observation counts as a success."""
+    oracles: list[str] = field(factory=list)
+    """The oracles of a simulation that never ran."""
+    faults: list[str] = field(factory=list)
+    """The faults of a simulation that were skipped each time."""
+
+    @classmethod
+    def of(cls, controller: AnyController) -> Coverage:
+        """The coverage before the first step."""
+        chart = controller.chart.definition
+        transitions = [_label(entry) for entry in chart.transitions if entry.trigger != RECONCILE]
+        outcomes = [outcome_name(kind, how) for kind in controller.commands for how in OUTCOMES]
+        return cls(chart.name, list(chart.states), transitions, outcomes)
+
+    def step(
+        self, controller: AnyController, model: Any, event: Event, now: float
+    ) -> Step[Any, Any]:
+        """Take a checked step, and cross off what it reaches."""
+        watched = copy(controller)
+        watched.chart = copy(controller.chart)
+        watched.chart.on_transition = lambda entry: _cross_off(self.transitions, _label(entry))
+        step = pure_step(watched, model, event, now)
+        _cross_off(self.states, model.phase, step.model.phase)
+        if self.outcomes and (command := completed_by(model, event)):
+            how = type(event) if isinstance(event, OUTCOMES) else CommandDone
+            _cross_off(self.outcomes, *(outcome_name(kind, how) for kind in type(command).__mro__))
+        return step
+
+    def __str__(self) -> str:
+        gaps = (
+            *(("Transition never taken", (entry,)) for entry in self.transitions),
+            ("Outcomes never seen", self.outcomes),
+            ("Oracles that never ran", self.oracles),
+            ("Faults that were always skipped", self.faults),
+        )
+        return "\n".join(f"{title}: {', '.join(names)}" for title, names in gaps if names)
+
+    def log(self, tester: str) -> None:
+        """Log the gaps, if there are any."""
+        if gaps := str(self):
+            logger.warning("%s has not tested all of %s:\n%s", tester, self.chart, gaps)
+
+
+def _label(entry: Transition) -> str:
+    return f"{entry.trigger} in {', '.join(entry.source)} ({entry.place})"
+
+
+def _cross_off(missing: list[str], *names: str) -> None:
+    for name in names:
+        if name in missing:
+            missing.remove(name)

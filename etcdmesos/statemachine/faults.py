@@ -1,0 +1,98 @@
+"""The faults that `explore`, `faulty_world` and `simulate` inject into each command and save."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from random import Random
+from typing import Any, Literal
+
+from attrs import frozen
+
+from etcdmesos.errors import SaveUnknown, StoreError, StoreUnavailable
+from etcdmesos.statemachine.environment import Environment
+from etcdmesos.statemachine.step import Command, CommandFailed, CommandUnknown, Event
+
+
+@frozen
+class CallFault:
+    """What happens to a command or a save instead of a plain success."""
+
+    description: str
+    result: Literal["failed", "unknown", "crash"]
+    takes_effect: bool = False
+    """If it is false and the result is not "failed", a command may still take effect later."""
+    downtime: float = 0.0
+
+    def outcome(self, command: Command) -> Event:
+        """The event that the controller receives for `command`, unless the process crashes."""
+        if self.result == "failed":
+            return CommandFailed(command=command, reason="failed")
+        return CommandUnknown(command=command, reason="lost")
+
+
+QUICK_RESTART = 1.0
+DOWNTIMES = (0.0, QUICK_RESTART, 300.0)
+"""Seconds between a crash and the start of the next process."""
+
+FAILS = CallFault("fails", "failed")
+REQUEST_LOST = CallFault("times out", "unknown")
+RESPONSE_LOST = CallFault("takes effect, and times out", "unknown", takes_effect=True)
+ERRORS = (FAILS, REQUEST_LOST, RESPONSE_LOST)
+CRASHES_AFTER = tuple(CallFault("takes effect", "crash", True, seconds) for seconds in DOWNTIMES)
+CRASHES_BEFORE = tuple(CallFault("is pending", "crash", False, seconds) for seconds in DOWNTIMES)
+
+SAVE_FAULTS = (*CRASHES_AFTER, *ERRORS)
+"""A crash before a save leaves the same record as a crash before its step."""
+COMMAND_FAULTS = (*ERRORS, *CRASHES_AFTER, *CRASHES_BEFORE)
+
+
+def command_faults(*, local: bool) -> tuple[CallFault, ...]:
+    """The faults of a command.  The outcome of a local command is never lost."""
+    return tuple(fault for fault in COMMAND_FAULTS if not (local and fault.result == "unknown"))
+
+
+def report_save(
+    environment: Environment, record: Any, fault: CallFault | None
+) -> StoreError | None:
+    """Tell the environment about a save, and return the error that the store raises."""
+    if fault is None or fault.takes_effect:
+        environment.record_saved(record)
+    if fault is None or fault.result == "crash":
+        return None
+    environment.save_failed()
+    error = StoreUnavailable if fault.result == "failed" else SaveUnknown
+    return error(f"the save {fault.description}")
+
+
+class RandomFaults:
+    """Draws the faults of one run.  Runs differ in their rates, so that some get far in a job."""
+
+    def __init__(self, random: Random) -> None:
+        self._random = random
+        self._command_rate = random.choice((0.1, 0.4, 0.7, 0.7))
+        self._save_rate = random.choice((0.0, 0.1, 0.3))
+        self._crashes_often = random.random() < 0.3
+        self._in_doubt = False
+
+    def for_save(self, faults: Sequence[CallFault]) -> CallFault | None:
+        """One of `faults`, or None for a success."""
+        if self._crashes_often:  # this reveals the fields that are missing from the record
+            return self._draw([f for f in faults if f.downtime == QUICK_RESTART], 0.6)
+        return self._draw(faults, self._save_rate)
+
+    def for_command(self, faults: Sequence[CallFault]) -> CallFault | None:
+        """One of `faults`, or None.  An outage that loses an outcome often fails the retry too."""
+        outage = self._in_doubt and FAILS in faults and self._random.random() < 0.5
+        fault = FAILS if outage else self._draw(faults, self._command_rate)
+        self._in_doubt = fault not in (None, FAILS)
+        return fault
+
+    def _draw(self, faults: Sequence[CallFault], rate: float) -> CallFault | None:
+        if not faults or self._random.random() >= rate:
+            return None
+        return self._random.choices(faults, list(map(_weight, faults)))[0]
+
+
+def _weight(fault: CallFault) -> float:
+    """Most bugs need an effect that the controller does not know about."""
+    return (2 if fault.takes_effect else 1) / (len(DOWNTIMES) if fault.result == "crash" else 1)
