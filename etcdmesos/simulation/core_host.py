@@ -14,13 +14,7 @@ from typing import Generic, Protocol, TypeVar, runtime_checkable
 
 from etcdmesos.errors import StoreError
 from etcdmesos.simulation.clock import Clock, Timer
-from etcdmesos.statemachine.loop import (
-    Loop,
-    Ports,
-    StepFunction,
-    StepWatcher,
-    Turn,
-)
+from etcdmesos.statemachine.loop import Loop, Ports, StepFunction, StepWatcher, Turn
 from etcdmesos.statemachine.ports import CommandPort
 from etcdmesos.statemachine.saving import Read, Save
 from etcdmesos.statemachine.step import (

@@ -27,20 +27,9 @@ from etcdmesos.simulation.trial_program import CarriedOut, Program, Stepped
 from etcdmesos.simulation.virtual_world import VirtualWorld, break_down, draw
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.coverage import Coverage
-from etcdmesos.statemachine.environment import (
-    Environment,
-    Events,
-    happenings,
-    listed,
-    possible,
-)
-from etcdmesos.statemachine.faults import (
-    RandomFaults,
-)
-from etcdmesos.statemachine.step import (
-    Command,
-    Event,
-)
+from etcdmesos.statemachine.environment import Environment, Events, happenings, listed, possible
+from etcdmesos.statemachine.faults import RandomFaults
+from etcdmesos.statemachine.step import Command, Event
 
 __all__ = ["CarriedOut", "IdleRuns", "Settled", "Stepped", "Trial", "oracle", "simulate"]
 
@@ -181,16 +170,21 @@ class Trial(VirtualWorld):
         if not (undisturbed and self.program.has_moved):
             break_down(self, draw(self.apart("swarm"), list(kinds)), kinds)
         self.run(max(0.0, self.program.last_request_at - self.clock.now))
-        self._wait(lambda: not events.possible() and self._has_settled(), HAPPENINGS_WITHIN)
+        self._wait(lambda: not events.possible(), HAPPENINGS_WITHIN)
+        if random.random() < 0.7:  # the other runs test `settles_within` on an unfinished job
+            self._wait(self._has_settled, HAPPENINGS_WITHIN)
         self.heal()
         self.run(LOOKS_EVERY)  # a process that was paused still has events in its queue
-        self._wait(lambda: not self.program.idle, Command.longest_pause)  # it may await a retry
-        self._wait(lambda: not self.program.busy and self._has_settled(), self.settles_within)
+        self._wait(self._is_finished, self.settles_within)
         if not self._has_settled():
             state = getattr(self.model, "phase", "not running")
             said = f"{state} {self.settles_within:g} s after the last fault"
             raise Violation("Once faults stop, it settles.", "it_settles", said)
         self.see(Settled())
+
+    def _is_finished(self) -> bool:
+        """A controller that has done nothing so far may be waiting to retry its first command."""
+        return not self.program.busy and not self.program.idle and self._has_settled()
 
     def _has_settled(self) -> bool:
         return self.model is not None and self.settled()
@@ -269,7 +263,9 @@ def simulate(trial: type[Trial], seeds: Iterable[int]) -> IdleSeeds:
         world, replay = None, f"replay: {trial.__name__}({seed}, print).go()"
         try:
             world = trial(seed)
-            world.program.coverage = coverage = coverage if runs else Coverage.of(world.controller)
+            if not runs:
+                coverage = Coverage.of(world.controller)
+            world.program.coverage = coverage
             world.go()
         except Violation as broken:
             broken.add_line(replay)

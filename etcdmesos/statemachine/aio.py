@@ -13,12 +13,7 @@ from etcdmesos.statemachine.loop import STORE_COMMANDS
 from etcdmesos.statemachine.ports import AsyncPort, CommandPort, Post
 from etcdmesos.statemachine.runtime import BaseRuntime
 from etcdmesos.statemachine.saving import Read, Save
-from etcdmesos.statemachine.step import (
-    Command,
-    CommandUnknown,
-    Event,
-    TimerFired,
-)
+from etcdmesos.statemachine.step import Command, CommandUnknown, Event, TimerFired
 from etcdmesos.statemachine.threads import Functions, outcome, result_event
 
 M = TypeVar("M")

@@ -27,14 +27,7 @@ from etcdmesos.statemachine.context import (
 from etcdmesos.statemachine.definition import AUTOMATIC, RECONCILE, Definition
 from etcdmesos.statemachine.ordering import Queue, advanced, dispatched
 from etcdmesos.statemachine.record_types import saved_types
-from etcdmesos.statemachine.step import (
-    Command,
-    Event,
-    Exit,
-    SaveFailed,
-    Step,
-    TimerFired,
-)
+from etcdmesos.statemachine.step import Command, Event, Exit, SaveFailed, Step, TimerFired
 from etcdmesos.statemachine.triggers import (
     OUTCOMES,
     bound,

@@ -85,30 +85,23 @@ def faulty_world(
     return FaultyWorld
 
 
-class _OfClass:
-    """A property of a class, which a subclass or an instance may replace."""
+class _ReportingTestCase:
+    """Gives a World hypothesis' test case, which also logs the coverage after the last example."""
 
-    def __init__(self, getter: Callable[[Any], Any]) -> None:
-        self._getter = getter
-
-    def __get__(self, _instance: object, owner: type) -> Any:
-        return self._getter(owner)
-
-
-def _test_case(world: type[World]) -> Any:
-    """hypothesis' test case, which also logs the coverage after the last example."""
-    case: Any = super(World, world).TestCase
-    if "tearDown" not in vars(case):
-        case.tearDown = lambda _: world._coverage.log("faulty_world")
-        # The explain phase varies seeds, which takes minutes and explains nothing.
-        case.settings = settings(case.settings, phases=set(case.settings.phases) - {Phase.explain})
-    return case
+    def __get__(self, _instance: object, world: type[World]) -> Any:
+        case: Any = super(World, world).TestCase
+        if "tearDown" not in vars(case):
+            case.tearDown = lambda _: world._coverage.log("faulty_world")
+            # The explain phase varies seeds, which takes minutes and explains nothing.
+            phases = set(case.settings.phases) - {Phase.explain}
+            case.settings = settings(case.settings, phases=phases)
+        return case
 
 
 class World(VirtualProcess, RuleBasedStateMachine):
     """The rules are faults, outcomes of commands, and the passing of time."""
 
-    TestCase: Any = _OfClass(_test_case)
+    TestCase: Any = _ReportingTestCase()
     coverage: ClassVar[Coverage]
     _event_lists: ClassVar[st.SearchStrategy[list[Event]]]
     _passed_short_runs: ClassVar[deque[object]]

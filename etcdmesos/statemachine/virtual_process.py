@@ -13,13 +13,7 @@ from typing import Any, ClassVar
 from etcdmesos.errors import StoreError
 from etcdmesos.statemachine import environment
 from etcdmesos.statemachine.asking import ended_by, find
-from etcdmesos.statemachine.checks import (
-    AnyController,
-    Broken,
-    check_outcome,
-    requested_in,
-    stored,
-)
+from etcdmesos.statemachine.checks import AnyController, Broken, check_outcome, requested_in, stored
 from etcdmesos.statemachine.context import SOON
 from etcdmesos.statemachine.coverage import Coverage
 from etcdmesos.statemachine.environment import Environment, happenings, listed, possible
