@@ -1,4 +1,4 @@
-"""Reads the file of -config, whose keys are the names of flags.  See docs/configuration.md."""
+"""Reads the file of -config.  See docs/reference/configuration.md."""
 
 from __future__ import annotations
 

@@ -49,9 +49,12 @@ Row = tuple[str, ...]
 def pages_with_tables() -> dict[Path, str]:
     """Each page as it should be, by its path in the project's folder.  Raises EtcdMesosError."""
     made = {
-        "troubleshooting.md": (("finding or reason", "means", "what to do"), _codes()),
+        "reference/codes.md": (("finding or reason", "means", "what to do"), _codes()),
         "monitoring.md": (("alert", "means", "what to do", "how urgent"), _alerts()),
-        "http-api.md": (("operation", "what it does", "parameters", "dry run"), _operations()),
+        "reference/http-api.md": (
+            ("operation", "what it does", "parameters", "dry run"),
+            _operations(),
+        ),
     }
     return {DOCS / name: _filled(DOCS / name, *table) for name, table in made.items()}
 
@@ -76,12 +79,12 @@ def _codes() -> Iterator[Row]:
     told = set()
     for names, about in advice["findings"].items():
         told |= {*names.split(", ")}
-        yield _marked(names), about["means"], about["do"]
+        yield _marked(names), *(about[key].replace("](", "](../") for key in ("means", "do"))
     remedies = {name: do for names, do in advice["reasons"].items() for name in names.split(", ")}
     codes = {str(code): pattern(code, "*{}*".format) for code in Code}
     for name in (*remedies, *(code for code in codes if code not in remedies)):
         if name not in told:
-            yield _marked(name), codes[name], remedies.get(name, "")
+            yield _marked(name), codes[name], remedies.get(name, "").replace("](", "](../")
 
 
 def _marked(names: str) -> str:
@@ -103,7 +106,7 @@ def _operations() -> Iterator[Row]:
         yield f"`{one.name}`", one.summary, told, "yes" if one.dry_run else ""
 
 
-# docs/commands.md: every command with its flags, made from the parsers.
+# docs/reference/commands.md: every command with its flags, made from the parsers.
 
 
 HEAD = f"""\
@@ -239,8 +242,8 @@ def _text(said: str) -> str:
 
 
 FOLDER = Path("statecharts")
-INVARIANTS = Path("docs", "invariants.md")
-COMMANDS = Path("docs", "commands.md")
+INVARIANTS = Path("docs", "internals/invariants.md")
+COMMANDS = Path("docs", "reference/commands.md")
 FLAG_NAMES = Path("cli", "flag_names.py")
 
 MACHINES: tuple[Machine[Any], ...] = (MEMBER, MOVE, RESEED, RESTORE)
@@ -304,7 +307,8 @@ def _invariants() -> str:
         "# Invariants",
         "",
         "These rules hold under any failure.  `etcdmesos/cluster/invariants/` checks each step of",
-        "the scheduler before its commands are sent.  The [simulation](simulation.md) checks whole",
+        "the scheduler before its commands are sent.",
+        "The [simulation](../library/simulation.md) checks whole",
         "runs with the oracles listed here.  A label in parentheses is the invariant's identifier",
         "in programs (`Invariant.number`), where that differs from its number on this page.",
         "",

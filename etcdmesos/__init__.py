@@ -6,7 +6,7 @@ You can use these modules in your own programs:
     etcdmesos.statemachine    controllers as state machines that survive crashes
     etcdmesos.simulation      simulates years of failures for the scheduler, in minutes
 
-docs/library.md lists their public names.  None of them is imported here, so that the executor,
+docs/library/names.md lists their public names.  None is imported here, so that the executor,
 which must stay small and start quickly, pays only for what it uses.
 """
 

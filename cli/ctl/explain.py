@@ -17,87 +17,15 @@ from typing import Any
 
 from attrs import asdict, frozen
 
-from etcdmesos import docs
 from etcdmesos.client.admin import Client
 from etcdmesos.cluster.reason import Code, pattern
 from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine import definition
 from etcdmesos.statemachine.strict_yaml import load
 
+from .manual import LINK, plain, section
 from .output import Line, Output
 from .overview import summary
-
-LINK = re.compile(r"\[([^]]*)\]\(([^)]*)\)")
-CODE = "    "
-_ITEM = re.compile(r"(- |\d+\. )")
-
-
-def section(address: str) -> list[str]:
-    """Its lines, each a paragraph, an item or a row; [] if there is none."""
-    page, _, anchor = address.partition("#")
-    try:
-        text = (pkgutil.get_data(docs.__name__, page) or b"").decode()
-    except OSError:
-        return []
-    return list(_paragraphs(_below(text.splitlines(), anchor), page))
-
-
-def plain(text: str, page: str) -> str:
-    """Markdown of `page` without its marks.  Links name what `explain` shows."""
-
-    def link(found: re.Match[str]) -> str:
-        to = f"{page}{found[2]}" if found[2].startswith("#") else found[2]
-        return f"{found[1]} ({'' if '://' in to else 'explain '}{to})"
-
-    return re.sub(r"\*\*|`", "", LINK.sub(link, text))
-
-
-def _below(lines: list[str], anchor: str) -> Iterator[str]:
-    """What is under the heading of that anchor, or under that of the page."""
-    level = 0
-    for line in lines:
-        marks, _, title = line.partition(" ")
-        if marks and not marks.strip("#"):
-            if level and len(marks) <= level:
-                return
-            if not level and (not anchor or _anchor(title) == anchor):
-                level = len(marks)
-                continue
-        if level:
-            yield line
-
-
-def _anchor(title: str) -> str:
-    """As GitHub makes it of a heading."""
-    bare = LINK.sub(r"\1", title).lower()
-    return re.sub(r"[^\w\- ]", "", bare).replace(" ", "-")
-
-
-def _paragraphs(lines: Iterator[str], page: str) -> Iterator[str]:
-    text, in_table = "", False
-    for line in [*lines, ""]:
-        apart = not line or line.startswith(("|", CODE, "#")) or _ITEM.match(line)
-        if apart and text:
-            yield plain(text, page)
-            text = ""
-        if line.startswith("|"):
-            cells = list(filter(None, map(str.strip, re.split(r"(?<!\\)\|", line)[1:-1])))
-            if not in_table and cells:
-                yield plain(f"{', '.join(cells)}:", page)
-            elif "".join(cells).strip("-"):
-                yield plain(f"- {': '.join(cells)}", page)
-        elif line.startswith(CODE):
-            yield line
-        elif line:
-            text = f"{text} {line.strip()}".strip()
-        in_table = line.startswith("|")
-
-
-# The command
-
-
-PAGE = "troubleshooting.md"
-"""Where the links of the advice start from."""
 
 
 @frozen
@@ -180,7 +108,7 @@ def _read() -> Iterator[Entry]:
     advice = load((pkgutil.get_data("etcdmesos.cluster.status", "advice.yaml") or b"").decode(), "")
     yield from (Entry("verdict", name, means) for name, means in advice["verdicts"].items())
     for name, told in _each(advice["findings"]):
-        yield Entry("finding", name, plain(told["means"], PAGE), *_advice(told["do"]))
+        yield Entry("finding", name, plain(told["means"]), *_advice(told["do"]))
     actions = dict(_each(advice["reasons"]))
     for code in Code:
         yield Entry("reason", str(code), pattern(code, str.upper), *_advice(actions.get(str(code))))
@@ -199,5 +127,5 @@ def _each(part: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
 def _advice(text: str | None) -> tuple[str, tuple[str, ...]]:
     """`do` and `steps` of an Entry."""
     if text and (found := re.fullmatch(rf"See {LINK.pattern}", text)):
-        return "", tuple(section(f"{PAGE}{found[2]}"))
-    return plain(text or "", PAGE), ()
+        return "", tuple(section(found[2]))
+    return plain(text or ""), ()

@@ -1,4 +1,4 @@
-"""The scheduler's settings, their defaults and their limits.  docs/commands.md explains each."""
+"""The scheduler's settings, defaults and limits.  docs/reference/commands.md explains each."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """What must always hold for etcd on Mesos, numbered.
 
-The checks are in `oracles`.  docs/invariants.md is generated from this file.
+The checks are in `oracles`.  docs/internals/invariants.md is generated from this file.
 """
 
 from __future__ import annotations

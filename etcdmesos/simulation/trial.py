@@ -7,7 +7,7 @@
 
     simulate(Databases, seeds=range(1000))
 
-docs/simulation.md has a whole one.
+docs/library/simulation.md has a whole one.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
 """Controllers as explicit state machines: a chart, a step function, and an event loop.
 
-This package does not depend on etcd or Mesos.  docs/statemachine.md has a small example.
+This package does not depend on etcd or Mesos.  docs/library/statemachine.md has a small example.
 """

@@ -16,7 +16,7 @@ from etcdmesos.statemachine.step import Command
 class RecordText:
     """Reads and writes the records of one model as JSON.
 
-    docs/statemachine.md lists the supported types.  Unknown fields and commands, which another
+    docs/library/statemachine.md lists the types.  Unknown fields and commands, which another
     version of the program may have saved, are skipped.
     """
 

@@ -1,4 +1,4 @@
-"""A controller that shifts traffic to a new version in steps.  See docs/canary.md."""
+"""A controller that shifts traffic to a new version in steps.  See docs/library/canary.md."""
 
 from pathlib import Path
 

@@ -340,7 +340,7 @@ class Faults:
         self._recover_record(size)
 
     def _recover_record(self, size: int) -> None:
-        """Supervisors restart the schedulers, then the operator follows docs/troubleshooting.md."""
+        """Supervisors restart the schedulers, then the operator follows docs/guide/runbooks.md."""
         cluster = self.cluster
         cluster.start_schedulers()
         cluster.wait_for(

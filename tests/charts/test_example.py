@@ -1,4 +1,4 @@
-"""The controller of docs/statemachine.md runs as it stands there, whatever happens to it."""
+"""The controller of docs/library/statemachine.md runs unchanged, whatever happens to it."""
 
 import os
 import subprocess
@@ -17,7 +17,7 @@ from tests import pages
 from tests.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE = ROOT / "docs" / "statemachine.md"
+PAGE = ROOT / "docs" / "library/statemachine.md"
 SEEDED = settings(
     derandomize=True,
     database=None,

@@ -1,8 +1,8 @@
-"""The examples of docs/client.md."""
+"""The examples of docs/library/client.md."""
 
 from tests.pages import blocks
 
-CONNECT, REQUEST, WAIT, DRY_RUN, RESTORE_KEYS, LOST_WRITES = blocks("client.md")
+CONNECT, REQUEST, WAIT, DRY_RUN, RESTORE_KEYS, LOST_WRITES = blocks("library/client.md")
 
 
 def run(example, **names):

@@ -73,7 +73,7 @@ def test_the_config_rejects_what_the_flag_parser_would(setting, message):
 
 def test_the_first_example_of_the_page_creates_a_scheduler():
     names = {}
-    exec(blocks("embedding.md")[0].partition("with ")[0], names)  # noqa: S102
+    exec(blocks("library/embedding.md")[0].partition("with ")[0], names)  # noqa: S102
     assert names["Scheduler"](names["config"]).admin_url == ""
 
 

@@ -1,4 +1,4 @@
-"""Keeps a database with two replicas writable: made with docs/statemachine.md and nothing else."""
+"""Keeps a database with two replicas writable: written from docs/library/statemachine.md alone."""
 
 from pathlib import Path
 

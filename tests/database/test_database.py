@@ -1,4 +1,4 @@
-"""A controller of some size, written with docs/statemachine.md alone, and the same with threads."""
+"""A controller written from docs/library/statemachine.md alone, and the same with threads."""
 
 import threading
 

@@ -1,4 +1,4 @@
-"""docs/library.md names what is there."""
+"""docs/library/names.md names what is there."""
 
 import ast
 import importlib
@@ -13,7 +13,7 @@ ROOT = Path(__file__).parents[2]
 
 def public_names():
     """(module, name) for each name in the page's tables."""
-    page = (ROOT / "docs" / "library.md").read_text()
+    page = (ROOT / "docs" / "library/names.md").read_text()
     rows = re.findall(r"^\| `(etcdmesos[\w.]+)` \| (.*?) \|", page, re.MULTILINE)
     assert len(rows) > 10
     return {(module, name) for module, names in rows for name in re.findall(r"`(\w+)`", names)}

@@ -8,8 +8,8 @@ import pytest
 ROOT = Path(__file__).parents[2]
 PAGES = sorted(
     path
-    for folder in (".", "docs", "statecharts", "tests")
-    for path in (ROOT / folder).glob("*.md")
+    for folder in (".", "docs/**", "statecharts", "tests")
+    for path in ROOT.glob(f"{folder}/*.md")
 )
 CODE = re.compile(r"^```.*?^```|^(?: {4}|\t).*?$|`[^`\n]+`", re.DOTALL | re.MULTILINE)
 LINK = re.compile(r"\]\(([^()\s]+)\)")

@@ -12,11 +12,13 @@ CHARTS = sorted(f"statecharts/{path.stem}.md" for path in (ROOT / "statecharts")
 
 @pytest.mark.parametrize("target", [*CHARTS, "etcdmesos/cluster/safety/gate.py"])
 def test_the_architecture_links_to_every_chart_and_the_gate(target):
-    assert f"../{target}" in LINK.findall((ROOT / "docs" / "architecture.md").read_text())
+    assert f"../../{target}" in LINK.findall(
+        (ROOT / "docs" / "internals/architecture.md").read_text()
+    )
 
 
 def test_the_page_and_violations_number_invariants_in_one_sequence():
-    page = (ROOT / "docs" / "invariants.md").read_text()
+    page = (ROOT / "docs" / "internals/invariants.md").read_text()
     for number, invariant in enumerate(Invariant, 1):
         row = rf"^\| {number}( \(\S+\))? \| {re.escape(invariant.quote)} \|"
         assert re.search(row, page, re.MULTILINE)

@@ -97,8 +97,8 @@ def greeting(cluster: discovery.Cluster) -> object:
 
 def test_this_program_and_the_examples_pass_strict_mypy(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
-    (tmp_path / "operate.py").write_text("\n".join(blocks("client.md")))
-    _, *code = blocks("statemachine.md")
+    (tmp_path / "operate.py").write_text("\n".join(blocks("library/client.md")))
+    _, *code = blocks("library/statemachine.md")
     (tests,) = (block for block in code if "from failover" in block)
     (tmp_path / "failover.py").write_text("\n".join(block for block in code if block != tests))
     (tmp_path / "test_failover.py").write_text(tests)

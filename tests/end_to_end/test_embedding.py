@@ -1,4 +1,4 @@
-"""Python programs run real clusters with their own adapters, as docs/embedding.md says."""
+"""Python programs run real clusters with their own adapters, as docs/library/embedding.md says."""
 
 import sys
 from pathlib import Path
@@ -75,7 +75,7 @@ def cluster_of(mesos, scheduler):
 def test_two_schedulers_in_one_process_use_custom_adapters(tmp_path, caplog):
     """Neither has a URL for its record or its backups."""
     page = {}
-    exec(blocks("embedding.md")[1], page)  # noqa: S102
+    exec(blocks("library/embedding.md")[1], page)  # noqa: S102
 
     def first_scheduler(config):
         return Scheduler(

@@ -43,7 +43,7 @@ def wheel(dist: Path) -> Iterator[zipfile.ZipFile]:
 def test_commands_and_charts_are_inside_the_package(wheel: zipfile.ZipFile) -> None:
     names = set(wheel.namelist())
     assert {"etcdmesos/cli/__init__.py", "etcdmesos/statecharts/__init__.py"} <= names
-    assert {"etcdmesos/py.typed", "etcdmesos/docs/troubleshooting.md"} <= names
+    assert {"etcdmesos/py.typed", "etcdmesos/docs/guide/runbooks.md"} <= names
     charts = {
         f"etcdmesos/statecharts/{path.name}" for path in (ROOT / "statecharts").glob("*.yaml")
     }

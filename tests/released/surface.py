@@ -53,7 +53,7 @@ def surface_of(module: Any) -> dict[str, Any]:
 def simulation_surface() -> dict[str, dict[str, Any]]:
     """The simulation's names that the release's docs list in a table or import in an example."""
     docs = Path(importlib.import_module("etcdmesos").__path__[0]).with_name("docs")
-    text = "\n".join(page.read_text() for page in sorted(docs.glob("*.md")))
+    text = "\n".join(page.read_text() for page in sorted(docs.rglob("*.md")))
     listed = r"^(?:from |\| `)(etcdmesos\.simulation\.[\w.]+)(?: import|` \|) ([\w`, ]+)"
     surface: dict[str, dict[str, Any]] = {}
     for module, names in re.findall(listed, text, re.MULTILINE):

@@ -16,7 +16,9 @@ HERE = Path(__file__).parent
 @pytest.mark.parametrize("release", ["87afa97", "31c2569", "8a2d5d6"])  # 4a3379c has no /v1
 def test_every_released_value_exists_or_has_an_upgrade_step(release):
     current = dict(enums(document(tuple(make.CONTROLLER.chart.definition.states))))
-    _, _, steps = (HERE.parents[1] / "docs/http-api.md").read_text().partition("Upgrade a client")
+    _, _, steps = (
+        (HERE.parents[1] / "docs/reference/http-api.md").read_text().partition("Upgrade a client")
+    )
     rows = re.findall(r"^\| `(.+?)` \| `(.+?)` \| `(.+?)` \|", steps, re.MULTILINE)
     renamed = {(path, old): new for path, old, new in rows}
     missing = [

@@ -1,4 +1,4 @@
-"""The simulation for any controller: the world on docs/simulation.md runs as it stands there."""
+"""The simulation for any controller: the world on docs/library/simulation.md runs unchanged."""
 
 import importlib
 import sys
@@ -12,14 +12,14 @@ from tests.pages import blocks
 
 @pytest.fixture
 def example(tmp_path, monkeypatch):
-    """All names of the page, beside the controller of docs/statemachine.md."""
-    chart, controller, *_ = blocks("statemachine.md")
+    """All names of the page, beside the controller of docs/library/statemachine.md."""
+    chart, controller, *_ = blocks("library/statemachine.md")
     (tmp_path / "failover.yaml").write_text(chart)
     (tmp_path / "failover.py").write_text(controller)
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
     scope = {"__name__": "databases"}
-    exec("\n".join(blocks("simulation.md")), scope)  # noqa: S102 - what the page tells people to write
+    exec("\n".join(blocks("library/simulation.md")), scope)  # noqa: S102 - what the page tells people to write
     yield scope
     del sys.modules["failover"]
 

@@ -1,4 +1,4 @@
-"""examples/canary works as docs/canary.md says, and each of its tests finds the planted bug."""
+"""examples/canary works as docs/library/canary.md says, and each test finds the planted bug."""
 
 import os
 import re
@@ -46,7 +46,9 @@ def test_it_passes_only_with_the_key(name, tmp_path):
 def test_the_page_shows_the_real_counterexample(canary):
     tests = canary(UNORDERED)
     result = tests.explore(tests.controller, tests.start, environment=tests.Balancers)
-    assert indent(str(result.counterexample), "    ") in (pages.DOCS / "canary.md").read_text()
+    assert (
+        indent(str(result.counterexample), "    ") in (pages.DOCS / "library/canary.md").read_text()
+    )
 
 
 SET_WEIGHT = """#!/bin/sh

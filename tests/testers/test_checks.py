@@ -59,7 +59,7 @@ FENCE_IGNORED = [
 
 @pytest.fixture
 def failover(tmp_path, monkeypatch):
-    """The example of docs/statemachine.md, with one more transition for an outcome of Check."""
+    """The example of docs/library/statemachine.md, with one more transition for Check."""
     monkeypatch.chdir(tmp_path)
 
     def load(trigger, entry):
@@ -72,7 +72,7 @@ def failover(tmp_path, monkeypatch):
         if trigger == "seen":
             seen = "@frozen\nclass Seen(Event):\n    ends = Check\n    server: str\n"
             replaced.append(("class FailoverAsked", f"{seen}class FailoverAsked"))
-        chart, code, *_ = pages.blocks("statemachine.md", *replaced, *FENCE_IGNORED)
+        chart, code, *_ = pages.blocks("library/statemachine.md", *replaced, *FENCE_IGNORED)
         (tmp_path / "failover.yaml").write_text(chart)
         (tmp_path / "failover.py").write_text(code)
         example = pages.load(tmp_path / "failover.py", monkeypatch)

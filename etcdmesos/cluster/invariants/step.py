@@ -1,6 +1,6 @@
 """Invariants of one step, checked before it is let out: those that one step alone can break.
 
-A second line of defence, written from docs/invariants.md and not from the planners.
+A second line of defence, written from docs/internals/invariants.md and not from the planners.
 """
 
 from __future__ import annotations

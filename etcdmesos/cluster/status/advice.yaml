@@ -1,10 +1,10 @@
 # Advice for each status message.  Used by `etcd-mesos-ctl explain` and for the table in
-# docs/troubleshooting.md, which `make statecharts` generates.  Links are relative to that page.
+# docs/reference/codes.md, which `make statecharts` generates.  Links are relative to docs/.
 
 # By code.  Reasons that are missing here are self-explanatory or temporary.
 reasons:
   waiting_for_record: >-
-    Repair ZooKeeper.  If the record is damaged, [rebuild it](#the-record-is-lost).  If a newer version wrote it,
+    Repair ZooKeeper.  If the record is damaged, [rebuild it](guide/runbooks.md#the-record-is-lost).  If a newer version wrote it,
     install that version again
   waiting_for_master: Repair Mesos
   clients_locked_out, authority_expired: >-
@@ -21,7 +21,7 @@ reasons:
   waiting_for_task_states: >-
     Agents register again after a master failover.  The master waits `--agent_reregister_timeout` (10 minutes) for a
     missing agent.  Until then, the scheduler replaces no members and takes no backups.  If the machine is permanently
-    off, [declare its member dead](#members-that-mesos-has-lost-sight-of)
+    off, [declare its member dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of)
   framework_removed: >-
     All schedulers were down for longer than `-failover-timeout-seconds`, so Mesos killed the members.  Copy the data
     that you need [before Mesos deletes it](mesos.md#how-long-a-sandbox-is-kept), and [free the
@@ -30,12 +30,12 @@ reasons:
     [`-restore-from=latest`](restoring.md)
   record_outdated: >-
     ZooKeeper, or the directory that holds the record, was restored from a backup.  If you have no newer copy, [rebuild
-    the record](#the-record-is-lost)
+    the record](guide/runbooks.md#the-record-is-lost)
   cluster_existed, origin_flag_missing: >-
     The scheduler [never starts an empty cluster](reliability.md#the-newest-copy-is-kept) when it expects existing
     data.  The message lists your options
   earlier_cluster_has_backups, beside_earlier_cluster: >-
-    [Restore that cluster, or give it up](#an-earlier-cluster-has-backups).  Neither deletes its backups
+    [Restore that cluster, or give it up](guide/runbooks.md#an-earlier-cluster-has-backups).  Neither deletes its backups
   checking_for_backups, target_not_checked: >-
     Repair the backup target.  If you expect existing data, restart the schedulers with `-restore-from=latest`
   data_needs_room, disks_full: >-
@@ -68,7 +68,7 @@ reasons:
     `-constraints`.  If it gives no cause, there are too few agents: each member needs its own.  If an agent has free
     resources that are not offered, [Mesos is withholding them](mesos.md#what-is-offered)
   framework_name_taken: >-
-    If that framework runs this cluster, the record is lost: [rebuild it](#the-record-is-lost).  Otherwise, choose a
+    If that framework runs this cluster, the record is lost: [rebuild it](guide/runbooks.md#the-record-is-lost).  Otherwise, choose a
     different name
   frameworks_hidden: >-
     Allow the scheduler's principal to view all frameworks in the [Mesos ACLs](mesos.md#access-control-lists)
@@ -77,11 +77,11 @@ reasons:
   foreign_members: A member was added manually.  Remove it with `etcdctl member remove`
   no_survivor: >-
     No member answers, and Mesos cannot reach their agents.  If the members are dead, [declare them
-    dead](#members-that-mesos-has-lost-sight-of)
+    dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of)
   members_unseen: >-
     Allow connections from the scheduler's machine to the ports that agents offer (31000 to 32000, unless set with
     `--resources`).  Until then, the scheduler cannot repair the cluster
-  quorum_lost, not_serving: See [a majority is lost](#a-majority-is-lost)
+  quorum_lost, not_serving: See [a majority is lost](guide/runbooks.md#a-majority-is-lost)
   waiting_for_own_data: >-
     The listed agents hold [the members' data](mesos.md#restarting-members-with-their-data).  Start them, reactivate them
     (`REACTIVATE_AGENT`), or free resources on them
@@ -103,10 +103,10 @@ reasons:
     NAME`
   outsiders_vote: >-
     The scheduler cannot tell whether these external members are serving.  Either restart them, or stop them permanently
-    and [declare them dead](#members-that-mesos-has-lost-sight-of)
+    and [declare them dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of)
   moved_out: Stop all schedulers, then [delete the record](migrating.md#move-a-running-cluster-out)
   reseeding: No action is needed.  See [reseeding](reseeding.md) for the stages
-  all_members_gone: See [all members are dead](#all-members-are-dead)
+  all_members_gone: See [all members are dead](guide/runbooks.md#all-members-are-dead)
   restoring: No action is needed, unless the status also shows `waiting_for_room`
   restore_given_up: The backup could not be restored.  Choose [another backup](restoring.md)
 
@@ -123,7 +123,7 @@ findings:
       `etcd-mesos-ctl acknowledge protection`.  See [protections](operating.md#protections)
   no_quorum:
     means: A majority of the members is lost.  etcd accepts no writes, and no member can be replaced
-    do: See [a majority is lost](#a-majority-is-lost)
+    do: See [a majority is lost](guide/runbooks.md#a-majority-is-lost)
   dead, silent, starting:
     means: A member is not serving
     do: >-
@@ -235,7 +235,7 @@ findings:
     do: The message gives the cause; see [restore drills](corruption.md#restore-drills)
   earlier_cluster:
     means: The backup target has backups of another cluster with the same framework name, which was never uninstalled
-    do: "[Restore that cluster, or give it up](#an-earlier-cluster-has-backups)"
+    do: "[Restore that cluster, or give it up](guide/runbooks.md#an-earlier-cluster-has-backups)"
   change_log:
     means: Recent writes are not in the change log, so a restore would lack them
     do: The message gives the cause; see [the change log](change-log.md#gaps-in-the-log)

@@ -1,4 +1,4 @@
-"""The scheduler as a library.  docs/embedding.md shows how to use it."""
+"""The scheduler as a library.  docs/library/embedding.md shows how to use it."""
 
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.config.scheduler import SchedulerConfig

@@ -57,7 +57,7 @@ WENT_THROUGH_EVERYTHING = evolve(
 
 
 @pytest.mark.parametrize(
-    "file", ["alerts.yaml", "monitoring.md", "troubleshooting.md", "backups.md", "reseeding.md"]
+    "file", ["alerts.yaml", "monitoring.md", "reference/codes.md", "backups.md", "reseeding.md"]
 )
 def test_what_documents_alert_on_is_there(file: str) -> None:
     """A rule on a name that nobody exports never fires; nor does one on another label."""

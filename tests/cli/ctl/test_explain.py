@@ -20,7 +20,7 @@ def explained(capsys, word):
     [
         ("degraded", "degraded (phase): A member is missing"),
         ("NOSPACE", "what to do: Run etcd-mesos-ctl defrag; see the quota (explain etcd.md#"),
-        ("no-survivor", "declare them dead (explain troubleshooting.md#members-that-mesos"),
+        ("no-survivor", "declare them dead (explain guide/runbooks.md#members-that-mesos"),
         (
             "all-members-gone",
             "    2. Run etcd-mesos-ctl restore latest -dry-run to see which backup",
