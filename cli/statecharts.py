@@ -40,8 +40,6 @@ from etcdmesos.statemachine.strict_yaml import load
 
 
 DOCS = Path("docs")
-ALERTS = DOCS / "alerts.yaml"
-URGENCY = {"page": "now", "ticket": "today"}
 
 Row = tuple[str, ...]
 
@@ -50,7 +48,6 @@ def pages_with_tables() -> dict[Path, str]:
     """Each page as it should be, by its path in the project's folder.  Raises EtcdMesosError."""
     made = {
         "reference/codes.md": (("finding or reason", "means", "what to do"), _codes()),
-        "monitoring.md": (("alert", "means", "what to do", "how urgent"), _alerts()),
         "reference/http-api.md": (
             ("operation", "what it does", "parameters", "dry run"),
             _operations(),
@@ -89,15 +86,6 @@ def _codes() -> Iterator[Row]:
 
 def _marked(names: str) -> str:
     return ", ".join(f"`{name}`" for name in names.split(", "))
-
-
-def _alerts() -> Iterator[Row]:
-    (group,) = load(ALERTS.read_text(encoding="utf-8"), str(ALERTS))["groups"]
-    for rule in group["rules"]:
-        said = rule["annotations"]
-        means = said["summary"].removeprefix("{{ $labels.job }}: ")
-        action = re.sub(r"docs/(([\w-]+)\.md)", r"[\2](\1)", said["action"])
-        yield f"`{rule['alert']}`", means, action, URGENCY[rule["labels"]["severity"]]
 
 
 def _operations() -> Iterator[Row]:

@@ -19,7 +19,7 @@ def docs(tmp_path, monkeypatch):
 
 def test_a_stale_row_is_taken_out(docs):
     """And the rest of the page stays as it is."""
-    page, name = docs / "monitoring.md", Path("docs", "monitoring.md")
+    page, name = docs / "reference/http-api.md", Path("docs", "reference/http-api.md")
     head = "|---|---|---|---|\n"
     as_made = statecharts.pages_with_tables()[name]
     page.write_text(as_made.replace(head, f"{head}| `EtcdIsGone` | | | now |\n"))
@@ -28,6 +28,6 @@ def test_a_stale_row_is_taken_out(docs):
 
 def test_a_table_that_is_gone_is_named(docs):
     """Otherwise a page would lose it without a word."""
-    (docs / "monitoring.md").write_text("# Monitoring\n")
-    with pytest.raises(EtcdMesosError, match=r"docs/monitoring\.md: lacks the line \| alert"):
+    (docs / "reference/http-api.md").write_text("# Monitoring\n")
+    with pytest.raises(EtcdMesosError, match=r"http-api\.md: lacks the line \| operation"):
         statecharts.pages_with_tables()
