@@ -1,9 +1,11 @@
-"""The architecture page and the list of invariants are complete."""
+"""The architecture page and the lists of invariants and formats are complete."""
 
 import re
 
 import pytest
 
+from etcdmesos.backups import changes, index, manifest
+from etcdmesos.cluster.state.record import SCHEMA
 from etcdmesos.simulation.invariants import Invariant, Violation
 from tests.docs.test_links import LINK, ROOT
 
@@ -30,3 +32,18 @@ def test_released_identifiers_of_invariants_keep_their_meaning():
     for invariant in Invariant:
         if invariant.number.isdigit():
             assert str(invariant) == f"invariant {invariant.number}"
+
+
+@pytest.mark.parametrize(
+    ("name", "newest"),
+    [
+        ("record", SCHEMA),
+        ("manifest", max(manifest.FORMAT, manifest.ENCRYPTED_FORMAT)),
+        ("manifest index", index.FORMAT),
+        ("change log", changes.FORMAT),
+    ],
+)
+def test_every_version_of_a_format_has_a_row_with_its_commit(name, newest):
+    page = (ROOT / "docs" / "reference/formats.md").read_text()
+    row = rf"^\| (?:{name}|\[{name}\]\S+) \| (\d+) \| `[0-9a-f]{{7,}}` \|"
+    assert list(map(int, re.findall(row, page, re.MULTILINE))) == list(range(1, newest + 1))
