@@ -6,11 +6,9 @@ import sys
 
 import pytest
 
-from etcdmesos.cli import ctl, executor
+from etcdmesos.cli import ctl
 from etcdmesos.cli import flags as f
-from tests.docs.test_shown_commands import KNOWN
-
-FLAGS = {**KNOWN, "ctl": ctl.FLAGS, "executor": executor.FLAGS}
+from tests.docs.test_shown_commands import FLAGS
 
 
 def example_in(text):

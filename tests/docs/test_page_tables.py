@@ -20,9 +20,9 @@ def docs(tmp_path, monkeypatch):
 def test_a_stale_row_is_taken_out(docs):
     """And the rest of the page stays as it is."""
     page, name = docs / "reference/http-api.md", Path("docs", "reference/http-api.md")
-    head = "|---|---|---|---|\n"
+    head = "| dry run |\n|---|---|---|---|\n"
     as_made = statecharts.pages_with_tables()[name]
-    page.write_text(as_made.replace(head, f"{head}| `EtcdIsGone` | | | now |\n"))
+    page.write_text(as_made.replace(head, f"{head}| `gone` | | | yes |\n"))
     assert statecharts.pages_with_tables()[name] == as_made == (ROOT / name).read_text()
 
 

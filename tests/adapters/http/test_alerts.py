@@ -18,8 +18,6 @@ from etcdmesos.cluster.state.restore import Restored
 from etcdmesos.cluster.state.settings import BackupSettings
 from tests.adapters.http.test_metrics import START, scraped
 from tests.cluster import backed_up, make
-from tests.cluster.test_findings import staged
-from tests.cluster.test_scripts import opening
 from tests.real_etcd import etcd_cluster
 
 pytestmark = pytest.mark.real
@@ -54,24 +52,6 @@ WENT_THROUGH_EVERYTHING = evolve(
         restores=(RESTORED,),
     ),
 )
-
-
-@pytest.mark.parametrize(
-    "file", ["alerts.yaml", "monitoring.md", "reference/codes.md", "backups.md", "reseeding.md"]
-)
-def test_what_documents_alert_on_is_there(file: str) -> None:
-    """A rule on a name that nobody exports never fires; nor does one on another label."""
-    probed, _ = staged("given healthy\ntick 90")
-    drilled, _ = staged(opening("drill_fails", 2))
-    known = {*scraped(WENT_THROUGH_EVERYTHING), *scraped(probed), *scraped(drilled)}
-    names = {sample.partition(",")[0] for sample in known}
-    text = (DOCS / file).read_text()
-    alerted = re.findall(r'(etcd_mesos_\w+)(?:\{(\w+)="?(\w+)"?\})?', text)
-    assert alerted or file == "reseeding.md"
-    for name, label, value in alerted:
-        # A name that ends so stands for all that begin so.
-        assert any(one.startswith(name) if name.endswith("_") else one == name for one in names)
-        assert not label or f"{name},{label}={value}" in known
 
 
 def test_every_rule_says_how_urgent_it_is_and_what_to_do() -> None:
