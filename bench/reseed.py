@@ -23,7 +23,6 @@ from __future__ import annotations
 
 import argparse
 import base64
-import http.client
 import json
 import os
 import subprocess
@@ -32,7 +31,6 @@ import time
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import stand
 
@@ -81,16 +79,20 @@ def _measure_cpu(mebibytes: int, etcd: Path, size: int, block: int) -> tuple[flo
             stand.mesos(folder, size, block) as mesos,
             stand.scheduler(mesos, etcd, size, folder, block, disk) as admin,
         ):
-            survivor, *others = sorted(_healthy(admin), key=lambda member: member["leader"])
+            survivor, *others = sorted(
+                stand.healthy_members(admin), key=lambda member: member["leader"]
+            )
             address = survivor["host"], survivor["clientPort"]
             _fill("http://{}:{}".format(*address), mebibytes)
-            _healthy(admin)
+            stand.healthy_members(admin)
             executor = stand.executor_of(survivor["sandbox"])
             before = _cpu_seconds(executor)
             stand.lose(others)
             lost = [member["name"] for member in others]
             Path(others[-1]["sandbox"], "lost", lost[-1]).rename(folder / "m0")
-            stand.until(lambda: _announced(admin, lost) and _taken(*address), "the seed", 0.1)
+            stand.until(
+                lambda: _announced(admin, lost) and stand.accepts_write(*address), "the seed", 0.1
+            )
             ours = _cpu_seconds(executor) - before
         peer, client = ports = stand.bare_ports(block, 0)
         cluster = f"m0=http://127.0.0.1:{peer}"
@@ -98,16 +100,10 @@ def _measure_cpu(mebibytes: int, etcd: Path, size: int, block: int) -> tuple[flo
             etcd, folder, "m0", ports, cluster, options=["--force-new-cluster"]
         )
         try:
-            stand.until(lambda: _taken("127.0.0.1", client), "the forced cluster", 0.1)
+            stand.until(lambda: stand.accepts_write("127.0.0.1", client), "the forced cluster", 0.1)
             return ours, _cpu_seconds(forced.process.pid)
         finally:
             forced.kill()
-
-
-def _healthy(admin: int) -> Any:
-    """The members, once the cluster is healthy."""
-    stand.until(lambda: stand.get(admin, "/stats").get("phase") == "healthy", "the scheduler")
-    return stand.get(admin, "/stats")["members"]
 
 
 def _fill(url: str, mebibytes: int) -> None:
@@ -134,7 +130,7 @@ def _bare(etcd: Path, size: int, folder: Path, block: int) -> float:
     members = stand.start_bare_cluster(etcd, size, folder, block)
     survivor, *others = members
     url = f"http://127.0.0.1:{survivor.client}"
-    stand.until(lambda: _taken("127.0.0.1", survivor.client), "a write before")
+    stand.until(lambda: stand.accepts_write("127.0.0.1", survivor.client), "a write before")
     began = time.monotonic()
     for member in others:
         member.kill()
@@ -148,7 +144,7 @@ def _bare(etcd: Path, size: int, folder: Path, block: int) -> float:
     (folder / "m0").rename(folder / "m0-before")
     (folder / "m0-again").rename(folder / "m0")
     seed = stand.start_bare(etcd, folder, "m0", (survivor.peer, survivor.client), cluster)
-    stand.until(lambda: _taken("127.0.0.1", survivor.client), "the bare seed")
+    stand.until(lambda: stand.accepts_write("127.0.0.1", survivor.client), "the bare seed")
     taken = time.monotonic() - began
     seed.kill()
     return taken
@@ -171,27 +167,14 @@ def _restore(etcd: Path, snapshot: Path, data: Path, cluster: str) -> None:
     )
 
 
-def _taken(host: str, port: int) -> bool:
-    """Whether a write is acknowledged at once."""
-    coded = base64.b64encode(b"key").decode()
-    connection = http.client.HTTPConnection(host, port, timeout=1)
-    try:
-        body = json.dumps({"key": coded, "value": coded})
-        connection.request("POST", "/v3/kv/put", body)
-        answer = connection.getresponse()
-        return answer.status == 200 and "header" in json.load(answer)
-    except (OSError, http.client.HTTPException, ValueError):
-        return False
-    finally:
-        connection.close()
-
-
 def _reseeded(admin: int, record: Path, led: bool) -> tuple[float, ...]:
     """Kill the executors of all members but one, the leader or another; seconds until each step."""
-    members = _healthy(admin)
+    members = stand.healthy_members(admin)
     survivor = next(member for member in members if member["leader"] is led)
     others = [member for member in members if member is not survivor]
-    stand.until(lambda: _taken(survivor["host"], survivor["clientPort"]), "a write before")
+    stand.until(
+        lambda: stand.accepts_write(survivor["host"], survivor["clientPort"]), "a write before"
+    )
     gone = [member["name"] for member in others]
     reached: dict[str, float] = {}
     began = time.monotonic()
@@ -200,7 +183,7 @@ def _reseeded(admin: int, record: Path, led: bool) -> tuple[float, ...]:
         now = time.monotonic() - began
         for step in _steps(record):
             reached.setdefault(step, now)
-        if "seeding" in reached and _taken(survivor["host"], survivor["clientPort"]):
+        if "seeding" in reached and stand.accepts_write(survivor["host"], survivor["clientPort"]):
             reached.setdefault("written", time.monotonic() - began)
         if "written" in reached and _announced(admin, gone):
             reached.setdefault("announced", time.monotonic() - began)

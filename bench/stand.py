@@ -6,11 +6,13 @@ Nothing here says what is fast: every figure is printed beside a floor of the sa
 from __future__ import annotations
 
 import argparse
+import base64
 import functools
 import http.client
 import json
 import os
 import random
+import secrets
 import signal
 import socket
 import statistics
@@ -90,9 +92,11 @@ def _has_apache_mesos() -> bool:
 
 
 @contextmanager
-def mesos(folder: Path, agents: int, block: int) -> Iterator[EmbeddedMesos | LocalMesos]:
+def mesos(
+    folder: Path, agents: int, block: int, **options: Any
+) -> Iterator[EmbeddedMesos | LocalMesos]:
     """Apache Mesos where it was fetched, otherwise the embedded one."""
-    options = {"master_port": 0, "agent_port": 0, "agents": agents, "first_port": block}
+    options |= {"master_port": 0, "agent_port": 0, "agents": agents, "first_port": block}
     running = (
         apache_mesos.running(APACHE_MESOS, folder / "mesos", **options)
         if _has_apache_mesos()
@@ -273,13 +277,33 @@ def proxy(
             process.wait(20)
 
 
+def token_flag(folder: Path) -> str:
+    """Create the admin token that `ctl` uses, and return the scheduler's flag for it."""
+    token = folder / "token"
+    token.touch(0o600)
+    token.write_text(secrets.token_hex())
+    return f"-admin-token-file={token}"
+
+
+def ctl(admin: int, folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run etcd-mesos-ctl against the scheduler with this admin port."""
+    flags = f"-admin=127.0.0.1:{admin}", f"-token-file={folder}/token"
+    command = [str(PROJECT / "bin" / "etcd-mesos-ctl"), *flags, *arguments]
+    return subprocess.run(command, capture_output=True, text=True, check=False)
+
+
 def cpu_of_scheduler(admin: int) -> float:
     """The CPU seconds that the scheduler with this admin port has used."""
+    fields = Path(f"/proc/{scheduler_pid(admin)}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def scheduler_pid(admin: int) -> int:
+    """The process ID of the scheduler with this admin port."""
     for process in Path("/proc/self/task").glob("*/children"):
         for pid in process.read_text().split():
             if f"-admin-port={admin}\0" in Path(f"/proc/{pid}/cmdline").read_text():
-                fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-                return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+                return int(pid)
     raise SystemExit("bench: the scheduler has exited")
 
 
@@ -309,12 +333,35 @@ def lose(members: Iterable[dict[str, Any]]) -> None:
         os.kill(executor, signal.SIGKILL)
 
 
-def until(condition: Callable[[], Any], what: str, pause: float = POLL) -> None:
+def healthy_members(admin: int) -> Any:
+    """The members, once the cluster is healthy."""
+    until(lambda: get(admin, "/stats").get("phase") == "healthy", "the scheduler")
+    return get(admin, "/stats")["members"]
+
+
+def accepts_write(host: str, port: int) -> bool:
+    """Whether a write is acknowledged at once."""
+    coded = base64.b64encode(b"key").decode()
+    connection = http.client.HTTPConnection(host, port, timeout=1)
+    try:
+        body = json.dumps({"key": coded, "value": coded})
+        connection.request("POST", "/v3/kv/put", body)
+        answer = connection.getresponse()
+        return answer.status == 200 and "header" in json.load(answer)
+    except (OSError, http.client.HTTPException, ValueError):
+        return False
+    finally:
+        connection.close()
+
+
+def until(
+    condition: Callable[[], Any], what: str, pause: float = POLL, limit: float = LIMIT
+) -> None:
     """Wait for `condition`, asked every `pause` seconds."""
-    deadline = time.monotonic() + LIMIT
+    deadline = time.monotonic() + limit
     while not condition():
         if time.monotonic() > deadline:
-            raise SystemExit(f"bench: {what} did not come up within {LIMIT:g} s")
+            raise SystemExit(f"bench: {what} did not come up within {limit:g} s")
         time.sleep(pause)
 
 
