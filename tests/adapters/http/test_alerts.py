@@ -58,7 +58,7 @@ def test_every_rule_says_how_urgent_it_is_and_what_to_do() -> None:
     """Somebody is woken by it."""
     for rule in RULES:
         assert rule["labels"]["severity"] in ("page", "ticket")
-        assert rule["annotations"].keys() == {"summary", "action"}
+        assert rule["annotations"].keys() == {"summary", "action", "runbook_url"}
         assert "by (job)" in rule["expr"]
 
 

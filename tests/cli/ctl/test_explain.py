@@ -66,7 +66,7 @@ def test_the_same_advice_is_given_once(capsys):
     )
     text = said(capsys, lost, "explain")
     assert re.search(
-        r"^quorum_lost .*\nnot_serving .*\n    The scheduler reseeds", text, re.MULTILINE
+        r"^quorum_lost .*\nnot_serving .*\n    What to do: Find out", text, re.MULTILINE
     )
     assert text.count("reseed -dry-run") == 1
 

@@ -1,0 +1,47 @@
+"""Every alert leads to a complete runbook."""
+
+import re
+import subprocess
+
+import pytest
+import yaml
+
+from etcdmesos.cli.ctl import manual
+from tests.docs.test_links import ROOT
+
+PAGE = "guide/runbooks.md"
+PARTS = ["Impact", "Automatic response", "What to do", "Resolved when"]
+ALERTS = (ROOT / "docs" / "alerts.yaml").read_text()
+RUNBOOKS = (ROOT / "docs" / PAGE).read_text()
+
+
+def rules(text=ALERTS):
+    return yaml.safe_load(text)["groups"][0]["rules"]
+
+
+@pytest.mark.parametrize("rule", rules(), ids=lambda rule: rule["alert"])
+def test_an_alert_links_to_a_runbook_with_four_parts(rule):
+    name, annotations = rule["alert"], rule["annotations"]
+    address = f"{PAGE}#{name.lower()}"
+    assert annotations["runbook_url"] == f"docs/{address}"
+    assert f"`etcd-mesos-ctl explain {name}`" in annotations["action"]
+    labels = [paragraph.partition(":")[0] for paragraph in manual.section(address)]
+    assert [label for label in labels if label in PARTS] == PARTS
+
+
+def test_every_runbook_has_an_alert():
+    headings = re.findall(r"^#+ (Etcd\w+)$", RUNBOOKS, re.MULTILINE)
+    assert sorted(headings) == sorted({rule["alert"] for rule in rules()})
+
+
+@pytest.mark.parametrize(("label", "severity"), [("Pages", "page"), ("Tickets", "ticket")])
+def test_the_index_lists_the_alerts_by_severity(label, severity):
+    item = RUNBOOKS.partition(f"- **{label}:**")[2].partition("\n- ")[0]
+    names = [rule["alert"] for rule in rules() if rule["labels"]["severity"] == severity]
+    assert manual.LINK.findall(item) == [(name, f"#{name.lower()}") for name in names]
+
+
+def test_the_command_in_the_header_makes_every_link_absolute():
+    (script,) = re.findall(r"^# +sed '(.*)'", ALERTS, re.MULTILINE)
+    for rule in rules(subprocess.check_output(["sed", script], input=ALERTS, text=True)):
+        assert re.fullmatch(rf"https://\S+/docs/{PAGE}#\w+", rule["annotations"]["runbook_url"])
