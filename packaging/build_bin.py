@@ -95,6 +95,7 @@ LEFT_OUT = ("botocore/data/", "ecdsa/test_")
 PURE_IF_NEED_BE = {"pyyaml"}
 
 OLD_NAMES = "etcdmesos.released_names"
+MANUAL = "etcdmesos.docs"
 
 
 def main() -> int:
@@ -252,11 +253,14 @@ def archive_path(module: str, path: Path) -> str:
 
 
 def data_beside(package: str, folder: Path) -> dict[str, bytes]:
-    """What lies in a package and is no module: charts, pages, the manual."""
+    """Return the data files of a package: charts, pages, or the manual with its folders."""
     base = package.replace(".", "/")
+    paths = folder.rglob("*") if package == MANUAL else folder.iterdir()
     return {
-        f"{base}/{path.name}": as_json(path) if path.suffix == ".yaml" else path.read_bytes()
-        for path in sorted(folder.iterdir())
+        f"{base}/{path.relative_to(folder)}": (
+            as_json(path) if path.suffix == ".yaml" else path.read_bytes()
+        )
+        for path in sorted(paths)
         if path.is_file() and path.suffix in DATA
     }
 
