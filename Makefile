@@ -164,7 +164,7 @@ check: $(VENV) ## check style, types and imports, and that generated files are u
 	@.venv/bin/python packaging/build_etcd_messages.py --check
 
 .PHONY: statecharts
-statecharts: $(VENV) ## regenerate the pages for the charts, invariants and commands
+statecharts: $(VENV) ## regenerate the pages for the charts, the invariants and the reference
 	@.venv/bin/python -m etcdmesos.cli.statecharts
 
 .PHONY: screenshots

@@ -137,7 +137,7 @@ class Flag:
     unset: str = ""
     """What -help says is the default, where that is not known before the start."""
     group: str = ""
-    """The heading under which -help shows it."""
+    """Its heading in docs/reference/commands.md, and in the -help of a program."""
     short: str = ""
     """One letter that stands for the name."""
     takes: str = ""
@@ -443,8 +443,8 @@ def help_text(
     example: str | None = None,
 ) -> str:
     """The whole help.  `about` is printed as it is; `example` is the arguments of a typical run."""
-    told = [flag for flag in flags if not (flag.without_effect or flag.hidden)]
-    required = [f"-{flag.name}={wanted(flag)}" for flag in told if flag.required]
+    visible = [flag for flag in flags if not (flag.without_effect or flag.hidden)]
+    required = [f"-{flag.name}={wanted(flag)}" for flag in visible if flag.required]
     lines = [
         f"usage: {' '.join([program, *required, '[FLAG]...', *map(shown, words)])}",
         "",
@@ -454,9 +454,11 @@ def help_text(
         "-NAME=VALUE, --NAME=VALUE and --NAME VALUE are equivalent.  If a flag is not",
         "set, its $VARIABLE is used.  -version prints the version.",
     ]
-    order = list(dict.fromkeys(flag.group for flag in told))
-    told.sort(key=lambda flag: order.index(flag.group))
-    for group, members in groupby(told, key=lambda flag: flag.group):
+    if any(flag.kind is duration for flag in visible):
+        lines.append("A TIME is 30s, 5m, 1h30m or 7d.  A TIME without a unit is in seconds.")
+    order = list(dict.fromkeys(flag.group for flag in visible))
+    visible.sort(key=lambda flag: order.index(flag.group))
+    for group, members in groupby(visible, key=lambda flag: flag.group):
         lines += ["", f"{group or 'Flags'}:"]
         for flag in members:
             lines += _described(flag)

@@ -52,8 +52,8 @@ LOG_FORMAT = f.Flag(
     "log-format",
     f.OneOf(("logfmt", "json")),
     "",
-    "format of log lines; both formats have the keys ts, level, logger, event and msg",
-    unset="the format of earlier versions, key=value with the keys at, where and said",
+    "format of log lines; logfmt and json have the keys ts, level, logger, event and msg",
+    unset="key=value pairs with the keys at, level, where and said",
 )
 
 

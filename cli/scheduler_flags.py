@@ -88,7 +88,7 @@ FLAGS = (
         _flag("etcd-credentials-file", f.text, "file with the user:password of an etcd user that "
               "has the root role; required when etcd's authentication is enabled"),
         _flag("auto-compaction-retention", syntax.auto_compaction, "how long etcd keeps history, "
-              "such as 30m or 12h; 0 keeps it forever",
+              "such as 30m or 12h; a plain number means hours, as in etcd, and 0 keeps it forever",
               unset="1h for a new cluster; unchanged for an existing one"),
         _flag("auto-defrag", f.boolean, "defragment members that are near their quota, and also "
               "compact all history when etcd rejects writes (NOSPACE); if false, run "

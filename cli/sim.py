@@ -47,7 +47,12 @@ FLAGS = (
     Flag("operation", text, "", "sweep only this operation, such as reseed"),
     Flag("case", text, "", "replay this case of the sweep, such as reseed/4/MasterAway/long"),
     Flag("jobs", whole_number, 1, "number of parallel processes"),
-    Flag("minutes", minutes, None, "run for this long, instead of a fixed number of seeds"),
+    Flag(
+        "minutes",
+        minutes,
+        None,
+        "run for this long, instead of a fixed number of seeds; a plain number means minutes",
+    ),
     Flag("cluster-size", whole_number, None, "use this cluster size instead of a random one"),
     Flag(
         "planted-bug", text, "", "run with this bug planted in the code; `list` shows all of them"

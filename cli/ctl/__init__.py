@@ -71,11 +71,14 @@ FLAGS = (
 
 KINDS = tuple(kind.value for kind in HistoryKind)
 
-WAIT = f.Flag("wait", f.boolean, False, "show progress, and wait until the operation finishes")
-DRY_RUN = f.Flag("dry-run", f.boolean, False, "print what would happen, and change nothing")
-YES = f.Flag("yes", f.boolean, False, "do not ask for confirmation at an interactive shell")
-RETRY_FOR = f.Flag(
-    "retry-for", f.duration, 30.0, "exit with an error once a step has failed for this long"
+WAIT, DRY_RUN, YES, RETRY_FOR = f.group(
+    "Running an operation",
+    f.Flag("wait", f.boolean, False, "show progress, and wait until the operation finishes"),
+    f.Flag("dry-run", f.boolean, False, "print what would happen, and change nothing"),
+    f.Flag("yes", f.boolean, False, "do not ask for confirmation at an interactive shell"),
+    f.Flag(
+        "retry-for", f.duration, 30.0, "exit with an error once a step has failed for this long"
+    ),
 )
 
 _BACKUP = "etcdmesos.cli.ctl.backup"
@@ -120,10 +123,11 @@ _INSPECT = (
 )  # fmt: skip
 
 _INVESTIGATE = (
-    Command("explain", _EXPLAIN, "explain the current state, or a term", ("word?",),
+    Command("explain", _EXPLAIN, "explain the current state, an alert or a term", ("word?",),
             offers=lambda module: module.names(),
-            details="WORD is a term from status or events, or a section of the manual.  The "
-            "explanation includes what to do.", example="nospace"),
+            details="WORD is a term from status or events, an alert such as EtcdQuorumLost, or a "
+            "section of the manual.  The explanation includes what to do; for an alert, it is the "
+            "runbook.  With WORD, no scheduler is needed.", example="nospace"),
     Command("incidents", _INCIDENTS, "summarise each outage or member failure", ("id?",),
             offers=lambda module: (module.LATEST,),
             details="The output is Markdown, for a post-mortem.  With an ID or latest, it shows "

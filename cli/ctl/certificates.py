@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
 Values = Mapping[str, Any]
 
-AUTHORITY_FLAGS = (
+AUTHORITY_FLAGS = f.group(
+    "Files of the CA",
     f.Flag("ca-cert-file", f.text, "ca.crt", "the CA certificate"),
     f.Flag("ca-key-file", f.text, "ca.key", "the CA's private key"),
 )

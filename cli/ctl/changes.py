@@ -23,7 +23,7 @@ from . import PROGRAM, target
 from .output import Line, Output, Values
 
 FLAGS = (
-    f.Flag("prefix", f.text, "", "only keys with this prefix"),
+    f.Flag("prefix", f.text, "", "only changes to keys with this prefix"),
     f.Flag("since", moments.bound, None, f"start of the period: 1h, a date, {moments.FORMS}",
            takes="MOMENT"),
     f.Flag("until", moments.bound, None, "end of the period, written like -since", takes="MOMENT"),

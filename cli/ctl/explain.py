@@ -9,6 +9,7 @@ from __future__ import annotations
 import difflib
 import pkgutil
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from functools import cache
@@ -17,8 +18,10 @@ from typing import Any
 
 from attrs import asdict, frozen
 
+from etcdmesos import docs
 from etcdmesos.client.admin import Client
-from etcdmesos.cluster.reason import Code, pattern
+from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.status.advice import read_advice
 from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine import definition
 from etcdmesos.statemachine.strict_yaml import load
@@ -33,17 +36,17 @@ class Entry:
     """One thing that is explained."""
 
     kind: str
-    """phase, event, finding, reason, or where else it is to be seen."""
+    """Where the name appears, such as "phase", "finding" or "alert"."""
     name: str
     means: str
     do: str = ""
     """What to do about it; "" for nothing."""
     steps: tuple[str, ...] = ()
-    """The same in full, where `do` names a section of the manual alone."""
+    """The lines of a section of the manual, which take the place of `do`."""
 
 
 def explain(client: Client, values: Mapping[str, Any], output: Output) -> None:
-    """The word that was given, or the present status."""
+    """Explain a word or a section of the manual, or else the current status."""
     known = _known()
     if ".md" in values["word"]:
         lines = section(values["word"])
@@ -75,57 +78,72 @@ def _lines(entries: list[Entry]) -> Iterator[Line]:
 
 
 def _about(word: str, known: tuple[Entry, ...]) -> list[Entry]:
-    wanted = word.strip().lower().replace("-", "_").replace(" ", "_")
-    if found := [entry for entry in known if entry.name.replace(" ", "_") == wanted]:
-        return found
-    near = difflib.get_close_matches(wanted, {entry.name for entry in known}, n=3)
-    meant = f": did you mean {' or '.join(near)}?" if near else ""
-    raise BadUsage(f"{word!r:.80} is not a term of status or events{meant}")
+    wanted = _normalized(word)
+    if entries := [entry for entry in known if _normalized(entry.name) == wanted]:
+        return entries
+    spellings = {_normalized(entry.name): entry.name for entry in known}
+    near = [spellings[name] for name in difflib.get_close_matches(wanted, spellings, n=3)]
+    hint = f": did you mean {' or '.join(near)}?" if near else ""
+    raise BadUsage(f"{word!r:.80} is not a term of status, events or alerts{hint}")
+
+
+def _normalized(word: str) -> str:
+    return word.strip().lower().replace("-", "_").replace(" ", "_")
 
 
 def _present(status: Mapping[str, Any], known: tuple[Entry, ...]) -> list[Entry]:
     """The present phase and each reason, with its details."""
     advice = {(entry.kind, entry.name): entry for entry in known}
-    finding = {found["reason"]: found["name"] for found in status["findings"]}
+    finding = {item["reason"]: item["name"] for item in status["findings"]}
     entries = [advice["phase", status["phase"]]]
-    for told in status["reasons"]:
-        code = told["reason"]
+    for reason in status["reasons"]:
+        code = reason["reason"]
         entry = advice.get(("finding", finding.get(code, "")), advice.get(("reason", code)))
         about = (entry.do, entry.steps) if entry else ()
-        entries.append(Entry("reason", code, told["text"], *about))
+        entries.append(Entry("reason", code, reason["text"], *about))
     return entries
 
 
 @cache
 def _known() -> tuple[Entry, ...]:
-    """All there is."""
     return tuple(_read())
 
 
 def _read() -> Iterator[Entry]:
     chart = definition.read("cluster")
     yield from (Entry("phase", name, means) for name, means in chart.states.items())
-    advice = load((pkgutil.get_data("etcdmesos.cluster.status", "advice.yaml") or b"").decode(), "")
-    yield from (Entry("verdict", name, means) for name, means in advice["verdicts"].items())
-    for name, told in _each(advice["findings"]):
-        yield Entry("finding", name, plain(told["means"]), *_advice(told["do"]))
-    actions = dict(_each(advice["reasons"]))
+    advice = read_advice()
+    yield from (Entry("verdict", name, means) for name, means in advice.verdicts.items())
+    for finding in advice.findings:
+        for name in finding.names:
+            yield Entry("finding", name, plain(finding.means), *_advice(finding.do))
     for code in Code:
-        yield Entry("reason", str(code), pattern(code, str.upper), *_advice(actions.get(str(code))))
+        message = advice.message(code, lambda label: label.upper().replace(" ", "_"))
+        yield Entry("reason", str(code), message, *_advice(advice.action(code)))
     steps = definition.read("member").states
     yield from (Entry("state of a member", name, means) for name, means in steps.items())
-    yield from (Entry("in the status", name, means) for name, means in advice["figures"].items())
-    yield from (Entry("event", name, means) for name, means in advice["events"].items())
+    yield from (Entry("in the status", name, means) for name, means in advice.figures.items())
+    yield from (Entry("event", name, means) for name, means in advice.events.items())
     yield from (Entry("event", name, means) for name, means in chart.events.items())
+    yield from _alerts()
 
 
-def _each(part: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
-    """Each name with its text; some names share one."""
-    return ((name, told) for names, told in part.items() for name in names.split(", "))
+def _alerts() -> Iterator[Entry]:
+    """Yield each alert with its runbook.  Several rules may have the same name."""
+    source = pkgutil.get_data(docs.__name__, "alerts.yaml") or b""
+    summaries = defaultdict(list)
+    for group in load(source.decode(), "alerts.yaml")["groups"]:
+        for rule in group["rules"]:
+            annotations = rule["annotations"]
+            meaning = annotations["summary"].removeprefix("{{ $labels.job }}: ")
+            address = annotations["runbook_url"].rpartition("docs/")[2]
+            summaries[rule["alert"], address].append(meaning)
+    for (name, address), texts in summaries.items():
+        yield Entry("alert", name, "; or ".join(texts), steps=tuple(section(address)))
 
 
-def _advice(text: str | None) -> tuple[str, tuple[str, ...]]:
-    """`do` and `steps` of an Entry."""
-    if text and (found := re.fullmatch(rf"See {LINK.pattern}", text)):
-        return "", tuple(section(found[2]))
-    return plain(text or ""), ()
+def _advice(text: str) -> tuple[str, tuple[str, ...]]:
+    """Return `do` and `steps` of an Entry."""
+    if match := re.fullmatch(rf"See {LINK.pattern}", text):
+        return "", tuple(section(match[2]))
+    return plain(text), ()

@@ -15,9 +15,8 @@ from etcdmesos.client.keys import KeyNames
 from . import target
 from .output import Line, Output
 
-ACCESS_FLAGS = (
-    *target.READING_FLAGS,
-    *backup_flags.SOURCE_FLAGS,
+_ETCD_FLAGS = f.group(
+    "Access to etcd",
     f.Flag("etcd-credentials-file", f.text, "", "file with user:password for etcd authentication"),
     f.Flag("ca-cert-file", f.text, "", "the CA certificate, if the members use TLS"),
     f.Flag("cert-file", f.text, "", "a client certificate, as created by client-cert"),
@@ -25,6 +24,7 @@ ACCESS_FLAGS = (
     f.Flag("ca-key-file", f.text, "", "the CA's private key; without -cert-file, it signs a "
            "temporary client certificate", exact=True),
 )  # fmt: skip
+ACCESS_FLAGS = (*target.READING_FLAGS, *backup_flags.SOURCE_FLAGS, *_ETCD_FLAGS)
 """Where the backups are, and how to reach etcd."""
 
 PROGRESS_SECONDS = 2.0

@@ -41,7 +41,8 @@ FLAGS = (
     f.Flag("key", f.text, None, "restore exactly one key; otherwise the same as -prefix",
            once=True, takes="KEY"),
     f.Flag("prefix", f.text, "", "restore only the keys with this prefix, without an outage; "
-           "the flags below apply to this mode"),
+           "-delete-newer, -overwrite-leased, -skip-leased, -without-backup and the flags for "
+           "access to backups and etcd apply to this mode"),
     f.Flag("delete-newer", f.boolean, False, "delete keys that the backup does not have"),
     f.Flag("overwrite-leased", f.boolean, False, "also change or delete keys that have a lease "
            "now; this can take a lock from its holder"),

@@ -24,14 +24,17 @@ Config = TypeVar("Config", bound=RepositoryConfig)
 
 _flag = f.FlagsOf(RepositoryConfig)
 
-PLACE_FLAGS = (
+_GROUP = "Reading backups"
+PLACE_FLAGS = f.group(
+    _GROUP,
     *backup_flags.TARGET_FLAGS,
     backup_flags.PRIVATE_KEY_FILE,
     _flag("cluster-name", f.text, "the cluster's name, with -backup-url"),
     _flag("framework-name", f.text, "whose backups to use, with -backup-url",
           unset="the only framework that has backups there"),
 )  # fmt: skip
-READING_FLAGS = (
+READING_FLAGS = f.group(
+    _GROUP,
     *PLACE_FLAGS,
     _flag("seconds", f.duration, "timeout for reading a backup"),
     _flag("work-dir", f.text, "directory to restore in", unset="a temporary directory"),

@@ -22,9 +22,11 @@ class Code(enum.Enum):
 
     `{name}` stands for a detail; `[…]` is left out when a detail in it is missing or empty;
     `{count:# agent|# agents}` is the first text for 1 and the second for any other number.
+
+    The comments between the codes are the headings of docs/reference/codes.md.
     """
 
-    # This scheduler and what it depends on
+    # The scheduler, ZooKeeper and Mesos
     STANDBY = "standing by: {holder} is the active scheduler"
     WAITING_FOR_ELECTION = "standing by: waiting for the election[: {said}]"
     LEADERSHIP_SUSPENDED = "making no changes until this scheduler is confirmed as active[: {said}]"
@@ -51,12 +53,21 @@ class Code(enum.Enum):
         "scheduler with that cluster's record (or -rebuild-record if it is lost), or tear that "
         "framework down"
     )
-
+    FLAG_IGNORED = "{flag} has no effect on this cluster: {said}"
+    PRINCIPAL_REFUSED = (
+        "Mesos ignores -mesos-authentication-principal, because this cluster was registered "
+        "without a principal: restart the masters while the agents are stopped"
+    )
+    RECORD_EXPOSED = (
+        "other ZooKeeper clients can change this cluster's record, despite "
+        "-zk-authentication-file: {said}"
+    )
     RECORD_OUTDATED = (
         "the record is older than the cluster (it does not list {tasks}), so the scheduler makes "
         "no changes: restore the newest record, or start the scheduler with -rebuild-record"
     )
 
+    # An earlier cluster
     CLUSTER_EXISTED = (
         "not starting an empty cluster, because cluster {cluster} existed before and agents may "
         "have its data: restore its record, or start the scheduler with -rebuild-record or "
@@ -86,9 +97,7 @@ class Code(enum.Enum):
         "the schedulers with -start-empty={backup} to give it up and keep this cluster's data"
     )
 
-    # What the gate also waits for
-    NOT_DECIDED = "the scheduler has not decided on this step yet"
-    OPERATION_IN_PROGRESS = "waiting for {operation} to finish"
+    # Keeping the newest data
     ASKING_FOR_COPY = "asking {task} which data it holds"
     STRAY_HAS_NEWEST_COPY = (
         "{task} is no longer a member, but is left running because it has the newest data "
@@ -139,21 +148,6 @@ class Code(enum.Enum):
     )
     VOLUME_MAY_BE_NEEDED = "the volume of {member} is kept until the cluster has quorum"
 
-    # The cluster's protections
-    PROTECTION_WEAKENED = (
-        "this scheduler's settings are weaker than the cluster's: restart it with {flags}, or "
-        "accept its settings with etcd-mesos-ctl acknowledge protection"
-    )
-    BACKUPS_STOPPED = (
-        "backups have stopped, because this scheduler has no backup target: restart it with "
-        "{flags}, or accept that with etcd-mesos-ctl acknowledge protection"
-    )
-    BACKUPS_NOT_CONFIGURED = (
-        "waiting because the cluster's backups may have newer data, which this scheduler cannot "
-        "read: restart it with {flags}, or run etcd-mesos-ctl acknowledge protection to continue "
-        "without them"
-    )
-
     # The data of former members
     DATA_LOSS = (
         "the {operation} at {at} may have lost writes after revision {revision}: read "
@@ -184,7 +178,7 @@ class Code(enum.Enum):
         "{kept}: to make room, delete that data with etcd-mesos-ctl release {arguments}"
     )
 
-    # A lost record is rebuilt
+    # Rebuilding the record
     REBUILDING_RECORD = "rebuilding the record"
     WAITING_FOR_MEMBER_LIST = (
         "waiting for one of {tasks} to return etcd's member list, which requires quorum[: {said}]"
@@ -205,7 +199,7 @@ class Code(enum.Enum):
     )
     SAVING_RECORD = "about to save the record"
 
-    # A new cluster
+    # Starting a cluster
     WAITING_FOR_OFFERS = (
         "waiting for offers: there is room for {placed} of {size} members[ ({excluded})]"
     )
@@ -234,7 +228,7 @@ class Code(enum.Enum):
     )
     PREVIOUS_ATTEMPT_FAILED = "the previous attempt failed: {because}"
 
-    # A running cluster is adopted, or moved out
+    # Adopting and moving out
     NOT_TAKEN_IN = "the cluster at {urls} has not been adopted yet"
     OUTSIDERS_NOT_FOUND = "the cluster to adopt does not answer: {said}"
     OUTSIDERS_TOO_MANY = (
@@ -306,7 +300,7 @@ class Code(enum.Enum):
         "the record with -uninstall={cluster}"
     )
 
-    # The state of the cluster
+    # Cluster health
     PAUSED = "paused since {since}[ until {until}][: {said}]"
     PHASE_OVER = "about to enter the next phase"
     ALL_MEMBERS_HEALTHY = "{size:the only member is|all # members are} healthy"
@@ -322,8 +316,22 @@ class Code(enum.Enum):
     )
     CHECKING_MEMBERS = "checking whether the members are serving"
     WAITING_FOR_STABLE_LEADER = "waiting for a stable leader"
+    NO_PROGRESS = "etcd is not committing writes ({said})"
+    ETCD_ACCESS_DENIED = (
+        "etcd has authentication enabled and refuses this scheduler ({said}), so member "
+        "replacement and backups have stopped: set -etcd-credentials-file to a user with the root "
+        "role"
+    )
+    LIST_OF_OTHER_CLUSTER = "etcd's member list belongs to another cluster ({cluster_id})"
+    TERM_FLAPPING = (
+        "there were more than {rises} elections within {seconds:g} s, up to term {term}, although "
+        "no member started or stopped"
+    )
+    FINDING = "{said}"
+    NOT_DECIDED = "the scheduler has not decided on this step yet"
+    OPERATION_IN_PROGRESS = "waiting for {operation} to finish"
 
-    # What is wrong with a member
+    # Member health
     MEMBER_DEAD = "{member} is dead ({state}[: {said}])"
     MEMBER_DECLARED_DEAD = "{member} was declared dead by the operator ({state}[: {said}])"
     MEMBER_NEVER_SERVED = "{member} on {hostname} never served[ ({said})]"
@@ -344,6 +352,10 @@ class Code(enum.Enum):
     ETCD_SLOW = (
         "its etcd has not served for over a minute (it is still loading data, or cannot reach its "
         "peers: see etcd-mesos-ctl logs {member})"
+    )
+    VOLUMES_OF_OTHER_ROLE = (
+        "{members} cannot be restarted with the existing data, because the volumes are reserved "
+        "for role {role}: start the scheduler with -mesos-role={role}"
     )
     MEMORY_RAISED = (
         "{member} was killed for exceeding its memory limit, and was restarted with {raised} MiB "
@@ -367,9 +379,7 @@ class Code(enum.Enum):
     DISK_SLOW = "the disk of {member} on {hostname} is slow: an fsync takes {milliseconds} ms"
     LEADER_DISK_SLOW = "moving leadership to {member}, because the leader's disk is slow"
 
-    # What is wrong with the cluster
-    NO_PROGRESS = "etcd is not committing writes ({said})"
-    ALARM_NOSPACE = "{member} has raised NOSPACE, so etcd refuses writes: {remedy}"
+    # Corruption
     ALARM_CORRUPT = "etcd has raised CORRUPT[ for {member}] and refuses writes: {remedy}"
     COMPARING_MEMBERS = "comparing the members' data[ (the last attempt failed: {said})]"
     ALARM_DISARMED_SOON = (
@@ -394,24 +404,8 @@ class Code(enum.Enum):
         "only corrupt members are left ({members}): accept their data with etcd-mesos-ctl reseed "
         "-member, or stop them and restore a backup"
     )
-    ETCD_ACCESS_DENIED = (
-        "etcd has authentication enabled and refuses this scheduler ({said}), so member "
-        "replacement and backups have stopped: set -etcd-credentials-file to a user with the root "
-        "role"
-    )
-    LIST_OF_OTHER_CLUSTER = "etcd's member list belongs to another cluster ({cluster_id})"
-    TERM_FLAPPING = (
-        "there were more than {rises} elections within {seconds:g} s, up to term {term}, although "
-        "no member started or stopped"
-    )
-    PRINCIPAL_REFUSED = (
-        "Mesos ignores -mesos-authentication-principal, because this cluster was registered "
-        "without a principal: restart the masters while the agents are stopped"
-    )
-    RECORD_EXPOSED = (
-        "other ZooKeeper clients can change this cluster's record, despite "
-        "-zk-authentication-file: {said}"
-    )
+
+    # Certificates
     CERTIFICATE_REFUSED = (
         "the CA cannot issue a certificate that the other members would accept: {said}"
     )
@@ -450,6 +444,8 @@ class Code(enum.Enum):
         "the clocks of this scheduler and of the agent of {member} differ by {seconds:.0f} s: "
         "correct the wrong one"
     )
+
+    # etcd versions
     ETCD_TOO_OLD = (
         "no member can be launched: etcd {given} (-etcd-bin) is too old for a cluster of version "
         "{version}; start the scheduler with etcd {version}"
@@ -487,19 +483,12 @@ class Code(enum.Enum):
         "{given} (-etcd-bin) can read its log; if this persists (older executors never check), "
         "start the scheduler with etcd {runs}, then start a rollout"
     )
-    VOLUMES_OF_OTHER_ROLE = (
-        "{members} cannot be restarted with the existing data, because the volumes are reserved "
-        "for role {role}: start the scheduler with -mesos-role={role}"
-    )
     ETCD_OF_THE_DATA = (
         "{members} exited, and a restart with etcd {given} (-etcd-bin) could not be undone: "
         "start the scheduler with etcd {ran}, then start a rollout"
     )
-    QUOTA_TOO_SMALL = (
-        "no member can be launched: the database of {member} ({size}) exceeds the quota of new "
-        "members ({quota}), so etcd would refuse all writes; start the scheduler with a larger "
-        "quota-backend-bytes, and set {limit} to at least four times the quota"
-    )
+
+    # Backups and protections
     BACKUP_FAILED = "{failures:the last backup|the last # backups} failed: {said}"
     BACKUP_CHECK_FAILED = "the newest backup failed its check: {said}"
     BACKUPS_NOT_CHECKED = "the backups cannot be checked: {said}"
@@ -510,9 +499,21 @@ class Code(enum.Enum):
     )
     LOG_BEHIND = "writes since {since} may not be in the change log[: {said}]"
     OLD_BACKUPS_KEPT = "old backups cannot be deleted: {said}"
-    FINDING = "{said}"
+    PROTECTION_WEAKENED = (
+        "this scheduler's settings are weaker than the cluster's: restart it with {flags}, or "
+        "accept its settings with etcd-mesos-ctl acknowledge protection"
+    )
+    BACKUPS_STOPPED = (
+        "backups have stopped, because this scheduler has no backup target: restart it with "
+        "{flags}, or accept that with etcd-mesos-ctl acknowledge protection"
+    )
+    BACKUPS_NOT_CONFIGURED = (
+        "waiting because the cluster's backups may have newer data, which this scheduler cannot "
+        "read: restart it with {flags}, or run etcd-mesos-ctl acknowledge protection to continue "
+        "without them"
+    )
 
-    # Why a member is replaced, promoted, or taken off the record
+    # Replacements and rollouts
     MEMBER_CORRUPT = "the data of {member} differs from that of the others"
     MEMBER_NOT_IN_QUORUM = "{member} was not part of the quorum for {seconds:g} s"
     MEMBER_TIMEOUT = "{member} was unreachable for {seconds:g} s"
@@ -536,7 +537,7 @@ class Code(enum.Enum):
     NEVER_STARTED = "member {id} was added but never started"
     REMOVED_BY_OTHERS = "{member} was removed from etcd by another client"
 
-    # A change of membership, and what keeps one from starting
+    # Adding and removing members
     ADDING_LEARNER = "adding {member} as a learner[ (etcd said: {said})]"
     PROMOTING_LEARNER = "promoting {member}[ (etcd said: {said})]"
     REMOVING_MEMBER = "removing {member}[ (etcd said: {said})]"
@@ -564,10 +565,16 @@ class Code(enum.Enum):
     REMOVAL_UNSAFE = "{members} cannot be replaced: the remaining members would have no quorum"
     ETCD_REFUSED = "etcd said: {said}"
 
-    # Space is freed in etcd
+    # The quota and defragmentation
     QUOTA_NEARLY_REACHED = (
         "the database of {member} uses {size}, {percent} % of its quota of {quota}, and {outlook} "
         "(defragmenting would free {free})"
+    )
+    ALARM_NOSPACE = "{member} has raised NOSPACE, so etcd refuses writes: {remedy}"
+    QUOTA_TOO_SMALL = (
+        "no member can be launched: the database of {member} ({size}) exceeds the quota of new "
+        "members ({quota}), so etcd would refuse all writes; start the scheduler with a larger "
+        "quota-backend-bytes, and set {limit} to at least four times the quota"
     )
     NO_ROOM_TO_RESEED = (
         "a reseed may not fit on the disk of {member}, which has room for a database of {most}, "
@@ -605,7 +612,7 @@ class Code(enum.Enum):
     MEMBERSHIP_CHANGING = "a member is being added, promoted or removed"
     NOT_ALL_HEALTHY = "not all {size} members serve and agree on one leader"
 
-    # The cluster is closed for a move
+    # Closing and reopening
     STOPPING_WRITES = "closing: stopping all writes[ ({said})]"
     STORING_LAST_WRITES = (
         "closing: writes have stopped at revision {revision}; storing the rest of the change log[ "
@@ -626,7 +633,7 @@ class Code(enum.Enum):
     )
     CLOSING_NEEDS_QUORUM = "no quorum is known to serve, so the final revision cannot be verified"
 
-    # Quorum is lost, and a new cluster may be started from a survivor
+    # Quorum loss and reseeds
     QUORUM_LOST = "no quorum: writes have been unavailable since {since}"
     MESOS_TO_REPORT = (
         "Mesos still reports {members} as running; by default it needs up to 90 s to notice a lost "
@@ -693,15 +700,13 @@ class Code(enum.Enum):
     NO_SECOND_CLUSTER = "the old members cannot form a second cluster"
     MEMBERS_MAY_SERVE = "{members} cannot be reached and may still be serving"
     OLD_MEMBERS_MAY_SERVE = "the old members may serve as a second cluster until they are stopped"
-
-    # What a seed has not shown yet
     SEED_SILENT = "the seed member has not answered as a new cluster yet"
     SEED_NOT_LEADING = "the seed member has not become the leader yet"
     SEED_LIST_UNKNOWN = "the seed member has not returned its member list yet"
     SEED_LISTS_OTHERS = "the seed member still lists other members"
     SEED_COMMITS_NOTHING = "the seed member has not committed a write yet ({said})"
 
-    # A backup is restored
+    # Restores
     ALL_MEMBERS_GONE = "every member is gone"
     RESTORE_NOT_AUTOMATIC = "waiting for you to run etcd-mesos-ctl restore"
     RESTORE_FAILED_BEFORE = (
@@ -743,7 +748,7 @@ class Code(enum.Enum):
         "to choose another backup"
     )
 
-    # The cluster is uninstalled
+    # Uninstalling
     UNINSTALLING = "uninstalling the cluster: waiting for {tasks} to stop"
     DESTROYING_VOLUMES = (
         "uninstalling the cluster: waiting for {hosts} to offer the volumes of {members}, which "
@@ -763,7 +768,6 @@ class Code(enum.Enum):
         "volume {volume} was not destroyed, because its agent was marked gone: it may still hold "
         "data, and will be destroyed only if that machine offers it again"
     )
-    FLAG_IGNORED = "{flag} has no effect on this cluster: {said}"
 
     def __str__(self) -> str:
         """The name that machines read."""
@@ -820,10 +824,10 @@ def sentence(reasons: Iterable[Reason]) -> str:
     return " ".join("; ".join(map(str, reasons)).split())
 
 
-def pattern(code: Code, mark: Callable[[str], str]) -> str:
-    """The text of `code` with all its optional parts, each detail replaced by `mark` of its name,
-    in the plural where there are two forms."""
-    text = re.sub(r"\{(\w+):[^}|]*\|([^}]*)\}", lambda m: m[2].replace("#", mark(m[1])), code.value)
+def pattern(code: Code, mark: Callable[[str], str], *, optional_parts: bool = True) -> str:
+    """Return the text of `code` in the plural, with `mark` of each detail's name in its place."""
+    text = code.value if optional_parts else re.sub(r"\[[^]]*\]", "", code.value)
+    text = re.sub(r"\{(\w+):[^}|]*\|([^}]*)\}", lambda m: m[2].replace("#", mark(m[1])), text)
     return re.sub(r"\{(\w+)[^}]*\}", lambda m: mark(m[1]), re.sub(r"[][]", "", text))
 
 

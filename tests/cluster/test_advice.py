@@ -1,21 +1,31 @@
-"""What to do about findings and reasons: all of it in one file."""
+"""advice.yaml agrees with the findings, reasons and events of the source."""
 
-import pkgutil
+import re
 
 from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.status.advice import read_advice
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.cluster.status.findings import FindingKind
-from etcdmesos.statemachine.strict_yaml import load
 
-ADVICE = load(pkgutil.get_data("etcdmesos.cluster.status", "advice.yaml").decode(), "advice.yaml")
-
-
-def names(part):
-    return [name for key in ADVICE[part] for name in key.split(", ")]
+ADVICE = read_advice()
 
 
 def test_every_finding_and_event_is_explained():
-    """And each reason that is, exists."""
-    assert sorted(names("findings")) == sorted(kind.value for kind in FindingKind)
-    assert sorted(names("events")) == sorted(kind.value for kind in HistoryKind)
-    assert set(names("reasons")) <= {str(code) for code in Code}
+    findings = [name for finding in ADVICE.findings for name in finding.names]
+    assert sorted(findings) == sorted(kind.value for kind in FindingKind)
+    assert sorted(ADVICE.events) == sorted(kind.value for kind in HistoryKind)
+
+
+def test_reasons_with_advice_exist_and_have_it_once():
+    names = [*ADVICE.reasons, *(name for finding in ADVICE.findings for name in finding.reasons)]
+    assert sorted(names) == sorted({*names} & {str(code) for code in Code})
+
+
+def test_each_placeholder_stands_for_one_key_that_exists():
+    details = {f"{code}.{key}" for code in Code for key in re.findall(r"\{(\w+)", code.value)}
+    keys = {detail.partition(".")[2] for detail in details}
+    assert ADVICE.placeholders.keys() <= details | keys
+    key_by_label = {key: key for key in keys}
+    for name, label in ADVICE.placeholders.items():
+        key = name.rpartition(".")[2]
+        assert key_by_label.setdefault(label, key) == key

@@ -1,33 +1,87 @@
-"""Tables that are made from the source, within pages that people write."""
+"""The generated pages of the reference are complete, and do not repeat themselves."""
 
-import shutil
-from pathlib import Path
+import re
+from collections import Counter
 
 import pytest
 
-from etcdmesos.cli import statecharts
+from etcdmesos.cli import ctl
+from etcdmesos.cli.flags import default
+from etcdmesos.cli.pages import codes, commands, http_api, metrics
+from etcdmesos.cli.pages.programs import PROGRAMS
+from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.status.findings import FindingKind
 from etcdmesos.errors import EtcdMesosError
 from tests.docs.test_links import ROOT
+from tests.docs.test_shown_commands import samples
+
+FLAGS_BY_HEADING = {
+    **{name: flags for name, _, flags in PROGRAMS},
+    **{f"{ctl.PROGRAM} {c.name}": c.own_flags() for c in ctl.COMMANDS if c.own_flags()},
+}
+FLAG_ROW = re.compile(r"^\| `(?:-\w, )?-([\w-]+)(.*)", re.MULTILINE)
 
 
-@pytest.fixture
-def docs(tmp_path, monkeypatch):
-    """A copy of the manual, in which `statecharts` looks."""
-    monkeypatch.chdir(tmp_path)
-    return shutil.copytree(ROOT / "docs", tmp_path / "docs")
+def section(page, heading):
+    """Return the text below the first such heading, which is where a link leads."""
+    return re.search(rf"(?ms)^(#+) {re.escape(heading)}\n(.*?)(?=^(?:\1|##) |\Z)", page)[2]
 
 
-def test_a_stale_row_is_taken_out(docs):
-    """And the rest of the page stays as it is."""
-    page, name = docs / "reference/http-api.md", Path("docs", "reference/http-api.md")
-    head = "| dry run |\n|---|---|---|---|\n"
-    as_made = statecharts.pages_with_tables()[name]
-    page.write_text(as_made.replace(head, f"{head}| `gone` | | | yes |\n"))
-    assert statecharts.pages_with_tables()[name] == as_made == (ROOT / name).read_text()
+@pytest.mark.parametrize("heading", FLAGS_BY_HEADING)
+def test_exactly_the_flags_of_a_command_are_reachable_from_its_section(heading):
+    page = commands.page()
+    text = section(page, heading)
+    if heading == ctl.PROGRAM:
+        text = text.partition("###")[0]
+    rows = dict(FLAG_ROW.findall(text))
+    for group, names in re.findall(r"(?m)^- \[(.*)\]\(#.*\): (.*)", text):
+        assert not group.startswith("etcd-mesos-"), f"{names} need a group"
+        shared = dict(FLAG_ROW.findall(section(page, group)))
+        rows |= {name: shared[name] for name in re.findall(r"`-(.*?)`", names)}
+    flags = [flag for flag in FLAGS_BY_HEADING[heading] if not flag.without_effect]
+    assert rows.keys() == {flag.name for flag in flags if not flag.hidden}
+    if "all flags of [etcd-mesos-scheduler]" in text:
+        rows = dict(FLAG_ROW.findall(section(page, "etcd-mesos-scheduler"))) | rows
+    for flag in flags:
+        row = rows[flag.name].replace("`", "")
+        assert flag.help.replace("`", "") in row
+        assert default(flag) == "false" or default(flag) in row
+        assert flag.required == (f"`-{flag.name}` is **required**" in text)
 
 
-def test_a_table_that_is_gone_is_named(docs):
-    """Otherwise a page would lose it without a word."""
-    (docs / "reference/http-api.md").write_text("# Monitoring\n")
-    with pytest.raises(EtcdMesosError, match=r"http-api\.md: lacks the line \| operation"):
-        statecharts.pages_with_tables()
+def test_no_row_of_a_flag_repeats():
+    assert {*Counter(FLAG_ROW.findall(commands.page())).values()} == {1}
+
+
+def test_every_finding_and_reason_appears_once():
+    page = codes.page()
+    first_cells = " ".join(re.findall(r"(?m)^\| (`.*?) \|", section(page, "Findings")))
+    assert sorted(re.findall(r"\w+", first_cells)) == sorted(kind.value for kind in FindingKind)
+    assert sorted(re.findall(r"[-|>] `(\w+)`: ", page)) == sorted(map(str, Code))
+
+
+def test_the_codes_have_no_empty_cell_and_no_unclear_placeholder():
+    page = codes.page()
+    assert not re.findall(r"\| +\||\*(?:said|given|because|theirs|has|runs)\*", page)
+    assert "| *detail* | `said` |" in page
+
+
+def test_the_page_lists_exactly_the_metrics_and_labels_that_are_scraped():
+    rows = re.findall(r"(?m)^\| `(\w+)` \| \w+ \|(.*?)\|", metrics.page())
+    listed = [",".join([name, *sorted(re.findall(r"\w+", labels))]) for name, labels in rows]
+    scraped = {re.sub("=[^,]*", "", name) for name in samples() if name.startswith("etcd_mesos_")}
+    assert sorted(listed) == sorted(scraped)
+
+
+def test_a_stale_operation_is_removed_and_the_rest_of_the_page_stays(tmp_path):
+    current = (ROOT / "docs/reference/http-api.md").read_text()
+    header = "| dry run |\n|---|---|---|---|\n"
+    assert header in current
+    (tmp_path / "api.md").write_text(current.replace(header, f"{header}| `gone` | | | yes |\n"))
+    assert http_api.page(tmp_path / "api.md") == current
+
+
+def test_a_missing_table_of_operations_is_an_error(tmp_path):
+    (tmp_path / "api.md").write_text("# The HTTP API\n")
+    with pytest.raises(EtcdMesosError, match=r"api\.md: lacks the line \| operation"):
+        http_api.page(tmp_path / "api.md")

@@ -38,7 +38,7 @@ BENCH_FLAGS = {
 }
 
 PROGRAM = rf"etcd-mesos-({'|'.join(FLAGS)})"
-CALL = re.compile(rf"{PROGRAM}(?= )((?:(?![,:;.] |&&|{PROGRAM} )[^`|#)\n])*)")
+CALL = re.compile(rf"{PROGRAM}(?= )((?:(?![,:;.] |&&|\]\(|{PROGRAM} )[^`|#)\n])*)")
 FLAG = re.compile(r"(?<!\S)--?([a-z][\w*-]*)")
 SPAN = re.compile(r"(?<!`)`((?:[^`\n]|\n(?!\n))+)`(?!`)")
 BLOCK = re.compile(r"^```.*?^```|^ {4}[^\n]*", re.DOTALL | re.MULTILINE)

@@ -44,6 +44,7 @@ def test_commands_and_charts_are_inside_the_package(wheel: zipfile.ZipFile) -> N
     names = set(wheel.namelist())
     assert {"etcdmesos/cli/__init__.py", "etcdmesos/statecharts/__init__.py"} <= names
     assert {"etcdmesos/py.typed", "etcdmesos/docs/guide/runbooks.md"} <= names
+    assert "etcdmesos/docs/alerts.yaml" in names
     charts = {
         f"etcdmesos/statecharts/{path.name}" for path in (ROOT / "statecharts").glob("*.yaml")
     }

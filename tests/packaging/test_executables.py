@@ -202,6 +202,11 @@ def test_make_run_installs_every_package_that_it_bundles(name: str) -> None:
     assert installed.isdisjoint({"mypy", "pytest", "ruff"})
 
 
+def test_ctl_contains_the_runbooks(tmp_path: Path) -> None:
+    answer = run_bare(executable("etcd-mesos-ctl"), "explain", "EtcdQuorumLost", home=tmp_path)
+    assert "reseed -dry-run" in answer.stdout, answer.stderr
+
+
 def test_an_unknown_executable_is_bad_usage() -> None:
     answer = subprocess.run([sys.executable, BUILD, "etcdctl"], capture_output=True, text=True)
     assert answer.returncode == 2

@@ -1,12 +1,12 @@
-# Advice for each status message.  Used by `etcd-mesos-ctl explain` and for the table in
+# Advice for each status message.  advice.py reads it for `etcd-mesos-ctl explain` and for
 # docs/reference/codes.md, which `make statecharts` generates.  Links are relative to docs/.
 
-# By code.  Reasons that are missing here are self-explanatory or temporary.
+# By code.  Reasons that are neither here nor under a finding are self-explanatory or temporary.
 reasons:
   waiting_for_record: >-
     Repair ZooKeeper.  If the record is damaged, [rebuild it](guide/runbooks.md#the-record-is-lost).  If a newer version wrote it,
     install that version again
-  waiting_for_master: Repair Mesos
+  waiting_for_master: Check that a Mesos master is running, and that `-master` and the scheduler's credentials are correct
   clients_locked_out, authority_expired: >-
     A scheduler with a valid CA [recovers the members](tls.md#when-certificates-have-expired) with their data.  Do not
     reseed or restore
@@ -109,9 +109,62 @@ reasons:
   all_members_gone: See [all members are dead](guide/runbooks.md#all-members-are-dead)
   restoring: No action is needed, unless the status also shows `waiting_for_room`
   restore_given_up: The backup could not be restored.  Choose [another backup](restoring.md)
+  leadership_suspended, record_unavailable: >-
+    If this lasts, check ZooKeeper and this scheduler's connection to it
+  waiting_for_master_state: >-
+    If this lasts, check that the master answers, and that its [ACLs](mesos.md#access-control-lists) allow the
+    scheduler's principal
+  flag_ignored: >-
+    The flag applies only to a new cluster.  To restore an existing cluster, use [`etcd-mesos-ctl
+    restore`](restoring.md)
+  leftover_awaited, leftover_needs_room: >-
+    If you need [those writes](reseeding.md#recover-lost-writes), start that agent or free resources on it
+  leftover_unreadable: >-
+    If you need those writes, copy the data from that path [before Mesos deletes
+    it](mesos.md#how-long-a-sandbox-is-kept)
+  waiting_for_member_list, tasks_not_listed, no_tasks_to_rebuild_from: >-
+    Check `-cluster-name`, and that the members' agents are running and reachable.  If a quorum cannot return, [restore
+    a backup](restoring.md) instead
+  all_members_died, too_few_started, previous_attempt_failed, member_never_served, member_backoff, waiting_for_other_agent: >-
+    The scheduler retries.  If members keep failing, read `etcd-mesos-ctl events`, and check [what agents
+    need](production.md#what-agents-need)
+  outsiders_not_found: >-
+    Check the URLs in `-adopt` from the scheduler's machine.  With TLS, also check `-adopt-ca-file` and
+    `-adopt-cert-file`
+  paused: >-
+    Failures are not repaired during a pause.  Run `etcd-mesos-ctl resume` when the work is done
+  learner_timeout: >-
+    If this repeats, check the new member's disk, and the network between its peer port and the leader's
+  removal_unsafe: >-
+    Repair the members that are not serving, or their agents.  Do not stop any other member
+  waiting_to_defragment, defrag_failed, defrag_given_up: >-
+    Check that all members answer and have [free disk space](etcd.md#disk-space).  If the defragmentation has stopped,
+    run `etcd-mesos-ctl defrag` again
+  stopping_writes, storing_last_writes: >-
+    If the step keeps failing, the message includes the error: see [if `close` fails](disaster-recovery.md#if-close-fails)
+  removing_closed_mark: >-
+    If this keeps failing, repair the backup target.  `etcd-mesos-ctl reopen -force` skips the step, but a restore may
+    then wrongly report that no writes are missing
+  closing_alarm_left: If the message says that the scheduler cannot disarm it, run `etcdctl alarm disarm` as root
+  no_restore_tool: >-
+    Restart the scheduler with `-etcdutl-bin`, or with `-etcdctl-bin` for etcd 3.4
+  second_cluster_possible, reseed_timeout, members_may_serve: >-
+    Find out whether the machines of the unreachable members are
+    off.  Only if they are, [declare the members
+    dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of).  Otherwise, repair the network, because a reseed
+    could leave two clusters serving
+  reseed_backoff, seed_failed: >-
+    Fix the cause that `etcd-mesos-ctl events` shows.  If the scheduler is waiting to retry, run `etcd-mesos-ctl reseed`
+  restore_failed_before, lost_again: >-
+    First find the cause with `etcd-mesos-ctl incidents latest`, or the next restore may end the same way
+  no_backup: >-
+    Check `-backup-url` and `-cluster-name`.  Without a backup, [restore a member's data
+    directory](guide/runbooks.md#all-members-are-dead)
 
+# By name.  `reasons` lists the codes that have the same advice.
 findings:
   data_loss:
+    reasons: data_loss
     means: A reseed or an automatic restore may have lost acknowledged writes
     do: >-
       Read `etcd-mesos-ctl incidents`, and tell the cluster's users.  If former members return, you can [recover the
@@ -125,12 +178,14 @@ findings:
     means: A majority of the members is lost.  etcd accepts no writes, and no member can be replaced
     do: See [a majority is lost](guide/runbooks.md#a-majority-is-lost)
   dead, silent, starting:
+    reasons: member_dead, member_silent
     means: A member is not serving
     do: >-
       If the other members have quorum, the scheduler restarts the member with its data or replaces it.  `etcd-mesos-ctl
       status` shows any blocker.  If members keep failing on the same machine, check that machine.  If the member cannot
       start, the message includes its last output: see [what agents need](production.md#what-agents-need)
   out_of_reach:
+    reasons: member_unreachable, agent_unreachable
     means: Mesos cannot reach a member's agent.  The agent is down or disconnected from the master
     do: >-
       Repair the agent.  Until then, a member that answers keeps serving, but cannot take backups or take part in a
@@ -139,51 +194,63 @@ findings:
     means: A learner's task exited, or etcd reports a voter as a learner
     do: No action is needed
   no_leader, diverging_leaders:
+    reasons: member_without_leader, member_disagrees
     means: Members answer, but do not agree on a leader
     do: Check the network between members (peer ports), and look for clocks and disks that stall
   term_flapping:
+    reasons: term_flapping
     means: etcd keeps holding elections, although no member started or stopped
     do: >-
       Look for [slow disks](etcd.md#slow-disks) and a congested network, or raise
       [`heartbeat-interval`](etcd.md#options)
   stuck_commit_index:
+    reasons: no_progress
     means: etcd has a leader, but commits no writes
     do: Check the network between members, and whether a majority of the disks is full
   stuck_applied_index:
+    reasons: member_behind, member_stuck
     means: One member has fallen behind, or is stuck
     do: Check its disk, and its CPU share (`-sandbox-cpu-limit`)
   slow_disk:
+    reasons: disk_slow
     means: >-
       A member's fsyncs have taken 100 ms or more for a minute.  If it is the leader, the scheduler tries to transfer
       leadership
     do: Find what else uses that disk, or run `etcd-mesos-ctl replace NAME`; see [slow disks](etcd.md#slow-disks)
   near_quota:
+    reasons: quota_nearly_reached
     means: A member's database uses 80 % of its quota or more.  At 100 % etcd refuses writes
     do: Delete keys, run `etcd-mesos-ctl defrag`, or raise [the quota](etcd.md#the-quota)
   reseed_space:
     means: A member's disk is too small to reseed its database.  If agents enforce disk limits, a reseed may fail
     do: Roll out the disk size in the message, or delete keys and run `etcd-mesos-ctl defrag`; see [disk space](etcd.md#disk-space)
   nospace:
+    reasons: alarm_nospace
     means: The database has reached etcd's quota, so writes are refused
     do: Run `etcd-mesos-ctl defrag`; see [the quota](etcd.md#the-quota)
   corrupt:
+    reasons: alarm_corrupt, member_corrupt, no_majority_agrees, waiting_for_equal_data
     means: A member's data differs from that of the others, or etcd has raised CORRUPT
     do: If a majority agrees, the scheduler replaces the member and disarms the alarm.  Check that machine's disk and memory.  Otherwise see [corruption](corruption.md#if-no-majority-agrees)
   not_compared:
+    reasons: not_compared
     means: The members' data could not be compared for ten minutes, or a voter is repeatedly left out
     do: The message includes each member's error; see [comparing the members](corruption.md#comparing-the-members)
   no_access:
+    reasons: member_refuses, member_distrusts, serving_unknown
     means: etcd refuses this scheduler's requests.  The scheduler cannot repair the cluster, which may or may not serve other clients
     do: >-
       Give the scheduler [an etcd user](etcd.md#users-and-roles), or see [when certificates are
       rejected](tls.md#when-certificates-are-rejected)
   cluster_id_mismatch:
+    reasons: member_of_other_cluster, list_of_other_cluster
     means: Another cluster answers at a member's address
     do: Find out which process uses that host and port
   etcd_version:
     means: The etcd version in `-etcd-bin` cannot join the cluster, or cannot use the data of members that exited
     do: Start the scheduler with the version in the message; see [compatible versions](etcd.md#upgrade-etcd)
   mixed_versions:
+    reasons: etcd_versions_mixed
     means: >-
       Authentication is enabled, and members run both etcd 3.4 and 3.5.  The 3.4 members store new passwords as empty
     do: >-
@@ -193,10 +260,12 @@ findings:
     means: The database is larger than the quota of new members, so no member can be replaced
     do: Start the scheduler with the same [quota](etcd.md#the-quota) as the existing members
   record_exposed:
+    reasons: record_exposed
     means: Any ZooKeeper client can overwrite the record, and this scheduler's user is not allowed to change the ACL
     do: >-
       Run `setAcl -R PATH digest:USER:HASH:cdrwa,world:anyone:r` as a ZooKeeper user who is allowed to change the ACL
   certificate:
+    reasons: certificate_refused, authority_expires, member_expired, expired_before_reseed
     means: A certificate that the scheduler or a member uses expires soon or has expired, or the CA is not allowed to sign for a member's address
     do: >-
       [Renew the CA](tls.md#renew-the-ca) and run a rollout, or switch to [a new CA](tls.md#rotate-the-ca).  After
@@ -228,17 +297,53 @@ findings:
       `-sandbox-mem-limit`
     do: Raise `-sandbox-mem-limit` and start a rollout.  Until then, every new member gets the lower limit
   backup:
+    reasons: backup_failed, backup_check_failed, backups_not_checked, old_backups_kept
     means: The last backup failed, the newest one failed its [check](backups.md#checks), or old ones cannot be deleted
     do: The message includes the backup target's error; see [stores](backups.md#stores)
   drill:
+    reasons: drill_failed
     means: The last restore drill has failed, or drills cannot be run on the scheduler's machine
     do: The message gives the cause; see [restore drills](corruption.md#restore-drills)
   earlier_cluster:
     means: The backup target has backups of another cluster with the same framework name, which was never uninstalled
     do: "[Restore that cluster, or give it up](guide/runbooks.md#an-earlier-cluster-has-backups)"
   change_log:
+    reasons: log_behind
     means: Recent writes are not in the change log, so a restore would lack them
     do: The message gives the cause; see [the change log](change-log.md#gaps-in-the-log)
+
+# How readers see a detail of a message, if its key under `about` is unclear.  CODE.KEY applies to one reason.
+placeholders:
+  answer: probe error
+  arguments: names
+  at: time
+  because: cause
+  data_takes_room.kept: former members
+  excluded: excluded agents
+  given: configured version
+  has: own revision
+  holder: name
+  kept: seed revision
+  lacking: resources
+  least: minimum
+  left: duration
+  most: maximum
+  outlook: forecast
+  outsiders_option.given: configured value
+  outsiders_txn_ops.given: configured value
+  passed: last good backup
+  placed: number
+  places: locations
+  raised: new limit
+  ran: previous version
+  rises: threshold
+  runs: running version
+  said: detail
+  since: start time
+  taken: backup version
+  theirs: external value
+  until: end time
+  wanted: target size
 
 # What else `etcd-mesos-ctl status` shows.
 figures:

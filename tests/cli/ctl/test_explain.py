@@ -7,6 +7,7 @@ import pytest
 from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.explain import names, section
 from etcdmesos.errors import BadUsage
+from tests.adapters.http.test_alerts import RULES
 from tests.cli.ctl.test_status import ONE_DEAD, said
 
 
@@ -26,7 +27,9 @@ def explained(capsys, word):
             "    2. Run etcd-mesos-ctl restore latest -dry-run to see which backup",
         ),
         ("task_updated", "task_updated (event): "),
-        ("member_dead", "member_dead (reason): MEMBER is dead (STATE: SAID)"),
+        ("member_dead", "member_dead (reason): MEMBER is dead (STATE: DETAIL)"),
+        ("disk_slow", "what to do: Find what else uses that disk"),
+        ("outsiders_option", "OPTION=EXTERNAL_VALUE, but new members would use CONFIGURED_VALUE"),
         ("voter", "voter (state of a member): The member is a voter in the cluster."),
         ("epoch", "epoch (in the status): How many times a scheduler has taken over the cluster"),
     ],
@@ -48,6 +51,25 @@ def test_a_word_may_mean_two_things(capsys):
 def test_a_misspelt_word_is_guessed():
     with pytest.raises(BadUsage, match=r"'nospaec' is not a term of .*: did you mean nospace .*\?"):
         ctl.run(["explain", "nospaec"], {})
+
+
+@pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule["alert"])
+def test_an_alert_prints_its_runbook(capsys, rule):
+    name = rule["alert"]
+    text = explained(capsys, name)
+    assert text == explained(capsys, name.lower()) == explained(capsys, name.upper())
+    first, *steps = text.splitlines()
+    assert first.startswith(f"{name} (alert): ")
+    assert rule["annotations"]["summary"].partition(": ")[2] in first
+    assert "{{" not in first
+    assert steps
+    assert steps == [f"    {line}" for line in section(f"guide/runbooks.md#{name.lower()}")]
+
+
+@pytest.mark.parametrize("word", ["EtcdQuorumLoss", "etcd-quorum-lost", "QuorumLost"])
+def test_a_misspelt_alert_is_guessed(capsys, word):
+    with pytest.raises(BadUsage, match=r"did you mean .*EtcdQuorumLost"):
+        explained(capsys, word)
 
 
 def test_without_a_word_the_present_is_explained(capsys):

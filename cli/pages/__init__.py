@@ -1,0 +1,1 @@
+"""Generators of the files that `make statecharts` writes.  No executable contains them."""

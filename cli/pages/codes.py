@@ -1,0 +1,88 @@
+"""Generates docs/reference/codes.md from cluster/reason.py and advice.yaml."""
+
+from __future__ import annotations
+
+import inspect
+import posixpath
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.status.advice import Advice, read_advice
+
+from . import markdown as md
+
+INTRODUCTION = """
+# Findings and reasons
+
+A **finding** is a kind of problem.  A **reason** is one message of the status: what exactly is
+wrong, or what the scheduler is doing or waiting for.  Their codes appear under `findings` and
+`reasons` in `/v1/status`.  The codes never change, but the messages may.
+
+`etcd-mesos-ctl explain CODE` prints an entry, including the optional parts of its message.  For an
+alert, start at its [runbook](../guide/runbooks.md).  `make statecharts` generates this page.
+
+Each topic has a table of the reasons that have advice, and then a list of the others.  Those report
+progress, are part of another message, or say themselves what to do.
+"""
+PLACEHOLDERS = """
+## Placeholders
+
+A placeholder is in italics here, and in capitals in `explain`.  The JSON of a reason has its value
+under `about`.  The key is the placeholder's name, with these exceptions:
+"""
+
+
+def page() -> str:
+    advice, topics = read_advice(), _topics()
+    contents = " ·\n".join(map(md.link, ("Findings", *topics, "Placeholders")))
+    findings = (
+        (md.code_list(finding.names), _relink(finding.means), _relink(finding.do))
+        for finding in advice.findings
+    )
+    keys = sorted(
+        (f"*{label}*", f"`{key.rpartition('.')[2]}`") for key, label in advice.placeholders.items()
+    )
+    return md.document(
+        INTRODUCTION,
+        contents,
+        "## Findings",
+        md.table(("finding", "meaning", "what to do"), findings),
+        *(block for title, codes in topics.items() for block in _topic(title, codes, advice)),
+        PLACEHOLDERS,
+        md.table(("placeholder", "key"), dict.fromkeys(keys)),
+    )
+
+
+def _topics() -> dict[str, list[Code]]:
+    """Group the codes by the comment above them."""
+    _, *parts = re.split(r"\n\n    # (.+)", inspect.getsource(Code))
+    return {
+        title: [Code[name] for name in re.findall(r"^    (\w+) = ", source, re.MULTILINE)]
+        for title, source in zip(parts[::2], parts[1::2], strict=True)
+    }
+
+
+def _topic(title: str, codes: Sequence[Code], advice: Advice) -> Iterator[str]:
+    """Yield one section.  Reasons with the same advice share a row."""
+    by_action = defaultdict(list)
+    for code in codes:
+        message = advice.message(code, "*{}*".format, optional_parts=False)
+        by_action[_action(code, advice)].append(f"`{code}`: {message}")
+    others = by_action.pop("", [])
+    rows = [(" <br> ".join(entries), action) for action, entries in by_action.items()]
+    yield f"## {title}"
+    yield md.table(("reason", "what to do"), rows)
+    yield "\n".join(f"- {entry}" for entry in others)
+
+
+def _action(code: Code, advice: Advice) -> str:
+    if finding := advice.finding_of(code):
+        return f"See {md.link('Findings', md.code_list(finding.names))}"
+    return _relink(advice.action(code))
+
+
+def _relink(text: str) -> str:
+    """Make links that are relative to docs/ relative to this page."""
+    return re.sub(r"(?<=\]\()[^):]+(?=\))", lambda m: posixpath.relpath(m[0], "reference"), text)

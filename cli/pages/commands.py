@@ -1,0 +1,79 @@
+"""Generates docs/reference/commands.md."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from etcdmesos.cli import ctl, local, scheduler_flags
+from etcdmesos.cli.ctl.definition import Command
+from etcdmesos.cli.flags import Flag
+
+from . import markdown as md
+from .flag_tables import FlagTables, help_as_markdown
+from .programs import PROGRAMS
+
+INTRODUCTION = """
+# Commands
+
+This page lists every program and its flags.  `make statecharts` generates it from the source.
+A flag that several programs or commands share is described once, and the others link to its group.
+
+[Configuration](configuration.md) explains how to set flags, and how to write a
+[TIME, SIZE or MOMENT](configuration.md#values).  `-help` prints the flags in the terminal, and
+`-version` prints the version.
+"""
+_SCHEDULER_FLAGS = f"It also accepts all flags of {md.link(scheduler_flags.PROGRAM)}"
+
+
+def page() -> str:
+    rows = [(md.link(name, f"`{name}`"), summary) for name, summary, _ in PROGRAMS]
+    blocks = [INTRODUCTION, md.table(("program", "what it does"), rows)]
+    tables = FlagTables()
+    for name, summary, flags in PROGRAMS:
+        required = "".join(f"  `-{flag.name}` is **required**." for flag in flags if flag.required)
+        blocks += [f"## {name}", f"{summary[0].upper()}{summary[1:]}.{required}"]
+        blocks += _flags(name, flags, tables)
+        if name == ctl.PROGRAM:
+            blocks += _commands(tables)
+        if name == local.PROGRAM:
+            exceptions = md.code_list(f"-{flag}" for flag in local.NOT_PASSED_ON)
+            blocks.append(md.paragraph(f"{_SCHEDULER_FLAGS} except {exceptions}."))
+    return md.document(*blocks)
+
+
+def _flags(heading: str, flags: Iterable[Flag], tables: FlagTables) -> Iterator[str]:
+    visible = _visible(flags)
+    links = tables.links(visible)
+    yield tables.table(heading, (flag for flag in visible if not flag.group))
+    if links:
+        yield from ("Shared flags:", links)
+    yield from tables.groups(visible)
+
+
+def _commands(tables: FlagTables) -> Iterator[str]:
+    yield "Every command accepts the flags above."
+    yield ctl.EXIT_STATUSES
+    for task, commands in ctl.TASKS.items():
+        yield f"### {task}"
+        yield md.table(("command", "what it does"), map(_command_row, commands))
+    yield from tables.groups(_visible(flag for c in ctl.COMMANDS for flag in c.own_flags()))
+    for command in ctl.COMMANDS:
+        if flags := command.own_flags():
+            yield f"### {_heading(command)}"
+            yield from _flags(_heading(command), flags, tables)
+            if any(flag.hidden for flag in flags):
+                yield f"{_SCHEDULER_FLAGS}."
+
+
+def _command_row(command: Command) -> tuple[str, str]:
+    usage = f"`{command.usage}`"
+    linked = md.link(_heading(command), usage) if command.own_flags() else usage
+    return linked, help_as_markdown(command.help)
+
+
+def _heading(command: Command) -> str:
+    return f"{ctl.PROGRAM} {command.name}"
+
+
+def _visible(flags: Iterable[Flag]) -> list[Flag]:
+    return [flag for flag in flags if not (flag.hidden or flag.without_effect)]

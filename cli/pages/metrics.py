@@ -1,0 +1,33 @@
+"""Generates docs/reference/metrics.md."""
+
+from __future__ import annotations
+
+from etcdmesos.adapters.admin.metric_definitions import GROUPS, PREFIX
+
+from . import markdown as md
+
+INTRODUCTION = """
+# Metrics
+
+Each scheduler serves these Prometheus metrics at `/metrics` on its admin port, together with the
+standard `process_…` metrics.  [Monitoring](../monitoring.md) explains how to scrape them.
+`make statecharts` generates this page from the source.
+
+Base your own alerts on `etcd_mesos_verdict`.  `etcd_mesos_writable` and `etcd_mesos_healthy` are
+also 0 while the verdict is unknown, as it is on a standby.
+
+Other pages explain the [verdicts](../monitoring.md#status), the [findings](codes.md#findings), the
+[quota](../etcd.md#the-quota) and [slow disks](../etcd.md#slow-disks).  Timestamps are Unix times.
+"""
+
+
+def page() -> str:
+    blocks = [INTRODUCTION]
+    for group in GROUPS:
+        rows = (
+            (f"`{PREFIX}{metric.name}`", metric.type, md.code_list(metric.labels), metric.help)
+            for metric in group.metrics
+        )
+        header = ("metric", "type", "labels", "meaning")
+        blocks += [f"## {group.title}", md.paragraph(group.note), md.table(header, rows)]
+    return md.document(*blocks)

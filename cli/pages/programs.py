@@ -1,0 +1,40 @@
+"""Lists the programs, and generates cli/flag_names.py from their flags."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from etcdmesos.cli import ctl, executor, local, scheduler_flags, sim
+from etcdmesos.cli import proxy as proxy_program
+from etcdmesos.cli.flags import Flag
+
+PROGRAMS: tuple[tuple[str, str, Sequence[Flag]], ...] = (
+    (scheduler_flags.PROGRAM, "runs one etcd cluster on Mesos, and repairs it after failures",
+     scheduler_flags.FLAGS),
+    (ctl.PROGRAM, "shows a cluster's state, and controls its scheduler", ctl.FLAGS),
+    (proxy_program.PROGRAM, "gives applications one fixed address for the cluster",
+     proxy_program.FLAGS),
+    (local.PROGRAM, "runs Mesos and an etcd cluster on this machine for testing",
+     local.OWN_FLAGS),
+    (sim.PROGRAM, "tests the scheduler and executors with simulated failures", sim.FLAGS),
+    (executor.PROGRAM, "runs one member (only Mesos agents start this program)", executor.FLAGS),
+)  # fmt: skip
+"""Each program has a name, a description and flags."""
+
+
+def flag_names() -> str:
+    """Return the module that tells each program which flags the others have."""
+    of_commands = (command.own_flags() for command in ctl.COMMANDS)
+    groups = (*(flags for _, _, flags in PROGRAMS), *of_commands)
+    names = {flag.name for flags in groups for flag in flags if not flag.without_effect}
+    # The token has a variable, but no flag.
+    lines = [f'    "{name}",' for name in sorted({*names, "token"})]
+    head = [
+        '"""Made from the flags of all programs by `make statecharts`."""',
+        "",
+        "from __future__ import annotations",
+        "",
+        "OF_ANY_PROGRAM = (",
+    ]
+    about = '"""One file of variables may be meant for several programs."""'
+    return "\n".join([*head, *lines, ")", about, ""])

@@ -1,0 +1,68 @@
+"""Reads advice.yaml, which says what the terms of the status mean and what to do about them."""
+
+from __future__ import annotations
+
+import pkgutil
+from collections.abc import Callable, Mapping
+
+from attrs import frozen
+
+from etcdmesos.cluster.reason import Code, pattern
+from etcdmesos.statemachine.strict_yaml import load
+
+
+@frozen
+class FindingAdvice:
+    """The explanation of one finding, or of several that share it."""
+
+    names: tuple[str, ...]
+    means: str
+    do: str
+    reasons: tuple[str, ...]
+    """The codes of the reasons that have the same advice."""
+
+
+@frozen(kw_only=True)
+class Advice:
+    """The parts of advice.yaml.  Texts are Markdown, with links relative to docs/."""
+
+    findings: tuple[FindingAdvice, ...]
+    reasons: Mapping[str, str]
+    placeholders: Mapping[str, str]
+    figures: Mapping[str, str]
+    events: Mapping[str, str]
+    verdicts: Mapping[str, str]
+
+    def finding_of(self, code: Code) -> FindingAdvice | None:
+        """Return the finding whose advice also applies to the reason, if there is one."""
+        return next((finding for finding in self.findings if str(code) in finding.reasons), None)
+
+    def action(self, code: Code) -> str:
+        """Return what to do about the reason, or "" if its message is enough."""
+        finding = self.finding_of(code)
+        return finding.do if finding else self.reasons.get(str(code), "")
+
+    def message(
+        self, code: Code, mark: Callable[[str], str], *, optional_parts: bool = True
+    ) -> str:
+        """Return the reason's message with placeholders, which `mark` formats."""
+
+        def placeholder(key: str) -> str:
+            return mark(self.placeholders.get(f"{code}.{key}", self.placeholders.get(key, key)))
+
+        return pattern(code, placeholder, optional_parts=optional_parts)
+
+
+def read_advice() -> Advice:
+    source = pkgutil.get_data("etcdmesos.cluster.status", "advice.yaml") or b""
+    parts = load(source.decode(), "advice.yaml")
+    findings = tuple(
+        FindingAdvice(_split(names), entry["means"], entry["do"], _split(entry.get("reasons", "")))
+        for names, entry in parts.pop("findings").items()
+    )
+    reasons = {name: text for names, text in parts.pop("reasons").items() for name in _split(names)}
+    return Advice(findings=findings, reasons=reasons, **parts)
+
+
+def _split(names: str) -> tuple[str, ...]:
+    return tuple(names.split(", ")) if names else ()
