@@ -1,45 +1,75 @@
-"""Reads sections of the manual as plain text."""
+"""Reads sections of the manual as plain text for a terminal.
+
+A section's address is its link from the folder docs/, such as `reference/etcd.md#the-quota`.
+"""
 
 from __future__ import annotations
 
 import pkgutil
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from etcdmesos import docs
+from etcdmesos.statemachine.strict_yaml import load
 
 LINK = re.compile(r"\[([^]]*)\]\(([^)]*)\)")
-CODE = "    "
+_INDENT = "    "
 _ITEM = re.compile(r"(- |\d+\. )")
 
 
 def section(address: str) -> list[str]:
-    """Its lines, each a paragraph, an item or a row; [] if there is none."""
-    page, _, anchor = address.partition("#")
+    """Return a line for each paragraph, item and row, or [] if the section does not exist."""
+    page, _, anchor = _current(address.removeprefix("docs/")).partition("#")
     try:
-        text = (pkgutil.get_data(docs.__name__, page) or b"").decode()
+        lines = _without_fences(_read(page).splitlines())
     except OSError:
         return []
-    return list(_paragraphs(_below(text.splitlines(), anchor), page))
+    return list(_paragraphs(_below(lines, anchor), page))
 
 
 def plain(text: str, page: str = "") -> str:
-    """Markdown of `page` without its marks.  Links name what `explain` shows."""
+    """Remove the markup from a text of `page`.  A link becomes the command that prints it."""
 
-    def link(found: re.Match[str]) -> str:
-        to = found[2]
-        if to.startswith("#"):
-            to = page + to
-        elif "://" not in to:
-            to = posixpath.normpath(posixpath.join(posixpath.dirname(page), to))
-        return f"{found[1]} ({'' if '://' in to else 'explain '}{to})"
+    def link(match: re.Match[str]) -> str:
+        label, target = match.groups()
+        if "://" in target:
+            return f"{label} ({target})"
+        if target.startswith("#"):
+            target = posixpath.basename(page) + target
+        path = posixpath.normpath(posixpath.join("docs", posixpath.dirname(page), target))
+        if path.startswith("docs/") and ".md" in path:
+            return f"{label} (explain {path.removeprefix('docs/')})"
+        return f"{label} ({path})"
 
     return re.sub(r"\*\*|`", "", LINK.sub(link, text))
 
 
-def _below(lines: list[str], anchor: str) -> Iterator[str]:
-    """What is under the heading of that anchor, or under that of the page."""
+def _read(name: str) -> str:
+    return (pkgutil.get_data(docs.__name__, name) or b"").decode()
+
+
+def _current(address: str) -> str:
+    """Translate the address of a page or section that has moved."""
+    page, separator, anchor = address.partition("#")
+    if "/" in page:
+        return address
+    moved: dict[str, str] = load(_read("moved.yaml"), "moved.yaml")
+    return moved.get(address, moved.get(page, page) + separator + anchor)
+
+
+def _without_fences(lines: Iterable[str]) -> Iterator[str]:
+    """Turn fenced code into indented code."""
+    fenced = False
+    for line in lines:
+        if line.startswith("```"):
+            fenced = not fenced
+        else:
+            yield _INDENT + line if fenced else line
+
+
+def _below(lines: Iterable[str], anchor: str) -> Iterator[str]:
+    """Yield the lines under the anchor's heading, or under the title if `anchor` is empty."""
     level = 0
     for line in lines:
         marks, _, title = line.partition(" ")
@@ -54,7 +84,7 @@ def _below(lines: list[str], anchor: str) -> Iterator[str]:
 
 
 def _anchor(title: str) -> str:
-    """As GitHub makes it of a heading."""
+    """Return the anchor that GitHub gives a heading."""
     bare = LINK.sub(r"\1", title).lower()
     return re.sub(r"[^\w\- ]", "", bare).replace(" ", "-")
 
@@ -62,7 +92,7 @@ def _anchor(title: str) -> str:
 def _paragraphs(lines: Iterator[str], page: str) -> Iterator[str]:
     text, in_table = "", False
     for line in [*lines, ""]:
-        apart = not line or line.startswith(("|", CODE, "#")) or _ITEM.match(line)
+        apart = not line or line.startswith(("|", _INDENT, "#")) or _ITEM.match(line)
         if apart and text:
             yield plain(text, page)
             text = ""
@@ -72,7 +102,7 @@ def _paragraphs(lines: Iterator[str], page: str) -> Iterator[str]:
                 yield plain(f"{', '.join(cells)}:", page)
             elif "".join(cells).strip("-"):
                 yield plain(f"- {': '.join(cells)}", page)
-        elif line.startswith(CODE):
+        elif line.startswith(_INDENT):
             yield line
         elif line:
             text = f"{text} {line.strip()}".strip()

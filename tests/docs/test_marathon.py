@@ -1,4 +1,4 @@
-"""The app definition for Marathon in docs/production.md is one that Marathon takes."""
+"""The app definition for Marathon in docs/guide/production.md is one that Marathon takes."""
 
 import json
 import re
@@ -43,6 +43,6 @@ def test_the_scheduler_knows_every_variable_and_flag():
 
 
 def _app():
-    page = (ROOT / "docs" / "production.md").read_text()
+    page = (ROOT / "docs" / "guide/production.md").read_text()
     (block,) = re.findall(r"^    \{\n(?:     .*\n)+    \}$", page, re.MULTILINE)
     return json.loads(block)

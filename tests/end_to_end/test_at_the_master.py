@@ -85,7 +85,7 @@ def only_what_the_manual_names() -> str:
         "create_volumes": {"roles": role},
         "destroy_volumes": {"creator_principals": anything},
     }
-    manual = (PROJECT / "docs" / "mesos.md").read_text()
+    manual = (PROJECT / "docs/guide/mesos.md").read_text()
     assert [name for name in scheduler if f"`{name}`" not in manual] == []
     acls = {name: [{"principals": {"values": ["etcd"]}, **of}] for name, of in scheduler.items()}
     for name in ("view_frameworks", "view_tasks"):

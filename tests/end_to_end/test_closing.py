@@ -1,4 +1,4 @@
-"""A move to another data centre, as docs/disaster-recovery.md describes it, with TLS and users."""
+"""A move to another data centre, as docs/guide/restoring.md describes it, with TLS and users."""
 
 from __future__ import annotations
 

@@ -121,7 +121,7 @@ def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
     backup = f", and a new backup is taken, because {need}" if need else ""
     lines = [
         f"the cluster has revision {revision}, and the backup target has revision {follower.end}",
-        "1. an alarm makes every member reject writes, and leases no longer expire; reads continue",
+        "1. an alarm makes every member reject writes; reads continue, and leases still run out",
         f"2. the rest of the change log is stored{backup}",
         "3. the log is marked as closed, so that -restore-from can tell that it has every write",
         "replacements, reseeds and restores are suspended until you run etcd-mesos-ctl reopen",
@@ -132,7 +132,7 @@ def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
 def _warnings(model: Model) -> list[str]:
     users = model.follower.tail.users if model.follower.tail is not None else None
     unchecked = (
-        "warning: while the cluster is closed, etcd lets every client change users and roles"
+        "warning: etcd before 3.6 lets every client change the users and roles of a closed cluster"
     )
     return [unchecked] if users is not None and users.enabled else []
 
@@ -145,7 +145,7 @@ def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
     mark = f"may stay: {MARK_STAYS}" if force else "is removed"
     lines = [
         f"1. the closed mark at the backup target {mark}",
-        "2. the alarm is disarmed: clients can write, and leases expire again",
+        "2. the alarm is disarmed: clients can write, and the keys of expired leases are deleted",
         f"warning: {TWO_CLUSTERS}",
     ]
     return {"refused": "", "lines": lines}

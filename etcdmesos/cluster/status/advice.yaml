@@ -8,15 +8,15 @@ reasons:
     install that version again
   waiting_for_master: Check that a Mesos master is running, and that `-master` and the scheduler's credentials are correct
   clients_locked_out, authority_expired: >-
-    A scheduler with a valid CA [recovers the members](tls.md#when-certificates-have-expired) with their data.  Do not
+    A scheduler with a valid CA [recovers the members](guide/security.md#when-certificates-have-expired) with their data.  Do not
     reseed or restore
   certificate_not_renewed: >-
     The executor's log has the cause.  Check that the scheduler has the CA that the member trusts, and check the clocks
   expiry_unconfirmed: >-
     Start the scheduler with the CA that these members trust.  If their certificates have expired too, [restart them by
-    hand](tls.md#when-certificates-have-expired)
+    hand](guide/security.md#when-certificates-have-expired)
   waiting_for_election: >-
-    Repair ZooKeeper.  If it denies access, give this scheduler the same [user](security.md#secrets) as the other
+    Repair ZooKeeper.  If it denies access, give this scheduler the same [user](guide/security.md#secrets) as the other
     schedulers
   waiting_for_task_states: >-
     Agents register again after a master failover.  The master waits `--agent_reregister_timeout` (10 minutes) for a
@@ -24,15 +24,15 @@ reasons:
     off, [declare its member dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of)
   framework_removed: >-
     All schedulers were down for longer than `-failover-timeout-seconds`, so Mesos killed the members.  Copy the data
-    that you need [before Mesos deletes it](mesos.md#how-long-a-sandbox-is-kept), and [free the
-    volumes](mesos.md#clean-up-after-a-removed-framework).  Stop all other schedulers, so that none of them bootstraps an
+    that you need [before Mesos deletes it](guide/mesos.md#how-long-a-sandbox-is-kept), and [free the
+    volumes](guide/mesos.md#clean-up-after-a-removed-framework).  Stop all other schedulers, so that none of them bootstraps an
     empty cluster.  Then run `etcd-mesos-ctl forget` with the cluster's name, and start all schedulers with
-    [`-restore-from=latest`](restoring.md)
+    [`-restore-from=latest`](guide/restoring.md)
   record_outdated: >-
     ZooKeeper, or the directory that holds the record, was restored from a backup.  If you have no newer copy, [rebuild
     the record](guide/runbooks.md#the-record-is-lost)
   cluster_existed, origin_flag_missing: >-
-    The scheduler [never starts an empty cluster](reliability.md#the-newest-copy-is-kept) when it expects existing
+    The scheduler [never starts an empty cluster](reference/reseeding.md#the-newest-copy-is-kept) when it expects existing
     data.  The message lists your options
   earlier_cluster_has_backups, beside_earlier_cluster: >-
     [Restore that cluster, or give it up](guide/runbooks.md#an-earlier-cluster-has-backups).  Neither deletes its backups
@@ -51,7 +51,7 @@ reasons:
     The member with the newest data cannot become the seed member.  `etcd-mesos-ctl logs` shows why.  Fix the cause, or
     choose another member with `etcd-mesos-ctl reseed -member`
   log_not_read: >-
-    [The change log](reseeding.md#what-the-change-log-recovers) may have writes that no survivor has.  Repair the backup
+    [The change log](reference/reseeding.md#what-the-change-log-recovers) may have writes that no survivor has.  Repair the backup
     target, or give the scheduler the private key.  `etcd-mesos-ctl reseed` continues without a log that only may be newer
   newer_copy_unreadable: >-
     The cluster stays down rather than lose those writes.  Repair the backup target, or give the scheduler the private key.
@@ -61,17 +61,17 @@ reasons:
     reseed` discards the seed member and its writes, and tries the next member
   data_takes_room: >-
     Add an agent, or wait until the time in the message.  If you do not need [the writes that it may
-    contain](reseeding.md#when-old-data-blocks-a-new-member), run `etcd-mesos-ctl release` with the names in the
+    contain](reference/reseeding.md#when-old-data-blocks-a-new-member), run `etcd-mesos-ctl release` with the names in the
     message
   waiting_for_offers, too_few_offers, waiting_for_room: >-
     The message says why agents are excluded.  Free resources on them, lower `-sandbox-*-limit`, add agents, or relax
     `-constraints`.  If it gives no cause, there are too few agents: each member needs its own.  If an agent has free
-    resources that are not offered, [Mesos is withholding them](mesos.md#what-is-offered)
+    resources that are not offered, [Mesos is withholding them](guide/mesos.md#what-is-offered)
   framework_name_taken: >-
     If that framework runs this cluster, the record is lost: [rebuild it](guide/runbooks.md#the-record-is-lost).  Otherwise, choose a
     different name
   frameworks_hidden: >-
-    Allow the scheduler's principal to view all frameworks in the [Mesos ACLs](mesos.md#access-control-lists)
+    Allow the scheduler's principal to view all frameworks in the [Mesos ACLs](guide/mesos.md#access-control-lists)
   waiting_for_agents: Usually no action is needed.  Agents register again after the master starts
   members_missing: The scheduler restarts a missing member with its data, or replaces it after `-member-timeout`
   foreign_members: A member was added manually.  Remove it with `etcdctl member remove`
@@ -83,29 +83,29 @@ reasons:
     `--resources`).  Until then, the scheduler cannot repair the cluster
   quorum_lost, not_serving: See [a majority is lost](guide/runbooks.md#a-majority-is-lost)
   waiting_for_own_data: >-
-    The listed agents hold [the members' data](mesos.md#restarting-members-with-their-data).  Start them, reactivate them
+    The listed agents hold [the members' data](reference/members.md#restarting-members-with-their-data).  Start them, reactivate them
     (`REACTIVATE_AGENT`), or free resources on them
   too_little_offered: >-
     Free the missing resource, lower `-sandbox-*-limit`, or remount the disk that holds the volume.  The member then
     restarts with its data.  It needs its previous address and ports, because the other members connect to them
   waiting_for_learner: No action is needed.  If the learner does not catch up, the scheduler replaces it
   not_taken_in: >-
-    The next lines of the status list the blockers.  [`-adopt-dry-run`](migrating.md#start-with-a-dry-run) reports them
+    The next lines of the status list the blockers.  [`-adopt-dry-run`](guide/migrating.md#start-with-a-dry-run) reports them
     immediately
   outsider_refuses_peers: >-
-    Restart the external members one by one with [the required options](migrating.md#start-with-a-dry-run).  If they reject only
+    Restart the external members one by one with [the required options](guide/migrating.md#start-with-a-dry-run).  If they reject only
     the scheduler's machine, set `-adopt-accept=peers`
   adoption_stopped: >-
     The cluster keeps serving.  `status` also shows whether a test handshake with an external member fails
-  last_outsider: Give your clients [the new addresses](discovery.md), then run `etcd-mesos-ctl move-in`
+  last_outsider: Give your clients [the new addresses](guide/applications.md), then run `etcd-mesos-ctl move-in`
   start_outsider: >-
     Start the member with the command that `etcd-mesos-ctl status` shows, or remove it with `etcd-mesos-ctl replace
     NAME`
   outsiders_vote: >-
     The scheduler cannot tell whether these external members are serving.  Either restart them, or stop them permanently
     and [declare them dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of)
-  moved_out: Stop all schedulers, then [delete the record](migrating.md#move-a-running-cluster-out)
-  reseeding: No action is needed.  See [reseeding](reseeding.md) for the stages
+  moved_out: Stop all schedulers, then [delete the record](guide/migrating.md#move-a-running-cluster-out)
+  reseeding: No action is needed.  See [reseeding](reference/reseeding.md) for the stages
   all_members_gone: See [all members are dead](guide/runbooks.md#all-members-are-dead)
   restoring: No action is needed, unless the status also shows `waiting_for_room`
   restore_given_up: The backup could not be restored.  Choose [another backup](restoring.md)
@@ -168,12 +168,12 @@ findings:
     means: A reseed or an automatic restore may have lost acknowledged writes
     do: >-
       Read `etcd-mesos-ctl incidents`, and tell the cluster's users.  If former members return, you can [recover the
-      writes](reseeding.md#recover-lost-writes).  Run `etcd-mesos-ctl acknowledge` to clear the warning
+      writes](guide/restoring.md#recover-lost-writes).  Run `etcd-mesos-ctl acknowledge` to clear the warning
   protection:
     means: The active scheduler's settings protect the data less than an earlier scheduler's did
     do: >-
       Restart it with the flags that the message names.  If the change is intended, make it on all schedulers, then run
-      `etcd-mesos-ctl acknowledge protection`.  See [protections](operating.md#protections)
+      `etcd-mesos-ctl acknowledge protection`.  See [protections](guide/operating.md#protections)
   no_quorum:
     means: A majority of the members is lost.  etcd accepts no writes, and no member can be replaced
     do: See [a majority is lost](guide/runbooks.md#a-majority-is-lost)
@@ -183,7 +183,7 @@ findings:
     do: >-
       If the other members have quorum, the scheduler restarts the member with its data or replaces it.  `etcd-mesos-ctl
       status` shows any blocker.  If members keep failing on the same machine, check that machine.  If the member cannot
-      start, the message includes its last output: see [what agents need](production.md#what-agents-need)
+      start, the message includes its last output: see [what agents need](guide/production.md#what-agents-need)
   out_of_reach:
     reasons: member_unreachable, agent_unreachable
     means: Mesos cannot reach a member's agent.  The agent is down or disconnected from the master
@@ -201,8 +201,8 @@ findings:
     reasons: term_flapping
     means: etcd keeps holding elections, although no member started or stopped
     do: >-
-      Look for [slow disks](etcd.md#slow-disks) and a congested network, or raise
-      [`heartbeat-interval`](etcd.md#options)
+      Look for [slow disks](reference/etcd.md#slow-disks) and a congested network, or raise
+      [`heartbeat-interval`](reference/etcd.md#options)
   stuck_commit_index:
     reasons: no_progress
     means: etcd has a leader, but commits no writes
@@ -216,49 +216,49 @@ findings:
     means: >-
       A member's fsyncs have taken 100 ms or more for a minute.  If it is the leader, the scheduler tries to transfer
       leadership
-    do: Find what else uses that disk, or run `etcd-mesos-ctl replace NAME`; see [slow disks](etcd.md#slow-disks)
+    do: Find what else uses that disk, or run `etcd-mesos-ctl replace NAME`; see [slow disks](reference/etcd.md#slow-disks)
   near_quota:
     reasons: quota_nearly_reached
     means: A member's database uses 80 % of its quota or more.  At 100 % etcd refuses writes
-    do: Delete keys, run `etcd-mesos-ctl defrag`, or raise [the quota](etcd.md#the-quota)
+    do: Delete keys, run `etcd-mesos-ctl defrag`, or raise [the quota](reference/etcd.md#the-quota)
   reseed_space:
     means: A member's disk is too small to reseed its database.  If agents enforce disk limits, a reseed may fail
-    do: Roll out the disk size in the message, or delete keys and run `etcd-mesos-ctl defrag`; see [disk space](etcd.md#disk-space)
+    do: Roll out the disk size in the message, or delete keys and run `etcd-mesos-ctl defrag`; see [disk space](reference/etcd.md#disk-space)
   nospace:
     reasons: alarm_nospace
     means: The database has reached etcd's quota, so writes are refused
-    do: Run `etcd-mesos-ctl defrag`; see [the quota](etcd.md#the-quota)
+    do: Run `etcd-mesos-ctl defrag`; see [the quota](reference/etcd.md#the-quota)
   corrupt:
     reasons: alarm_corrupt, member_corrupt, no_majority_agrees, waiting_for_equal_data
     means: A member's data differs from that of the others, or etcd has raised CORRUPT
-    do: If a majority agrees, the scheduler replaces the member and disarms the alarm.  Check that machine's disk and memory.  Otherwise see [corruption](corruption.md#if-no-majority-agrees)
+    do: If a majority agrees, the scheduler replaces the member and disarms the alarm.  Check that machine's disk and memory.  Otherwise see [corruption](reference/corruption.md#if-no-majority-agrees)
   not_compared:
     reasons: not_compared
     means: The members' data could not be compared for ten minutes, or a voter is repeatedly left out
-    do: The message includes each member's error; see [comparing the members](corruption.md#comparing-the-members)
+    do: The message includes each member's error; see [comparing the members](reference/corruption.md#comparing-the-members)
   no_access:
     reasons: member_refuses, member_distrusts, serving_unknown
     means: etcd refuses this scheduler's requests.  The scheduler cannot repair the cluster, which may or may not serve other clients
     do: >-
-      Give the scheduler [an etcd user](etcd.md#users-and-roles), or see [when certificates are
-      rejected](tls.md#when-certificates-are-rejected)
+      Give the scheduler [an etcd user](guide/security.md#users-and-roles), or see [when certificates are
+      rejected](guide/security.md#when-certificates-are-rejected)
   cluster_id_mismatch:
     reasons: member_of_other_cluster, list_of_other_cluster
     means: Another cluster answers at a member's address
     do: Find out which process uses that host and port
   etcd_version:
     means: The etcd version in `-etcd-bin` cannot join the cluster, or cannot use the data of members that exited
-    do: Start the scheduler with the version in the message; see [compatible versions](etcd.md#upgrade-etcd)
+    do: Start the scheduler with the version in the message; see [compatible versions](reference/etcd.md#upgrade-etcd)
   mixed_versions:
     reasons: etcd_versions_mixed
     means: >-
       Authentication is enabled, and members run both etcd 3.4 and 3.5.  The 3.4 members store new passwords as empty
     do: >-
       Finish the rollout or the adoption.  Then reset every password that was set while versions were mixed; see [3.4 to
-      3.5](etcd.md#upgrade-etcd)
+      3.5](reference/etcd.md#upgrade-etcd)
   quota:
     means: The database is larger than the quota of new members, so no member can be replaced
-    do: Start the scheduler with the same [quota](etcd.md#the-quota) as the existing members
+    do: Start the scheduler with the same [quota](reference/etcd.md#the-quota) as the existing members
   record_exposed:
     reasons: record_exposed
     means: Any ZooKeeper client can overwrite the record, and this scheduler's user is not allowed to change the ACL
@@ -268,21 +268,21 @@ findings:
     reasons: certificate_refused, authority_expires, member_expired, expired_before_reseed
     means: A certificate that the scheduler or a member uses expires soon or has expired, or the CA is not allowed to sign for a member's address
     do: >-
-      [Renew the CA](tls.md#renew-the-ca) and run a rollout, or switch to [a new CA](tls.md#rotate-the-ca).  After
-      [an expiry](tls.md#when-certificates-have-expired), a scheduler with a valid CA recovers the members
+      [Renew the CA](guide/security.md#renew-the-ca) and run a rollout, or switch to [a new CA](guide/security.md#rotate-the-ca).  After
+      [an expiry](guide/security.md#when-certificates-have-expired), a scheduler with a valid CA recovers the members
   principal:
     means: The cluster is still registered with Mesos without the configured principal
     do: >-
-      [Add the principal](mesos.md#authentication) before the masters require one.  Until they do, the cluster works
+      [Add the principal](guide/mesos.md#authentication) before the masters require one.  Until they do, the cluster works
       normally
   role:
     means: "`-mesos-role` was changed, and members have volumes that are reserved for the former role"
     do: >-
       Start the scheduler with the former role.  To change the role, [run a
-      rollout](operating.md#roll-out-changes) while all members are serving
+      rollout](guide/operating.md#roll-out-changes) while all members are serving
   closed:
     means: >-
-      Writes are stopped for a [move to another data centre](disaster-recovery.md), or a restored snapshot contained the
+      Writes are stopped for a [move to another data centre](guide/restoring.md#disaster-recovery), or a restored snapshot contained the
       alarm of a closed cluster
     do: >-
       Restore the cluster at the other site, or run `etcd-mesos-ctl reopen`.  If the alarm came from a snapshot, the
@@ -290,7 +290,7 @@ findings:
   lost_writes:
     means: A former member has returned with writes that were lost in a reseed or restore
     do: >-
-      [List the writes and recover the ones you need](reseeding.md#recover-lost-writes), then `release` the member
+      [List the writes and recover the ones you need](guide/restoring.md#recover-lost-writes), then `release` the member
   memory:
     means: >-
       An agent killed a member for exceeding its memory limit, and the scheduler restarted it with more than
@@ -303,14 +303,14 @@ findings:
   drill:
     reasons: drill_failed
     means: The last restore drill has failed, or drills cannot be run on the scheduler's machine
-    do: The message gives the cause; see [restore drills](corruption.md#restore-drills)
+    do: The message gives the cause; see [restore drills](reference/corruption.md#restore-drills)
   earlier_cluster:
     means: The backup target has backups of another cluster with the same framework name, which was never uninstalled
     do: "[Restore that cluster, or give it up](guide/runbooks.md#an-earlier-cluster-has-backups)"
   change_log:
     reasons: log_behind
     means: Recent writes are not in the change log, so a restore would lack them
-    do: The message gives the cause; see [the change log](change-log.md#gaps-in-the-log)
+    do: The message gives the cause; see [the change log](reference/change-log.md#gaps-in-the-log)
 
 # How readers see a detail of a message, if its key under `about` is unclear.  CODE.KEY applies to one reason.
 placeholders:

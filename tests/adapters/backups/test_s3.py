@@ -231,8 +231,8 @@ OF_THE_KEY = {
 
 
 def documented(action: str) -> str:
-    """The first policy in docs/backups.md that has actions of that service."""
-    text = (ROOT / "docs" / "backups.md").read_text()
+    """The first policy in docs/reference/backups.md that has actions of that service."""
+    text = (ROOT / "docs" / "reference/backups.md").read_text()
     return next(block for block in re.findall(r"```json\n(.*?)```", text, re.S) if action in block)
 
 

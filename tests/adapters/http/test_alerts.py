@@ -63,7 +63,7 @@ def test_every_rule_says_how_urgent_it_is_and_what_to_do() -> None:
 
 
 def test_members_without_an_answer_are_no_scheduler() -> None:
-    """Whose job is called like that of the scheduler, by docs/monitoring.md."""
+    """Whose job is called like that of the scheduler, by docs/guide/monitoring.md."""
     jobs = re.findall(r"job_name: (\S+)", (DOCS / "monitoring.md").read_text())
     [rule] = [rule for rule in RULES if rule["alert"] == "EtcdNobodyActs"]
     [like, unlike] = re.findall(r'job[=!]~"([^"]+)"', rule["expr"])

@@ -89,5 +89,5 @@ def test_a_rollout_takes_a_backup_when_help_and_manual_say_so(age, taken, capsys
     with pytest.raises(SystemExit):
         ctl.run(["help", "rollout"], {})
     promise = f"step requires a backup from the last {FRESH / 60:g} minutes"
-    for text in (capsys.readouterr().out, (ROOT / "docs" / "operating.md").read_text()):
+    for text in (capsys.readouterr().out, (ROOT / "docs" / "guide/operating.md").read_text()):
         assert promise in " ".join(text.split())
