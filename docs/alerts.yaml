@@ -1,13 +1,5 @@
 # Alerting rules for Prometheus.
-#
-# An alert pages if clients cannot write or data is at risk.  All others are tickets.
-# Scrape all schedulers of a cluster as one job whose name starts with "etcd-":
-#
-#   scrape_configs:
-#     - job_name: etcd-mycluster
-#       scrape_interval: 15s
-#       static_configs:
-#         - targets: ["node1:23400", "node2:23400", "node3:23400"]
+# docs/guide/monitoring.md#alerts has the scrape configuration that they need.
 #
 # A standby does not probe the members.  Its verdict is "unknown", and it reports no findings.
 #

@@ -1,8 +1,4 @@
-"""etcd-mesos-ctl explain: what the scheduler's terms mean, and what to do about them.
-
-It prints sections of the manual (docs/) as plain text for a terminal.  They are known by the
-address that links there have, such as `etcd.md#the-quota`.
-"""
+"""etcd-mesos-ctl explain: what the scheduler's terms mean, and what to do about them."""
 
 from __future__ import annotations
 
@@ -136,7 +132,7 @@ def _alerts() -> Iterator[Entry]:
         for rule in group["rules"]:
             annotations = rule["annotations"]
             meaning = annotations["summary"].removeprefix("{{ $labels.job }}: ")
-            address = annotations["runbook_url"].rpartition("docs/")[2]
+            address = annotations["runbook_url"]
             summaries[rule["alert"], address].append(meaning)
     for (name, address), texts in summaries.items():
         yield Entry("alert", name, "; or ".join(texts), steps=tuple(section(address)))

@@ -9,6 +9,7 @@ import pkgutil
 import posixpath
 import re
 from collections.abc import Iterable, Iterator
+from functools import cache
 
 from etcdmesos import docs
 from etcdmesos.statemachine.strict_yaml import load
@@ -52,10 +53,12 @@ def _read(name: str) -> str:
 def _current(address: str) -> str:
     """Translate the address of a page or section that has moved."""
     page, separator, anchor = address.partition("#")
-    if "/" in page:
-        return address
-    moved: dict[str, str] = load(_read("moved.yaml"), "moved.yaml")
-    return moved.get(address, moved.get(page, page) + separator + anchor)
+    return _moved().get(address, _moved().get(page, page) + separator + anchor)
+
+
+@cache
+def _moved() -> dict[str, str]:
+    return dict(load(_read("moved.yaml"), "moved.yaml"))
 
 
 def _without_fences(lines: Iterable[str]) -> Iterator[str]:

@@ -10,14 +10,14 @@ INTRODUCTION = """
 # Metrics
 
 Each scheduler serves these Prometheus metrics at `/metrics` on its admin port, together with the
-standard `process_…` metrics.  [Monitoring](../monitoring.md) explains how to scrape them.
+standard `process_…` metrics.  [Monitoring](../guide/monitoring.md) explains how to scrape them.
 `make statecharts` generates this page from the source.
 
 Base your own alerts on `etcd_mesos_verdict`.  `etcd_mesos_writable` and `etcd_mesos_healthy` are
 also 0 while the verdict is unknown, as it is on a standby.
 
-Other pages explain the [verdicts](../monitoring.md#status), the [findings](codes.md#findings), the
-[quota](../etcd.md#the-quota) and [slow disks](../etcd.md#slow-disks).  Timestamps are Unix times.
+Other pages explain the [verdicts](../guide/monitoring.md#status), the [findings](codes.md#findings), the
+[quota](etcd.md#the-quota) and [slow disks](etcd.md#slow-disks).  Timestamps are Unix times.
 """
 
 

@@ -24,6 +24,26 @@ def test_links_lead_somewhere(page):
     assert not broken
 
 
+def test_the_index_lists_every_page():
+    index = ROOT / "docs/README.md"
+    linked = {index.parent / link for link in LINK.findall(index.read_text())}
+    assert {*index.parent.rglob("*.md")} - linked == {index}
+
+
+def test_pages_that_messages_alerts_and_comments_name_exist():
+    files = [ROOT / "pyproject.toml", ROOT / "Makefile"]
+    for folder in ("bench", "cli", "docs", "etcdmesos", "examples", "packaging", "statecharts"):
+        for suffix in ("py", "yaml", "js", "json", "html"):
+            files += (ROOT / folder).rglob(f"*.{suffix}")
+    named = {
+        link
+        for file in files
+        for link in re.findall(r"(?<![\w/])docs/[\w/-]+\.\w+(?:#[\w-]+)?", file.read_text())
+    }
+    assert "docs/guide/runbooks.md#etcdquorumlost" in named
+    assert [link for link in named if not leads_somewhere(link, ROOT / "README.md")] == []
+
+
 def leads_somewhere(link, page):
     if re.match(r"[a-z]+:", link):
         return True  # elsewhere: not asked for in a test

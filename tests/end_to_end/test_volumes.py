@@ -119,7 +119,9 @@ def test_the_manual_frees_what_no_member_uses(tmp_path: Path) -> None:
 
 def _as_the_manual_says(master: str, framework: str) -> None:
     """Run the commands of docs/guide/mesos.md."""
-    text = (PROJECT / "docs/guide/mesos.md").read_text().partition("### Clean up after a removed")[2]
+    text = (
+        (PROJECT / "docs/guide/mesos.md").read_text().partition("### Clean up after a removed")[2]
+    )
     code = "\n".join(line for line in text.splitlines() if line.startswith("    "))
     assert code.startswith("    master=")
     given = f"master=http://{master} framework={framework}\n{code.partition(chr(10))[2]}"

@@ -108,26 +108,26 @@ reasons:
   reseeding: No action is needed.  See [reseeding](reference/reseeding.md) for the stages
   all_members_gone: See [all members are dead](guide/runbooks.md#all-members-are-dead)
   restoring: No action is needed, unless the status also shows `waiting_for_room`
-  restore_given_up: The backup could not be restored.  Choose [another backup](restoring.md)
+  restore_given_up: The backup could not be restored.  Choose [another backup](guide/restoring.md)
   leadership_suspended, record_unavailable: >-
     If this lasts, check ZooKeeper and this scheduler's connection to it
   waiting_for_master_state: >-
-    If this lasts, check that the master answers, and that its [ACLs](mesos.md#access-control-lists) allow the
+    If this lasts, check that the master answers, and that its [ACLs](guide/mesos.md#access-control-lists) allow the
     scheduler's principal
   flag_ignored: >-
     The flag applies only to a new cluster.  To restore an existing cluster, use [`etcd-mesos-ctl
-    restore`](restoring.md)
+    restore`](guide/restoring.md)
   leftover_awaited, leftover_needs_room: >-
-    If you need [those writes](reseeding.md#recover-lost-writes), start that agent or free resources on it
+    If you need [those writes](guide/restoring.md#recover-lost-writes), start that agent or free resources on it
   leftover_unreadable: >-
     If you need those writes, copy the data from that path [before Mesos deletes
-    it](mesos.md#how-long-a-sandbox-is-kept)
+    it](guide/mesos.md#how-long-a-sandbox-is-kept)
   waiting_for_member_list, tasks_not_listed, no_tasks_to_rebuild_from: >-
     Check `-cluster-name`, and that the members' agents are running and reachable.  If a quorum cannot return, [restore
-    a backup](restoring.md) instead
+    a backup](guide/restoring.md) instead
   all_members_died, too_few_started, previous_attempt_failed, member_never_served, member_backoff, waiting_for_other_agent: >-
     The scheduler retries.  If members keep failing, read `etcd-mesos-ctl events`, and check [what agents
-    need](production.md#what-agents-need)
+    need](guide/production.md#what-agents-need)
   outsiders_not_found: >-
     Check the URLs in `-adopt` from the scheduler's machine.  With TLS, also check `-adopt-ca-file` and
     `-adopt-cert-file`
@@ -138,10 +138,10 @@ reasons:
   removal_unsafe: >-
     Repair the members that are not serving, or their agents.  Do not stop any other member
   waiting_to_defragment, defrag_failed, defrag_given_up: >-
-    Check that all members answer and have [free disk space](etcd.md#disk-space).  If the defragmentation has stopped,
+    Check that all members answer and have [free disk space](reference/etcd.md#disk-space).  If the defragmentation has stopped,
     run `etcd-mesos-ctl defrag` again
   stopping_writes, storing_last_writes: >-
-    If the step keeps failing, the message includes the error: see [if `close` fails](disaster-recovery.md#if-close-fails)
+    If the step keeps failing, the message includes the error: see [if `close` fails](reference/restoring.md#if-close-fails)
   removing_closed_mark: >-
     If this keeps failing, repair the backup target.  `etcd-mesos-ctl reopen -force` skips the step, but a restore may
     then wrongly report that no writes are missing
@@ -298,8 +298,8 @@ findings:
     do: Raise `-sandbox-mem-limit` and start a rollout.  Until then, every new member gets the lower limit
   backup:
     reasons: backup_failed, backup_check_failed, backups_not_checked, old_backups_kept
-    means: The last backup failed, the newest one failed its [check](backups.md#checks), or old ones cannot be deleted
-    do: The message includes the backup target's error; see [stores](backups.md#stores)
+    means: The last backup failed, the newest one failed its [check](reference/backups.md#checks), or old ones cannot be deleted
+    do: The message includes the backup target's error; see [stores](reference/backups.md#stores)
   drill:
     reasons: drill_failed
     means: The last restore drill has failed, or drills cannot be run on the scheduler's machine

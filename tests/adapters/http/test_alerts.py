@@ -64,13 +64,13 @@ def test_every_rule_says_how_urgent_it_is_and_what_to_do() -> None:
 
 def test_members_without_an_answer_are_no_scheduler() -> None:
     """Whose job is called like that of the scheduler, by docs/guide/monitoring.md."""
-    jobs = re.findall(r"job_name: (\S+)", (DOCS / "monitoring.md").read_text())
+    schedulers, *jobs = re.findall(r"job_name: (\S+)", (DOCS / "guide/monitoring.md").read_text())
     [rule] = [rule for rule in RULES if rule["alert"] == "EtcdNobodyActs"]
     [like, unlike] = re.findall(r'job[=!]~"([^"]+)"', rule["expr"])
     assert jobs
     assert all(re.fullmatch(like, job) and re.fullmatch(unlike, job) for job in jobs)
-    assert re.fullmatch(like, "etcd-mycluster")
-    assert not re.fullmatch(unlike, "etcd-mycluster")
+    assert re.fullmatch(like, schedulers)
+    assert not re.fullmatch(unlike, schedulers)
 
 
 def test_every_panel_of_the_dashboard_asks_for_what_is_there(tmp_path: Path) -> None:

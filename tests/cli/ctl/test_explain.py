@@ -20,7 +20,7 @@ def explained(capsys, word):
     ("word", "says"),
     [
         ("degraded", "degraded (phase): A member is missing"),
-        ("NOSPACE", "what to do: Run etcd-mesos-ctl defrag; see the quota (explain etcd.md#"),
+        ("NOSPACE", "to do: Run etcd-mesos-ctl defrag; see the quota (explain reference/etcd.md#"),
         ("no-survivor", "declare them dead (explain guide/runbooks.md#members-that-mesos"),
         (
             "all-members-gone",
@@ -108,3 +108,12 @@ def test_whatever_explanations_refer_to_is_printed(capsys):
     assert all(section(address) for address in referred)
     with pytest.raises(BadUsage, match="is not in the manual"):
         explained(capsys, "etcd.md#the-quote")
+
+
+def test_fenced_code_keeps_its_lines(capsys):
+    text = explained(capsys, "docs/guide/applications.md#patroni")
+    assert text.startswith("    etcd3:\n      host: 127.0.0.1:2379\n")
+
+
+def test_a_link_to_another_kind_of_file_is_printed_as_a_path(capsys):
+    assert "alerts.yaml (docs/alerts.yaml)" in explained(capsys, "guide/monitoring.md#alerts")

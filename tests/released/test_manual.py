@@ -1,0 +1,18 @@
+"""`etcd-mesos-ctl explain` accepts the addresses of the released manual."""
+
+from pathlib import Path
+
+from etcdmesos.cli.ctl.manual import section
+
+
+def test_every_released_page_and_section_is_found():
+    """Each line of the file has a page and its anchors."""
+    lines = Path(__file__).with_name("manual-8a2d5d6.txt").read_text().splitlines()
+    for page, *anchors in map(str.split, lines):
+        assert section(page), page
+        assert [anchor for anchor in anchors if not section(f"{page}#{anchor}")] == []
+
+
+def test_a_section_can_move_apart_from_its_page():
+    assert section("etcd.md#options") == section("reference/etcd.md#options")
+    assert section("etcd.md#users-and-roles") == section("guide/security.md#users-and-roles")
