@@ -43,7 +43,7 @@ def plain(text: str, page: str = "") -> str:
             return f"{label} (explain {path.removeprefix('docs/')})"
         return f"{label} ({path})"
 
-    return re.sub(r"\*\*|`", "", LINK.sub(link, text))
+    return re.sub(r"\*\*|`", "", LINK.sub(link, text)).replace(" <br> ", "; ")
 
 
 def _read(name: str) -> str:
@@ -107,6 +107,8 @@ def _paragraphs(lines: Iterator[str], page: str) -> Iterator[str]:
                 yield plain(f"- {': '.join(cells)}", page)
         elif line.startswith(_INDENT):
             yield line
+        elif line.startswith("#"):
+            yield plain(f"{line.lstrip('# ')}:", page)
         elif line:
             text = f"{text} {line.strip()}".strip()
         in_table = line.startswith("|")

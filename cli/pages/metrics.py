@@ -16,8 +16,9 @@ standard `process_…` metrics.  [Monitoring](../guide/monitoring.md) explains h
 Base your own alerts on `etcd_mesos_verdict`.  `etcd_mesos_writable` and `etcd_mesos_healthy` are
 also 0 while the verdict is unknown, as it is on a standby.
 
-Other pages explain the [verdicts](../guide/monitoring.md#status), the [findings](codes.md#findings), the
-[quota](etcd.md#the-quota) and [slow disks](etcd.md#slow-disks).  Timestamps are Unix times.
+Other pages explain the [verdicts](../guide/monitoring.md#status), the
+[findings](codes.md#findings), the [quota](etcd.md#the-quota) and [slow disks](etcd.md#slow-disks).
+Timestamps are Unix times.
 """
 
 
