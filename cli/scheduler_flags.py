@@ -152,7 +152,7 @@ FLAGS = (
     *f.group(
         "Restoring",
         _flag("scratch-dir", f.text, "folder in which backups are tested during a drill or before "
-              "a restore; needs free space of twice the database size",
+              "a restore; needs space for up to three copies of the database",
               unset="the temporary folder"),
         _flag("restore-from", f.address, "start a new cluster from a backup: latest, the URL of "
               "any cluster's backup, or the file:///path of a snapshot or data directory on this "

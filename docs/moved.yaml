@@ -16,7 +16,7 @@ canary.md#the-controller: library/canary.md
 change-log.md: reference/change-log.md
 change-log.md#format: reference/formats.md#the-change-log
 commands.md: reference/commands.md
-commands.md#logs: reference/commands.md
+commands.md#logs: reference/commands.md#addresses-ports-and-logs
 corruption.md: reference/corruption.md
 dashboard.md: reference/dashboard.md
 decisions.md: internals/decisions.md

@@ -16,7 +16,7 @@ reasons:
     Start the scheduler with the CA that these members trust.  If their certificates have expired too, [restart them by
     hand](guide/security.md#when-certificates-have-expired)
   waiting_for_election: >-
-    Repair ZooKeeper.  If it denies access, give this scheduler the same [user](guide/security.md#secrets) as the other
+    Repair ZooKeeper.  If it denies access, give this scheduler the same [user](reference/security.md#secret-files) as the other
     schedulers
   waiting_for_task_states: >-
     Agents register again after a master failover.  The master waits `--agent_reregister_timeout` (10 minutes) for a
