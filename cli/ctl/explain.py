@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import difflib
-import pkgutil
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
@@ -14,7 +13,6 @@ from typing import Any
 
 from attrs import asdict, frozen
 
-from etcdmesos import docs
 from etcdmesos.client.admin import Client
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.status.advice import read_advice
@@ -22,7 +20,7 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine import definition
 from etcdmesos.statemachine.strict_yaml import load
 
-from .manual import LINK, plain, section
+from .manual import LINK, plain, read, section
 from .output import Line, Output
 from .overview import summary
 
@@ -43,13 +41,13 @@ class Entry:
 
 def explain(client: Client, values: Mapping[str, Any], output: Output) -> None:
     """Explain a word or a section of the manual, or else the current status."""
-    known = _known()
     if ".md" in values["word"]:
         lines = section(values["word"])
         if not lines:
             raise BadUsage(f"{values['word']!r:.80} is not in the manual")
         output.show({"text": lines}, map(Line, lines))
         return
+    known = _known()
     first: list[Line] = []
     if values["word"]:
         entries = _about(values["word"], known)
@@ -126,9 +124,8 @@ def _read() -> Iterator[Entry]:
 
 def _alerts() -> Iterator[Entry]:
     """Yield each alert with its runbook.  Several rules may have the same name."""
-    source = pkgutil.get_data(docs.__name__, "alerts.yaml") or b""
     summaries = defaultdict(list)
-    for group in load(source.decode(), "alerts.yaml")["groups"]:
+    for group in load(read("alerts.yaml"), "alerts.yaml")["groups"]:
         for rule in group["rules"]:
             annotations = rule["annotations"]
             meaning = annotations["summary"].removeprefix("{{ $labels.job }}: ")

@@ -23,7 +23,7 @@ def section(address: str) -> list[str]:
     """Return a line for each paragraph, item and row, or [] if the section does not exist."""
     page, _, anchor = _current(address.removeprefix("docs/")).partition("#")
     try:
-        lines = _without_fences(_read(page).splitlines())
+        lines = _without_fences(read(page).splitlines())
     except OSError:
         return []
     return list(_paragraphs(_below(lines, anchor), page))
@@ -46,7 +46,9 @@ def plain(text: str, page: str = "") -> str:
     return re.sub(r"\*\*|`", "", LINK.sub(link, text)).replace(" <br> ", "; ")
 
 
-def _read(name: str) -> str:
+@cache
+def read(name: str) -> str:
+    """Return the text of a file in docs/.  Raises OSError."""
     return (pkgutil.get_data(docs.__name__, name) or b"").decode()
 
 
@@ -58,7 +60,7 @@ def _current(address: str) -> str:
 
 @cache
 def _moved() -> dict[str, str]:
-    return dict(load(_read("moved.yaml"), "moved.yaml"))
+    return dict(load(read("moved.yaml"), "moved.yaml"))
 
 
 def _without_fences(lines: Iterable[str]) -> Iterator[str]:
@@ -79,14 +81,14 @@ def _below(lines: Iterable[str], anchor: str) -> Iterator[str]:
         if marks and not marks.strip("#"):
             if level and len(marks) <= level:
                 return
-            if not level and (not anchor or _anchor(title) == anchor):
+            if not level and (not anchor or anchor_of(title) == anchor):
                 level = len(marks)
                 continue
         if level:
             yield line
 
 
-def _anchor(title: str) -> str:
+def anchor_of(title: str) -> str:
     """Return the anchor that GitHub gives a heading."""
     bare = LINK.sub(r"\1", title).lower()
     return re.sub(r"[^\w\- ]", "", bare).replace(" ", "-")

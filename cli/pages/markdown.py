@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import re
 import textwrap
 from collections.abc import Iterable, Sequence
+
+from etcdmesos.cli.ctl.manual import anchor_of
 
 WIDTH = 120
 
@@ -35,5 +36,4 @@ def code_list(names: Iterable[str]) -> str:
 
 def link(heading: str, label: str = "") -> str:
     """Return a link to a heading of the same page."""
-    anchor = re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
-    return f"[{label or heading}](#{anchor})"
+    return f"[{label or heading}](#{anchor_of(heading)})"

@@ -61,7 +61,7 @@ class StoreView(Generic[R]):
             stored = yield Read()
             if isinstance(stored, StoreError):
                 return stored
-            # The read has renewed the store's version, so the store no longer detects a conflict.
+            # The read has renewed the store's version, so the store cannot detect a conflict.
             if _content(stored) not in map(_content, (*self.known, *self._uncertain)):
                 return SaveConflict("another process has changed the record: restart this one")
             self._must_read = False

@@ -6,8 +6,9 @@ from functools import cache
 
 import pytest
 
-from etcdmesos.cli import ctl, executor, local, proxy, scheduler_flags, sim
+from etcdmesos.cli import ctl, local
 from etcdmesos.cli.flags import boolean
+from etcdmesos.cli.pages.programs import PROGRAMS
 from etcdmesos.statemachine.strict_yaml import load
 from tests.adapters.http.test_alerts import WENT_THROUGH_EVERYTHING
 from tests.adapters.http.test_metrics import scraped
@@ -16,14 +17,8 @@ from tests.cluster.test_scripts import opening
 from tests.docs.test_links import PAGES, ROOT
 
 FILES = [*PAGES, ROOT / "docs/alerts.yaml", ROOT / "etcdmesos/cluster/status/advice.yaml"]
-FLAGS = {
-    "scheduler": scheduler_flags.FLAGS,
-    "local": local.OWN_FLAGS + local.PASSED_ON,
-    "proxy": proxy.FLAGS,
-    "sim": sim.FLAGS,
-    "executor": executor.FLAGS,
-    "ctl": ctl.FLAGS,
-}
+FLAGS = {name.removeprefix("etcd-mesos-"): flags for name, _, flags in PROGRAMS}
+FLAGS["local"] += local.PASSED_ON
 COMMANDS = {command.name: command for command in ctl.COMMANDS}
 CTL_FLAGS = [*ctl.FLAGS, *(flag for command in ctl.COMMANDS for flag in command.own_flags())]
 ALL_FLAGS = [*CTL_FLAGS, *(flag for flags in FLAGS.values() for flag in flags)]
