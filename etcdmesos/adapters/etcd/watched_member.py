@@ -94,7 +94,8 @@ class WatchedMember:
             self._check(answer)
             return answer.header.revision, Users(self._auth_revision(deadline), enabled=True)
         self._check(answer)
-        if self._users is None or self._users[0] != answer.raftAppliedIndex:
+        # etcd replies to a client before it raises the applied index, so compare the commit index.
+        if self._users is None or self._users[0] != answer.raftIndex:
             self._users = answer.raftAppliedIndex, self._read_users(deadline)
         return answer.header.revision, self._users[1]
 
