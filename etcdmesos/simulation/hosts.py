@@ -16,6 +16,7 @@ from etcdmesos.simulation.clock import Clock, ProcessClock
 from etcdmesos.simulation.core_host import CoreHost
 from etcdmesos.simulation.judging import ImpossibleWorld, Runaway
 from etcdmesos.simulation.network import Network
+from etcdmesos.statemachine.faults import QUICK_RESTART
 from etcdmesos.statemachine.step import Command, Event, TimerFired
 
 __all__ = ["Disk", "Host", "Hosts", "OnDisk", "Process", "Supervised"]
@@ -161,8 +162,6 @@ class Hosts:
 M = TypeVar("M")
 R = TypeVar("R")
 
-RESTART_AFTER = 1.0
-"""Seconds until the supervisor starts the next process."""
 GO_ON_WITHIN = 0.02
 """Seconds within which the threads of a stopped process go on, one before the other."""
 STEPS_MAX = 400
@@ -251,7 +250,7 @@ class Supervised(Generic[M, R]):
         self._begun(core, self._clock)
         core.start(TimerFired())
 
-    def kill(self, downtime: float = RESTART_AFTER) -> None:
+    def kill(self, downtime: float = QUICK_RESTART) -> None:
         """SIGKILL.  The supervisor starts the next process after `downtime` seconds."""
         if self._core is not None and self.running:
             self._core.kill()
@@ -324,7 +323,7 @@ class Supervised(Generic[M, R]):
         self.last_exit = f"exit {status}: {reason}" if reason else f"exit {status}"
         self._ended(self.last_exit)
 
-    def _ended(self, how: str, downtime: float = RESTART_AFTER) -> None:
+    def _ended(self, how: str, downtime: float = QUICK_RESTART) -> None:
         if self in self.host.processes:
             self.host.processes.remove(self)
         self._say(how)

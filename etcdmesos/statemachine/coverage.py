@@ -44,15 +44,21 @@ class Coverage:
         self, controller: AnyController, model: Any, event: Event, now: float
     ) -> Step[Any, Any]:
         """Take a checked step, and cross off what it reaches."""
-        watched = copy(controller)
-        watched.chart = copy(controller.chart)
-        watched.chart.on_transition = lambda entry: _cross_off(self.transitions, _label(entry))
-        step = pure_step(watched, model, event, now)
+        if self.transitions:
+            controller = self._watched(controller)
+        step = pure_step(controller, model, event, now)
         _cross_off(self.states, model.phase, step.model.phase)
         if self.outcomes and (command := completed_by(model, event)):
             how = type(event) if isinstance(event, OUTCOMES) else CommandDone
             _cross_off(self.outcomes, *(outcome_name(kind, how) for kind in type(command).__mro__))
         return step
+
+    def _watched(self, controller: AnyController) -> AnyController:
+        """Return a copy of `controller` that crosses off each transition that it takes."""
+        watched = copy(controller)
+        watched.chart = copy(controller.chart)
+        watched.chart.on_transition = lambda entry: _cross_off(self.transitions, _label(entry))
+        return watched
 
     def __str__(self) -> str:
         gaps = (

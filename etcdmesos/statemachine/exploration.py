@@ -201,6 +201,10 @@ class _Process(VirtualProcess):
         for command in filter(self._can_respond_late, self.under_way):
             yield _Move(_Process._take_effect, (command,))
         yield from (_Move(_Process._take_effect_late, (n,)) for n in range(len(self._delayed)))
+        if self.retry_may_fail or len(self.faults) < self.bounds.faults:
+            yield from self._faulty_moves()
+
+    def _faulty_moves(self) -> Iterator[_Move]:
         for command in self.under_way:
             for fault in self._faults_of(command):
                 free = fault == FAILS and self.retry_may_fail and self._handles_failure(command)

@@ -31,6 +31,7 @@ class CallFault:
 
 
 QUICK_RESTART = 1.0
+"""Seconds until a supervisor starts the next process."""
 DOWNTIMES = (0.0, QUICK_RESTART, 300.0)
 """Seconds between a crash and the start of the next process."""
 

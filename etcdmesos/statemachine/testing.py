@@ -147,9 +147,9 @@ class World(VirtualProcess, RuleBasedStateMachine):
         """
         super().take(event)
         for command, state in list(zip(self.under_way, self.asked_while, strict=True)):
-            for fault in self._faults_of(command):
-                outcome = fault.outcome(command)
-                if fault in (FAILS, REQUEST_LOST) and self._would_mistake(outcome, command, state):
+            faults = self._faults_of(command)
+            for fault in (FAILS, REQUEST_LOST):
+                if fault in faults and self._would_mistake(fault.outcome(command), command, state):
                     self._inject(command, fault)
 
     def _next_save_fault(self) -> CallFault | None:

@@ -111,12 +111,10 @@ class VirtualProcess:
 
     def begin(self) -> None:
         """Start a new process from the record."""
-        for command in self.under_way:
-            self._lose_track(command)
+        self._lose_all_commands()
         self.unsaved = False
         """Whether the last save failed."""
         self.wakes_at_once = 0
-        self.under_way, self._responses = [], []
         self.asked_while: list[str] = []
         """The state that requested each command in `under_way`."""
         self.failed: list[tuple[Command, float]] = []
@@ -134,8 +132,7 @@ class VirtualProcess:
         self._restart(downtime)
 
     def _restart(self, downtime: float) -> None:
-        while self.under_way:
-            self._lose_track(self.under_way.pop(0))
+        self._lose_all_commands()  # their delay counts from the crash
         if downtime:
             self._transcript.then(f"it is down for {downtime:g} s")
             self._advance(self.now + downtime)
@@ -288,6 +285,11 @@ class VirtualProcess:
     def _lose_track(self, command: Command) -> None:
         if self._can_respond_late(command) and command.longest_delay > 0:
             self._delayed.append((command, self.now + command.longest_delay))
+
+    def _lose_all_commands(self) -> None:
+        for command in self.under_way:
+            self._lose_track(command)
+        self.under_way, self._responses = [], []
 
     def _advance(self, now: float) -> None:
         self.now = now

@@ -5,6 +5,7 @@ from attrs import frozen
 from etcdmesos.statemachine.context import Durable
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.definition import parse
+from etcdmesos.statemachine.environment import Environment, happens
 from etcdmesos.statemachine.step import Command, Event
 
 CHART = """
@@ -56,3 +57,9 @@ def rest(context):
 
 
 controller = Controller(parse(CHART, "bell.yaml"), functions=globals())
+
+
+class Visitor(Environment):
+    @happens()
+    def presses(self):
+        return Pressed()

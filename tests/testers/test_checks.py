@@ -10,6 +10,7 @@ from etcdmesos.statemachine.step import Command, Exit
 from etcdmesos.statemachine.testing import Broken, faulty_world
 from tests import pages
 from tests.testers import bell
+from tests.testers.bell import Visitor
 
 pytestmark = pytest.mark.filterwarnings("ignore::etcdmesos.simulation.trial.IdleRuns")
 
@@ -131,12 +132,6 @@ def test_hypothesis_shows_the_steps_after_faults_stop(canary, defaults):
 def test_an_environment_that_would_check_nothing_is_refused(planted, said, canary):
     with pytest.raises((TypeError, AssertionError), match=said):
         canary(planted).test_every_order()
-
-
-class Visitor(Environment):
-    @happens()
-    def presses(self):
-        return bell.Pressed()
 
 
 def test_a_controller_may_exit_once_it_has_settled(finding):

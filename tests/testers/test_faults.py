@@ -10,18 +10,12 @@ from hypothesis.strategies import just
 from etcdmesos.simulation.accidents import DiskFull, Fault, MessagesLost
 from etcdmesos.simulation.judging import Fact
 from etcdmesos.simulation.trial import Trial, oracle, simulate
-from etcdmesos.statemachine.environment import Environment, happens
 from etcdmesos.statemachine.exploration import explore
 from etcdmesos.statemachine.testing import faulty_world
 from tests.testers import bell
+from tests.testers.bell import Visitor
 
 pytestmark = pytest.mark.filterwarnings("ignore::etcdmesos.simulation.trial.IdleRuns")
-
-
-class Visitor(Environment):
-    @happens()
-    def presses(self):
-        return bell.Pressed()
 
 
 class House(Trial):

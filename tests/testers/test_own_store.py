@@ -7,8 +7,8 @@ import pytest
 from attrs import field, frozen
 
 from etcdmesos.statemachine.controller import Controller
-from etcdmesos.statemachine.environment import Environment, happens
 from tests.testers import bell
+from tests.testers.bell import Visitor
 
 pytestmark = pytest.mark.filterwarnings("ignore::etcdmesos.simulation.trial.IdleRuns")
 
@@ -30,12 +30,6 @@ class Declared(bell.Bell):
 
     on_record, custom_format = ("presses", "doors"), True
     doors: dict = field(factory=lambda: {"north": ADDRESS})
-
-
-class Visitor(Environment):
-    @happens()
-    def presses(self):
-        return bell.Pressed()
 
 
 @pytest.mark.parametrize("model", [Unsupported, Declared])
