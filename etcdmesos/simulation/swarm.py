@@ -77,6 +77,14 @@ SET_BACK = 0.3
 RESTORED, RESTORED_FROM = 0.6, 0.15
 """In how many of these everything is lost now and then, and how many of those begin from a backup
 of an earlier cluster."""
+DISASTROUS = 0.25
+"""This share of the worlds often loses a majority, all members or the record."""
+LOSSES = ("MajorityKilled", EVERYBODY, "RecordLost", "RecordRolledBack")
+"""Those worlds draw from these faults, and from the group `disasters`."""
+DISASTER_ODDS = 0.5
+"""They have this many disasters for each other fault."""
+PREPARED = 0.6
+"""This share of them has backups, and the same share has volumes."""
 
 
 def draw(
@@ -101,12 +109,14 @@ def draw(
         agents = max(agents, 2 * size)  # each half has room, and a free agent is often of the wrong
     fault_pause = random.choice(PAUSES)
     unhurried = UNHURRIED * fault_pause
-    backing_up, backup_faults = _backing_up(seed, groups["backups"])
+    disasters = _disasters(seed, groups.get("disasters", []), faults)
+    backed_up, on_volumes = (PREPARED, PREPARED) if disasters else (BACKED_UP, ON_VOLUMES)
+    backing_up, backup_faults = _backing_up(seed, backed_up, groups["backups"])
     restoring, restore_faults = _restoring(seed, groups["restores"]) if backing_up else ({}, {})
     set_backs = _sometimes(seed, "set back", SET_BACK, groups["set_backs"]) if backing_up else {}
     etcd_user, user_faults = _users(seed, groups["users"])
     kept, power_faults = _power(seed, groups["power"])
-    volume_size, volume_faults = _volumes(seed, groups["volumes"])
+    volume_size, volume_faults = _volumes(seed, on_volumes, groups["volumes"])
     moved, outside_faults = _moved(seed, groups["outsiders"])
     outsiders = size if moved and not restoring.get("restore_from") else 0
     outages = _sometimes(seed, "outages", WITH_OUTAGES, groups["outages"])
@@ -164,7 +174,24 @@ def draw(
         **comparing,
         etcd_user=etcd_user,
     )
-    return _with_change_log(options, groups["change_log"]) if backing_up else options
+    if backing_up:
+        options = _with_change_log(options, groups["change_log"])
+    return _with_disasters(options, disasters) if disasters else options
+
+
+def _disasters(seed: int, names: list[str], allowed: Collection[str]) -> list[str]:
+    """Return the disasters of this world.  Most worlds have none."""
+    random = Random(f"disasters {seed}")  # noqa: S311 (nothing secret)
+    if not names or random.random() >= DISASTROUS:
+        return []
+    choices = [*names, *(name for name in LOSSES if name in allowed)]
+    return random.sample(choices, min(3, len(choices)))
+
+
+def _with_disasters(options: Options, names: list[str]) -> Options:
+    """Weigh the disasters against all other faults, so that a large mix does not hide them."""
+    weight = DISASTER_ODDS * max(1.0, sum(options.faults.values())) / len(names)
+    return evolve(options, faults={**options.faults, **dict.fromkeys(names, weight)})
 
 
 def _with_change_log(options: Options, names: list[str]) -> Options:
@@ -214,11 +241,13 @@ def _overtaken(seed: int) -> dict[str, float]:
     return {OVERTAKEN: OFTEN**2} if often else {}
 
 
-def _backing_up(seed: int, names: list[str]) -> tuple[dict[str, Any], dict[str, float]]:
+def _backing_up(
+    seed: int, backed_up: float, names: list[str]
+) -> tuple[dict[str, Any], dict[str, float]]:
     """In some worlds backups are taken, and what breaks with them exists; the others stay what they
     were."""
     random = Random(f"backups taken {seed}")  # noqa: S311 (nothing secret)
-    if random.random() >= BACKED_UP:
+    if random.random() >= backed_up:
         return {}, {}
     options = {
         "backup_interval": random.choice((60.0, 300.0, 1800.0)),
@@ -303,11 +332,11 @@ def _power(seed: int, names: list[str]) -> tuple[bool, dict[str, float]]:
     return True, dict.fromkeys(names, often) if often else {}
 
 
-def _volumes(seed: int, names: list[str]) -> tuple[float, dict[str, float]]:
+def _volumes(seed: int, share: float, names: list[str]) -> tuple[float, dict[str, float]]:
     """In some worlds members have persistent volumes, and what happens to those; the others stay
     what they were."""
     random = Random(f"persistence {seed}")  # noqa: S311 (nothing secret)
-    if random.random() >= ON_VOLUMES:
+    if random.random() >= share:
         return 0.0, {}
     often = random.choice((1.0, OFTEN, OFTEN**2))
     return random.choice(VOLUME_SIZES), dict.fromkeys(names, often)
