@@ -111,11 +111,6 @@ class Judge:
         """A cache of the oracles that receive each class of facts."""
         books.checks.update((oracle.name, 0) for oracle in self._oracles)
 
-    def keep_only(self, wanted: Callable[[Oracle], bool]) -> None:
-        """From now on, ask only these oracles."""
-        self._oracles = list(filter(wanted, self._oracles))
-        self._by_kind.clear()
-
     def see(self, fact: Fact) -> None:
         """Raises Violation, quoting the invariant, if an oracle finds fault with the fact."""
         books, checks, kind = self._books, self._books.checks, type(fact)

@@ -94,8 +94,9 @@ class Observer:
         """The highest generation of which an etcd was started."""
         self._generations: dict[str, int] = {}
         """By token."""
-        self._seed_tokens: dict[int, str] = {}
-        """By cluster.  A seed that is restarted on its data has the old token in its options."""
+        self._tokens: dict[int, str] = {}
+        """The token with which each cluster began.  A member's options have another token if it is
+        a restarted seed, or if it was launched from a rebuilt record."""
         self._entries: dict[str, f.WriteAcknowledged] = {}
         """By key, which cluster has committed its write, and where in the log."""
         world.etcd.on_applied = self._applied
@@ -297,7 +298,7 @@ class Observer:
         record = self._world.books.durable
         if record is not None and self._outside(process):
             return record.token_of(max(record.generation, 1))
-        return self._seed_tokens.get(process.cluster_id, process.options.token)
+        return self._tokens.setdefault(process.cluster_id, process.options.token)
 
     def acknowledged(self, key: str, revision: int) -> None:
         """etcd has told a client that its write is done."""
@@ -319,7 +320,7 @@ class Observer:
     def restored(self, path: str, command: RestoreSeed, snapshot: Snapshot) -> None:
         """An executor restored a snapshot."""
         members = initial_members(f"{command.name}={command.peer_url}", command.token)
-        self._seed_tokens[cluster_id(members)] = command.token
+        self._tokens[cluster_id(members)] = command.token
         self.copies.restored(command.token, snapshot)
         self._world.see(
             f.DataRestored(
@@ -465,7 +466,8 @@ class Observer:
 
     def _keys_served(self, record: Record | None) -> frozenset[str] | None:
         """What the leader of the recorded cluster, if it has a quorum, has applied."""
-        token = record.token if record is not None else ""
+        books = self._world.books
+        token = record.token_of(books.first_generation(record.generation)) if record else ""
         leaders = [
             p
             for p in self._world.etcd.processes

@@ -20,7 +20,7 @@ from etcdmesos.simulation.channel import Channels
 from etcdmesos.simulation.clock import ProcessClock
 from etcdmesos.simulation.etcd import EtcdWorld
 from etcdmesos.simulation.executor_host import ExecutorHosts
-from etcdmesos.simulation.facts import Fact, RecordReplaced
+from etcdmesos.simulation.facts import Fact
 from etcdmesos.simulation.judging import Judge, not_run
 from etcdmesos.simulation.mesos.options import EVERYBODY, FrameworkInfo, MesosOptions
 from etcdmesos.simulation.mesos.world import SimulatedMesos
@@ -28,7 +28,7 @@ from etcdmesos.simulation.narrator import Narrator
 from etcdmesos.simulation.observer import Observer, WatchedExecutor
 from etcdmesos.simulation.operator import Neighbour, Operator, Workload
 from etcdmesos.simulation.options import Cores, Options, real_cores
-from etcdmesos.simulation.oracles import Books, needs_no_record, registered
+from etcdmesos.simulation.oracles import Books, registered
 from etcdmesos.simulation.outsiders import Outsiders
 from etcdmesos.simulation.scheduler_host import SchedulerHost
 from etcdmesos.simulation.virtual_world import VirtualWorld
@@ -146,8 +146,6 @@ class World(VirtualWorld):
     def see(self, fact: Fact) -> None:
         """Show a fact to the oracles.  Raises Violation."""
         self._judge.see(fact)
-        if isinstance(fact, RecordReplaced):
-            self._judge.keep_only(needs_no_record)
         for listener in self.listeners:
             listener(fact)
 

@@ -48,13 +48,13 @@ def test_an_oracle_receives_each_subclass_once(kinds: tuple[type[Fact], ...]) ->
     assert received == [Alarm(), FireAlarm()]
 
 
-def test_an_oracle_that_needs_the_record_stops_when_the_record_is_lost() -> None:
+def test_an_oracle_keeps_judging_when_the_record_is_lost() -> None:
     received: list[Fact] = []
     oracle(Invariant.STRAYS, Alarm)(lambda _, fact: received.append(fact))
     world = World(Options())
     for fact in (Alarm(), RecordReplaced(record=None), Alarm(), FireAlarm()):
         world.see(fact)
-    assert received == [Alarm()]
+    assert received == [Alarm(), Alarm(), FireAlarm()]
 
 
 def returning(verdict: Any) -> Generator[str, None, Any]:

@@ -18,6 +18,5 @@ from etcdmesos.simulation.oracles import (  # noqa: F401 - their oracles registe
     writes,
 )
 from etcdmesos.simulation.oracles.books import Books, registered
-from etcdmesos.simulation.oracles.without_record import needs_no_record
 
-__all__ = ["Books", "needs_no_record", "registered"]
+__all__ = ["Books", "registered"]

@@ -18,9 +18,11 @@ from etcdmesos.cluster.state.reseed import Reseed, Reseeded, ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.offers import Offer
+from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.judging import Fact, Oracle, Verdict
+from etcdmesos.simulation.oracles import lost_saves
 from etcdmesos.simulation.oracles.damage_books import DamageBooks
 from etcdmesos.simulation.oracles.data_books import DataBooks
 from etcdmesos.simulation.oracles.restore_books import (
@@ -78,6 +80,18 @@ class Books:
     durable: Record | None = None
     record_replaced: bool = False
     """A fault has lost the record, or rolled it back."""
+    forgotten_names: set[str] = field(factory=set)
+    """Members and tasks that only lost saves had.  A scheduler may use each name once more."""
+    forgotten_generations: set[int] = field(factory=set)
+    """The same for the generations of reseeds and restores."""
+    renumbered: dict[int, int] = field(factory=dict)
+    """By the generation of a rebuilt record, the generation in which its cluster began."""
+    generation_of_cluster: dict[str, int] = field(factory=dict)
+    """By cluster ID, the generation in which it began."""
+    framework_id: str = ""
+    """The framework that the fields in `lost_saves.PER_FRAMEWORK` describe."""
+    other_frameworks: dict[str, dict[str, Any]] = field(factory=dict)
+    """By framework ID, the values of those fields for frameworks whose record was lost."""
     most_members: int = 0
     """The most that any record allowed: what is asked of etcd may come late."""
     writer: int = 0
@@ -118,6 +132,8 @@ class Books:
     """Executors that were on record as not having confirmed a hold."""
     failing: set[str] = field(factory=set)
     """Executors that have said that their etcd keeps failing: a new task may cure that."""
+    readers: set[str] = field(factory=set)
+    """Tasks that were launched to keep or read a copy, and that never start etcd on it."""
     aside: dict[str, object] = field(factory=dict)
     """By host and path, what lies in the data that were set aside."""
     certified_by: dict[str, int] = field(factory=dict)
@@ -144,6 +160,24 @@ class Books:
         one may have taken over meanwhile; or what is durable, if it never wrote one."""
         return self.written.get(process, self.durable)
 
+    def first_generation(self, generation: int) -> int:
+        """Return the generation in which a cluster began.  A rebuild gives it a higher number."""
+        return self.renumbered.get(generation, generation)
+
+    def is_attempt(self, generation: int) -> bool:
+        """Return whether `generation` is above the current one, and has never been current."""
+        current = self.durable.generation if self.durable is not None else 0
+        return generation > current and generation not in self.restores.in_force
+
+    def is_rebuild(self, fact: f.Stored) -> bool:
+        """Return whether this is the first save of a rebuilt record."""
+        rebuilt = self.to(fact.process).rebuilt_epoch
+        return 0 < rebuilt == fact.record.epoch and rebuilt not in self.writer_of_epoch
+
+    def may_be_killed(self, task_id: str) -> bool:
+        """Return whether a member's task may be killed without a saved removal or restart."""
+        return task_id in self.ended_by_force | self.failing | self.readers
+
     # Taking facts in: before the oracles judge them, what was heard; after that, what was done.
 
     def hear(self, fact: f.Fact) -> None:
@@ -157,10 +191,12 @@ class Books:
             if fact.step.model.phase != fact.before.phase:
                 phase = fact.step.model.phase
                 self.phases[phase] = self.phases.get(phase, 0) + 1
+        elif isinstance(fact, f.Stored):
+            lost_saves.before_save(self, fact)
 
     def _acknowledged(self) -> int:
         """The newest revision of the cluster in force that a client has heard of."""
-        ours = self.durable.generation if self.durable is not None else 0
+        ours = self.first_generation(self.durable.generation) if self.durable is not None else 0
         writes = self.acknowledged.values()
         known = [w.revision for w in writes if self.generation_of_token.get(w.token) == ours]
         return max(known, default=0)
@@ -205,6 +241,9 @@ def _released(books: Books, fact: f.Released) -> None:
             told.launched.add(task.id)
             books.launched[task.id] = generation
             books.agent_of[task.id] = task.agent_id
+            spec = MemberSpec.from_json(task.data)
+            if spec.restores and spec.data_from:
+                books.readers.add(task.id)
 
 
 def _stored(books: Books, fact: f.Stored) -> None:
@@ -216,6 +255,7 @@ def _stored(books: Books, fact: f.Stored) -> None:
     books.durable, books.writer = fact.record, fact.process
     books.written[fact.process] = fact.record
     books.to(fact.process).asked_since_write = False
+    books.generation_of_cluster.setdefault(fact.record.cluster_id, fact.record.generation)
     books.writer_of_epoch.setdefault(fact.record.epoch, fact.process)
     for member in fact.record.members:
         books.generation_of[member.name] = member.generation
@@ -231,7 +271,7 @@ def _note_reseed(books: Books, before: Record | None, after: Record) -> None:
         told = after.reseeds[-1] if after.reseeds else None
         if told is not None and told.generation == after.generation:
             flip = Flip(after.generation, before.reseed, told)
-            books.flips[before.generation] = flip
+            books.flips[books.first_generation(before.generation)] = flip
     reseed = after.reseed
     if reseed is None:
         return
@@ -259,10 +299,6 @@ def _erased(books: Books, _: f.Erased) -> None:
     books.durable = None
 
 
-def _record_replaced(books: Books, fact: f.RecordReplaced) -> None:
-    books.durable, books.record_replaced = fact.record, True
-
-
 def _etcd_started(books: Books, fact: f.EtcdStarted) -> None:
     books.running[fact.executor] = Running(
         fact.directory.partition(":")[0], fact.member, fact.generation, fact.volume
@@ -270,6 +306,7 @@ def _etcd_started(books: Books, fact: f.EtcdStarted) -> None:
     books.started.add(fact.executor)
     if fact.cluster_id:
         books.with_data.add(fact.member)
+        books.generation_of_cluster.setdefault(fact.cluster_id, fact.generation)
     books.directory_of.setdefault(fact.member, fact.directory)
     books.member_of.setdefault(fact.directory, fact.member)
     books.generation_of_token.setdefault(fact.token, fact.generation)
@@ -336,7 +373,6 @@ def _backup_counts(books: Books, fact: f.BackupCounts) -> None:
 
 
 def _backup_found(books: Books, fact: f.BackupFound) -> None:
-    books.restores.found.add(fact.manifest.name)
     books.restores.counting[fact.manifest.name] = fact.manifest
 
 
@@ -366,7 +402,7 @@ _NOTES: dict[type[f.Fact], Callable[[Books, Any], None]] = {
     f.Released: _released,
     f.Stored: _stored,
     f.Erased: _erased,
-    f.RecordReplaced: _record_replaced,
+    f.RecordReplaced: lost_saves.record_replaced,
     f.EtcdStarted: _etcd_started,
     f.EtcdEnded: _etcd_ended,
     f.UpdateSent: _update_sent,

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from attrs import define, field
 
 from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.state.commands import HashMembers, PrepareUpload, RemoveMember
 from etcdmesos.cluster.state.events import MembersHashed, ReseedAsked
-from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.oracles.told import Told
@@ -72,6 +72,11 @@ class DamageBooks:
             self.marked_before_upload = set(self.marked)
         elif isinstance(command, RemoveMember) and command.id in self.marked:
             self.removed_at.setdefault(command.id, fact.now)
+
+    def keep_marks_of(self, members: Iterable[Member]) -> None:
+        """Forget the marks that were lost with the record, which is their only store."""
+        self.marked = {member.id: member.name for member in members if member.corrupt}
+        self.removed_at = {key: at for key, at in self.removed_at.items() if key in self.marked}
 
     def stored(self, record: Record) -> None:
         """Take in the marks of a record."""

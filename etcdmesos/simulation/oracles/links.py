@@ -74,7 +74,7 @@ def kills_are_on_record(books: Books, fact: Released) -> Iterator[str]:
         for task in member.tasks:
             named = task.id if isinstance(command, Kill) else task.executor_id
             asked = command.task_id if isinstance(command, Kill) else command.executor_id
-            if asked in books.ended_by_force | books.failing:
+            if books.may_be_killed(asked):
                 continue
             if asked == named and member.step is not Step.REMOVING and not member.renewal:
                 yield (
@@ -266,7 +266,7 @@ def the_deposed_are_not_obeyed(books: Books, fact: Obeyed) -> Iterator[str]:
                 yield f"{task.id} is launched, but is not in the saved record"
     elif isinstance(command, Kill | Shutdown) and not record.uninstalling:
         named = command.task_id if isinstance(command, Kill) else command.executor_id
-        if named in books.ended_by_force | books.failing:
+        if books.may_be_killed(named):
             return
         for member in record.members:
             ids = {i for task in member.tasks for i in (task.id, task.executor_id)}

@@ -14,7 +14,7 @@ from etcdmesos.cluster.state.commands import Launch, RemoveMember
 from etcdmesos.cluster.state.events import MemberProbed
 from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import BY_OPERATOR, Record, Role, Step
+from etcdmesos.cluster.state.record import BY_OPERATOR, Record, Role, Step, number_of
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.status import report
@@ -38,6 +38,20 @@ def names_are_used_once(books: Books, fact: Stored) -> Iterator[str]:
         yield f"the next member's number went back from {before.next_member}"
     if before is not None and record.generation < before.generation:
         yield f"the generation went back from {before.generation}"
+
+
+@oracle(Invariant.NAMES, Stored)
+def rebuilt_records_fit_what_runs(books: Books, fact: Stored) -> Iterator[str]:
+    """A rebuilt record has no predecessor, so it is compared with the etcd processes: it calls none
+    of them dead, and would not give their names to new members."""
+    if not books.is_rebuild(fact):
+        return
+    ended = {task.executor_id for m in fact.record.members for task in m.tasks if task.ended}
+    for executor, running in books.running.items():
+        if executor in ended:
+            yield f"the rebuilt record says that {executor} has exited, but its etcd runs"
+        if number_of(running.member) >= fact.record.next_member:
+            yield f"the rebuilt record would use the name of {running.member} again"
 
 
 def _reseeded(before: Record | None, after: Record, name: str) -> bool:
@@ -227,6 +241,8 @@ def nothing_grows_beside_written_data(books: Books, fact: EtcdStarted) -> Iterat
     known = any(fact.generation in of for of in (books.seeds, books.flips, books.restores.attempts))
     known = known or fact.token in books.generation_of_token
     for key, write in books.acknowledged.items():
+        if books.record_replaced and write.token not in books.generation_of_token:
+            continue  # an earlier framework's write: see `acknowledged_writes_are_kept`
         if write.token != fact.token and (fact.founds or not known):
             yield f"{fact.member} bootstraps {fact.token}, but {write.token} has acknowledged {key}"
             return

@@ -240,8 +240,8 @@ def holds_come_before_seeds(books: Books, fact: EtcdStarted) -> Iterator[str]:
     record, reseed = books.durable, books.seeds.get(fact.generation)
     if record is None or reseed is None or not reseed.proven:
         return
-    if fact.generation <= record.generation:
-        return  # it is the cluster in force
+    if not books.is_attempt(fact.generation):
+        return
     running = {
         one.member
         for executor, one in books.running.items()
@@ -258,7 +258,7 @@ def seeds_are_new_clusters(books: Books, fact: EtcdStarted) -> Iterator[str]:
     """A seed starts on restored data: another cluster id, itself alone, a generation of its own; it
     is the one on record, and no other seed runs."""
     record = books.durable
-    if record is None or not record.served or fact.generation <= record.generation:
+    if record is None or not record.served or not books.is_attempt(fact.generation):
         return
     if fact.generation in books.restores.attempts:
         return  # see `restored_clusters_are_new`
@@ -329,6 +329,8 @@ def attempts_have_their_own_generations(books: Books, fact: Stored) -> Iterator[
     again = before.reseed is not None and before.reseed.generation == reseed.generation
     if reseed.stage is ReseedStage.RELEASING and held and again:
         yield f"a release reuses generation {reseed.generation} of the holds before it"
+    if reseed.generation in books.forgotten_generations:
+        return
     known = books.seeds.get(reseed.generation)
     if known is not None and reseed.seed not in ("", known.seed):
         yield f"{known.seed} and {reseed.seed} are both seeds of generation {reseed.generation}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from attrs import define, field, frozen
 
-from etcdmesos.backups.manifest import Manifest, generation_in
+from etcdmesos.backups.manifest import Manifest, generation_in, origin_in, origin_of
 from etcdmesos.cluster.leftovers import export
 from etcdmesos.cluster.state.commands import AbandonBackup, Command, PrepareUpload, SendMessage
 from etcdmesos.cluster.state.events import BackupChecked, RestoreAsked
@@ -37,7 +37,7 @@ class Grown:
     """Of what a cluster was made, by a reseed or a restore."""
 
     base: int
-    """The generation that it goes on from; 0: one that is not of this world."""
+    """The generation that it goes on from; 0 for another framework's backup."""
 
 
 @frozen
@@ -54,8 +54,6 @@ class RestoreBooks:
 
     counting: dict[str, Manifest] = field(factory=dict)
     """By name, the backups that count and were whole when they began to."""
-    found: set[str] = field(factory=set)
-    """Names of those that lay there before the world began; nothing of this world is in them."""
     checked: dict[int, set[str]] = field(factory=dict)
     """By process, the snapshots (by SHA-256) that it was told to be sound."""
     asked: set[int] = field(factory=set)
@@ -103,10 +101,17 @@ class RestoreBooks:
             point = attempt.point
             if before.reseed is not None:
                 self.set_back.add(after.generation)
-            base = 0 if point.name in self.found else generation_in(point.name)
+            ours = origin_in(point.name) == origin_of(after.framework_id)
+            base = generation_in(point.name) if ours else 0
             self.grown[after.generation] = Grown(base)
         elif before.reseed is not None and after.reseeds:
             self.grown[after.generation] = Grown(before.generation)
+
+    def inherit(self, other: RestoreBooks) -> None:
+        """Take over what another framework's books know of the target and of the schedulers."""
+        self.counting = other.counting
+        self.checked = other.checked
+        self.asked = other.asked
 
     def from_a_backup(self, generation: int) -> bool:
         """Whether the cluster of that generation was made from one."""

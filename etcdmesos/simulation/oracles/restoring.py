@@ -208,7 +208,8 @@ def attempts_to_restore_are_new(books: Books, fact: Stored) -> Iterator[str]:
     known = books.restores.attempts.get(restore.generation)
     if known is not None and known.member != names[0]:
         yield f"{known.member} and {names[0]} both belong to generation {restore.generation}"
-    if known is None and any(one >= restore.generation for one in books.restores.attempts):
+    earlier = books.restores.attempts.keys() - books.forgotten_generations
+    if known is None and any(generation >= restore.generation for generation in earlier):
         yield f"generation {restore.generation} is not higher than all earlier ones"
 
 
@@ -245,7 +246,7 @@ def restored_clusters_are_new(books: Books, fact: EtcdStarted) -> Iterator[str]:
     """The restored member starts on restored data: another cluster id, itself alone; it is the one
     on record, and no member of the lost cluster runs."""
     attempt, record = books.restores.attempts.get(fact.generation), books.durable
-    if attempt is None or record is None or fact.generation <= record.generation:
+    if attempt is None or record is None or not books.is_attempt(fact.generation):
         return
     if attempt.member != fact.member:
         yield f"{fact.member} starts as the restored member instead of {attempt.member}"
@@ -350,10 +351,10 @@ def _as_it_was(member: Member, lost: Member) -> bool:
 @oracle(Invariant.RESTORE, Settled)
 def the_restored_have_it_all(books: Books, fact: Settled) -> Iterator[str]:
     """At rest, the serving cluster holds every key of the backup that it was made from."""
-    generation = books.durable.generation if books.durable is not None else 0
+    generation = books.first_generation(books.durable.generation) if books.durable else 0
     while generation and not books.restores.from_a_backup(generation):
         grown = books.restores.grown.get(generation)
-        generation = grown.base if grown is not None else 0
+        generation = books.first_generation(grown.base) if grown is not None else 0
     made = books.restores.restored.get(generation)
     if made is None or fact.keys is None or fact.lost_majority:
         return

@@ -55,8 +55,8 @@ def members_are_spared(books: Books, fact: Released) -> Iterator[str]:
     if record.uninstalling or record.restore is not None:
         return  # all it can be is one that was to be restored, which nobody was told of
     named = fact.command.task_id if isinstance(fact.command, Kill) else fact.command.executor_id
-    if named in books.ended_by_force | books.failing:
-        return  # it did not confirm a hold, or its etcd keeps failing
+    if books.may_be_killed(named):
+        return
     told = books.to(fact.process)
     if told.asked_first.get(named) != told.asked.get(named):
         return  # nobody can take back the first KILL, so it is repeated until the task has ended

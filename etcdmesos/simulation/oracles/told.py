@@ -122,6 +122,8 @@ class Told:
     """Nothing was asked to change since that was read."""
     changing: Reconfigures | None = None
     """The change that was asked for and has not ended."""
+    rebuilt_epoch: int = 0
+    """The epoch of the last record that this process has rebuilt."""
     added: set[str] = field(factory=set)
     """Members that were asked to be added."""
 
@@ -151,6 +153,11 @@ class Told:
 def hear(told: Told, fact: f.Stepped, settings: Settings) -> None:
     """Take in what the event of a step told its process."""
     event, before, told.now = fact.event, fact.before, fact.now
+    saved = fact.step.save
+    rebuilding = before.store.rebuilding and not isinstance(event, RecordLoaded)
+    if rebuilding and saved is not None and saved.epoch > before.record.epoch:
+        told.rebuilt_epoch = saved.epoch
+        _take_over(told, saved)
     take = _HEARD.get(type(event))
     if take is not None:
         take(told, event)
@@ -339,7 +346,11 @@ def _failed(told: Told, event: CommandFailed) -> None:
 
 
 def _loaded(told: Told, event: RecordLoaded[Record]) -> None:
-    loaded = event.record
+    _take_over(told, event.record)
+
+
+def _take_over(told: Told, loaded: Record | None) -> None:
+    """Take in what a scheduler learns from the record that it has loaded or rebuilt."""
     members = (*loaded.members, *loaded.lost_members) if loaded is not None else ()
     tasks = [task for member in members for task in member.tasks]
     # The others were never launched under that record.

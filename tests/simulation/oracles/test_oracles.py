@@ -27,6 +27,7 @@ from tests.simulation.oracles import (
     operations,
     outsiders,
     reconfigurations,
+    replaced_records,
     reseedings,
     restorings,
 )
@@ -377,6 +378,7 @@ _ROOMS = (
     leaderships,
     copies,
     corruptions,
+    replaced_records,
     reseedings,
     backed_up,
     change_logs,

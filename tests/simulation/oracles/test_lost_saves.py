@@ -1,0 +1,41 @@
+"""The oracles excuse only what was lost with the record, and only once."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.simulation import facts as f
+from tests.simulation.oracles import make
+from tests.simulation.oracles.replaced_records import REBUILT, rebuilt
+
+LAUNCH = (make.stored(make.LAUNCHING), make.released(make.launch()))
+
+
+def test_only_the_rebuild_itself_may_skip_generations() -> None:
+    assert make.verdict("served_is_for_ever", *rebuilt()) == ""
+    later = make.stored(evolve(REBUILT, generation=201), process=2)
+    assert "201 begins after 101" in make.verdict("served_is_for_ever", *rebuilt(), later)
+
+
+def test_a_rebuilt_record_must_not_call_a_running_member_dead() -> None:
+    member = make.member(1)
+    dead = evolve(member, tasks=(evolve(member.tasks[0], ended="TASK_GONE"),))
+    trace = (make.etcd_started(1), *rebuilt(evolve(REBUILT, members=(dead,))))
+    assert "etcd-1-1 has exited" in make.verdict("rebuilt_records_fit_what_runs", *trace)
+
+
+def test_a_forgotten_task_id_may_be_used_once_more() -> None:
+    trace = (*LAUNCH, f.RecordReplaced(record=make.record()), *LAUNCH)
+    assert make.verdict("launches_are_on_record", *trace) == ""
+    assert "a second time" in make.verdict("launches_are_on_record", *trace, *LAUNCH)
+
+
+def test_a_task_id_that_the_old_record_has_is_not_used_again() -> None:
+    trace = (*LAUNCH, f.RecordReplaced(record=make.LAUNCHING), *LAUNCH)
+    assert "a second time" in make.verdict("launches_are_on_record", *trace)
+
+
+def test_a_framework_keeps_its_history_while_another_has_the_record() -> None:
+    other = make.stored(evolve(make.LAUNCHING, framework_id="other"))
+    trace = (*LAUNCH, f.RecordReplaced(record=None), other, f.RecordReplaced(record=make.LAUNCHING))
+    assert "a second time" in make.verdict("launches_are_on_record", *trace, *LAUNCH)

@@ -1,0 +1,91 @@
+"""The oracles find planted bugs that show only after the record was lost or rolled back."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.simulation.faults.records import RecordLost, RecordRolledBack
+from etcdmesos.simulation.invariants import Violation
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.planted import registered
+from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.sweep.operations import BACKED_UP, lose_data
+from etcdmesos.simulation.world import World
+from tests.simulation.worst_moments import durable, phase, reach
+
+Story = Callable[[World], None]
+
+
+def serving(cores: Cores | None = None) -> World:
+    world = World(evolve(BACKED_UP, restore_automatic=False, restore_answered=False), cores)
+    world.start()
+    reach(world, lambda: world.workload.acknowledged >= 3)
+    return world
+
+
+def rebuild(world: World) -> None:
+    world.inject(RecordLost(pick=0, seconds=0.0))
+    reach(world, lambda: phase(world) == "healthy")
+    world.run(20.0)
+
+
+def reseed_after_rebuild(world: World) -> None:
+    rebuild(world)
+    lose_data(world, 2)
+    reach(world, lambda: bool(durable(world).reseeds))
+
+
+def reseed_after_rollback(world: World) -> None:
+    world.inject(RecordRolledBack(pick=len(world.records.history) - 2, seconds=0.0))
+    reach(world, lambda: phase(world) == "healthy")
+    lose_data(world, 2)
+    reach(world, lambda: bool(durable(world).reseeds))
+
+
+def restore_after_rebuild(world: World) -> None:
+    rebuild(world)
+    lose_data(world, 3)
+    world.operator.restore_when_asked()
+    reach(world, lambda: bool(durable(world).restores))
+
+
+def restore_into_new_framework(world: World) -> None:
+    lose_data(world, 3)
+    reach(world, lambda: phase(world) == "lost")
+    world.run(20.0)
+    world.inject(RecordLost(pick=0, seconds=0.0))
+    reach(world, lambda: phase(world) == "healthy")
+
+
+BUGS = (
+    (reseed_after_rebuild, "announces_before_it_is_verified"),
+    (reseed_after_rollback, "does_not_tell_of_it"),
+    (restore_after_rebuild, "restores_what_nobody_read_back"),
+    (restore_into_new_framework, "does_not_tell_what_is_missing"),
+)
+
+
+@pytest.mark.parametrize(("story", "name"), BUGS)
+def test_a_planted_bug_is_found(story: Story, name: str) -> None:
+    bug = registered()[name]
+    world = serving(bug.cores())
+    with pytest.raises(Violation) as broken:
+        story(world)
+    assert broken.value.oracle in bug.oracles
+
+
+@pytest.mark.parametrize("story", [story for story, _ in BUGS])
+def test_the_real_code_passes(story: Story) -> None:
+    world = serving()
+    story(world)
+    settle(world, 300.0)
+    assert phase(world) == "healthy"
+
+
+def test_the_oracles_see_the_keys_of_a_cluster_whose_record_was_rebuilt() -> None:
+    world = serving()
+    rebuild(world)
+    assert world.observer.settled().keys >= world.books.acknowledged.keys()
