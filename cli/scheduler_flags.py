@@ -226,8 +226,8 @@ FLAGS = (
               "removes its framework and deletes its record"),
         _flag("forget-cluster", f.text, "archive the record of the named cluster and exit; use "
               "this after Mesos has removed the cluster's framework"),
-        _flag("rebuild-record", f.boolean, "rebuild a lost record from the cluster's tasks and "
-              "etcd's member list"),
+        _flag("rebuild-record", f.boolean, "rebuild a lost record from the cluster's tasks, "
+              "volumes and member list"),
     ),
     *f.GLOG,
     *f.OF_THE_DRIVER,

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from attrs import evolve
 
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
-from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
+from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker, reads_copies
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.commands import (
     DeleteRecord,
@@ -35,7 +35,7 @@ def keep_links(context: Context) -> Context:
     if not leadership.held and leadership.epoch:
         return context  # suspended: nothing is done before it is known whether we lead
     ending = context.model.under_way(Teardown, DeleteRecord, PutRecordAside)
-    if ending or store.unreadable or store.rebuilding:
+    if ending or store.unreadable or (store.rebuilding and not reads_copies(context.model.record)):
         return context
     if not context.model.in_charge:
         if context.now < store.load_at:
@@ -53,7 +53,11 @@ def keep_links(context: Context) -> Context:
     found = None if context.model.record.framework_id else new_cluster_blocker(context.model)
     if found is not None:
         # A new framework that can't start a cluster yet need not be registered.
-        if found.code in (Code.FRAMEWORK_NAME_TAKEN, Code.CLUSTER_EXISTED):
+        if found.code in (
+            Code.FRAMEWORK_NAME_TAKEN,
+            Code.CLUSTER_EXISTED,
+            Code.EARLIER_CLUSTER_HAS_VOLUMES,
+        ):
             # By a scheduler that led meanwhile, perhaps: then the record is not ours any more.
             context = context.ask(LoadRecord(), every=context.model.settings.reconcile_most)
         return read_state(context)

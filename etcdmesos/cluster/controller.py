@@ -25,6 +25,7 @@ from etcdmesos.cluster.leftovers import orders as leftover_orders
 from etcdmesos.cluster.leftovers import plan as leftovers
 from etcdmesos.cluster.leftovers import release
 from etcdmesos.cluster.leftovers import tasks as leftover_tasks
+from etcdmesos.cluster.lost_record import plan as rebuild
 from etcdmesos.cluster.membership import (
     bootstrap,
     expiry,
@@ -195,7 +196,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(backup_retention, change_log, checks, copies, drills, endings, origin, retention, survey),
     *(maintenance, mesos, log_checks, offers, operator, operator_tasks, outcomes),
     *(newer, reconcile, relaunch, reseeding, restoring, rollout, quorum_watch, schedule, rollback),
-    *(leftover_orders, leftover_tasks, leftovers, release),
+    *(leftover_orders, leftover_tasks, leftovers, rebuild, release),
     *(acknowledgements, alarm, comparing, slow_leader, store, tasks, volumes),
 )
 """What `statecharts/cluster.yaml` has done; each is defined with its subject."""

@@ -187,7 +187,23 @@ class Code(enum.Enum):
         "several frameworks have tasks of cluster {cluster} ({frameworks}): tear down all but one"
     )
     NO_TASKS_TO_REBUILD_FROM = (
-        "the record cannot be rebuilt: the Mesos master reports no tasks of cluster {cluster}"
+        "the record cannot be rebuilt: the Mesos master reports no tasks of cluster {cluster}, "
+        "and no sandbox or volume with its data"
+    )
+    READING_COPIES = (
+        "waiting[ up to {left:.0f} s] to read the data of {members}, which may be the newest"
+    )
+    UNREAD_COPIES_NEED_CONSENT = (
+        "the data of {members} cannot be read, and may be the newest: make it reachable, or "
+        "continue without it by starting the scheduler with -reseed-policy=timeout"
+    )
+    COPIES_OUTDATED = (
+        "backup {backup} is from a later cluster than the data on the reachable agents: start the "
+        "missing agents, or replace -rebuild-record with -restore-from=latest"
+    )
+    EARLIER_CLUSTER_HAS_VOLUMES = (
+        "not starting an empty cluster, because agents have this cluster's volumes from framework "
+        "{frameworks}: start the scheduler with -rebuild-record, or destroy those volumes"
     )
     TASKS_NOT_LISTED = "none of {tasks} is on etcd's member list"
     MORE_MEMBERS_THAN_WANTED = (

@@ -10,12 +10,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
+from etcdmesos.cluster.leftovers.unknown import member_on, unread
 from etcdmesos.cluster.queries.stale_record import is_newer
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.state.commands import Reconcile
 from etcdmesos.cluster.state.model import Context, Model, without
-from etcdmesos.cluster.state.record import LeftVolume, Member, Record
+from etcdmesos.cluster.state.record import NOWHERE, LeftVolume, Member, Record
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Claim, claim_of, volume_id
 
@@ -47,7 +48,11 @@ def leave_volumes(
             disposable=disposable or not member.sandbox,
         )
         for member in members
-        if member.volume and member.tasks and member.name not in known
+        if member.volume
+        and member.tasks
+        and member.name not in known
+        # A volume that no rebuild has seen is read when its agent offers it.
+        and not member.agent_id.startswith(NOWHERE)
     ]
     return context.update(record=_with_more(record, gone)) if gone else context
 
@@ -91,15 +96,20 @@ def with_found(record: Record, offers: Iterable[Offer], unix: float, keep: float
     """`record` with volumes and reservations in `offers` that belong to forgotten members.
 
     An agent that loses power while they are released has them again when it returns.  It is not
-    known what such a volume contains, so it is kept for `keep` seconds.
+    known what such a volume contains, so it becomes a leftover, which is read first.  Before any
+    cluster has served, it is only kept for `keep` seconds.
     """
     known = _accounted_for(record)
+    may_have_data = (record.served or record.leftovers) and not record.uninstalling
     found: dict[str, LeftVolume] = {}
     for offer in offers:
         for resource in offer.resources:
             claim, is_volume = claim_of(resource), bool(volume_id(resource))
             if claim is None or claim.member in known or claim != record.claim_of(claim.member):
                 continue
+            if is_volume and may_have_data and record.leftover(claim.member) is None:
+                member = member_on(offer, claim.member, resource.amount)
+                record = record.with_leftovers(unread(member, record, unix))
             if is_volume or claim.member not in found:
                 found[claim.member] = LeftVolume(
                     member=claim.member,

@@ -10,6 +10,8 @@ KEYS = b"key"
 """An entry for each change of a key.  Its name is the revision, and its value a KeyValue."""
 LEASES = b"lease"
 ALARMS = b"alarm"
+MEMBERS = b"members"
+"""Each value describes one member in JSON."""
 META = b"meta"
 AUTH = b"auth"
 USERS = (AUTH, b"authRoles", b"authUsers")

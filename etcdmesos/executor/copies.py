@@ -43,6 +43,7 @@ def _report(context: Context, read: CopyRead) -> Context:
         seeded=model.record.seeded,
         cluster_id=read.cluster_id,
         revision=read.revision,
+        members=read.members if model.members_asked else (),
         sandbox=model.settings.sandbox,
         down=outage.down.value if outage else "",
         reason=outage.reason if outage else "",

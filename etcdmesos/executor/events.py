@@ -8,7 +8,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from etcdmesos.certificates.expiry import Expiry
-from etcdmesos.etcd.members import MemberHealth
+from etcdmesos.etcd.members import ListedMember, MemberHealth
 from etcdmesos.executor import commands as c
 from etcdmesos.executor.model import LogEnd
 from etcdmesos.protocol.orders import SavedSnapshot
@@ -221,6 +221,7 @@ class CopyRead(Event):
     ends = c.ReadCopy
     cluster_id: str = ""
     revision: int = 0
+    members: tuple[ListedMember, ...] = ()
 
 
 # Backups

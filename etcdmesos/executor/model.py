@@ -329,6 +329,8 @@ class Model(Stateful):
     reseed: Reseed = field(factory=Reseed)
     backing_up: BackingUp = field(factory=BackingUp)
     log_check: LogCheck = field(factory=LogCheck)
+    members_asked: bool = False
+    """The last DescribeCopy asked for the member list, which earlier schedulers cannot decode."""
     copy_asked: bool = False
     """Whether a scheduler waits for a CopyReport."""
     tool_at: float | None = None

@@ -87,7 +87,7 @@ def take_message(context: Context) -> Context:
     if model.task is None or order.task_id != model.task.id:
         return context.update(remark=f"ignored a command for another task, {order.task_id}")
     if isinstance(order, DescribeCopy):
-        return context.update(copy_asked=True)
+        return context.update(copy_asked=True, members_asked=order.with_members)
     if isinstance(order, DescribeCertificates):
         return take_expiry_request(context, order)
     if order.epoch < record.epoch:

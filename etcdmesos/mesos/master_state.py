@@ -13,6 +13,7 @@ from typing import Any
 from attrs import define, evolve, field, frozen
 
 from etcdmesos.mesos.json_text import JsonPieces, Path
+from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import is_offered
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.untrusted_text import printable
@@ -71,6 +72,10 @@ class MasterState:
     """Agents of which the master offers nothing, and why, as people read it."""
     quota_left: Mapping[str, float] = {}
     """How much our role could still get of the resources for which it has a limit."""
+    idle_volumes: tuple[Offer, ...] = ()
+    """For each connected agent that has any, our role's persistent volumes that no task uses."""
+    unrelated_frameworks: frozenset[str] = frozenset()
+    """The IDs of the frameworks that were torn down, or have another name."""
 
 
 GPUS = "GPUs"
@@ -135,6 +140,7 @@ class StateReading:
         self._pieces = JsonPieces(opened=self._opened, piece=self._piece, depths=depths)
         self._lists: set[str] = set()
         self._registered: set[str] = set()
+        self._completed: set[str] = set()
         self._recovered = 0
         self._unreachable = 0
         self._frameworks: dict[int, _Framework] = {}
@@ -158,6 +164,11 @@ class StateReading:
                 if framework.scalars.get("name") == self._name
             ),
             withheld=self._withheld,
+            unrelated_frameworks=frozenset(self._completed).union(
+                framework.scalars.get("id", "")
+                for framework in self._frameworks.values()
+                if framework.scalars.get("name") != self._name
+            ),
         )
 
     def _opened(self, path: Path, is_object: bool) -> None:
@@ -179,6 +190,8 @@ class StateReading:
                     self._registered.add(value["id"])
                     if why := _withheld(value, self._role):
                         self._withheld[value["id"]] = why
+            case ("completed_frameworks", _, "id"):
+                self._completed.add(value)
             case ("recovered_slaves", _):
                 self._recovered += 1
             case ("unreachable_slaves",):

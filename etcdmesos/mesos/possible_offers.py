@@ -14,7 +14,14 @@ from attrs import evolve, frozen
 from etcdmesos.mesos.json_text import JsonPieces, Path
 from etcdmesos.mesos.master_state import is_connected
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import Json, PortRange, Resource, is_offered, subtract_scalars
+from etcdmesos.mesos.resources import (
+    Json,
+    PortRange,
+    Resource,
+    is_offered,
+    subtract_scalars,
+    volume_id,
+)
 
 
 class OffersReading:
@@ -36,19 +43,32 @@ class OffersReading:
         return tuple(self._offers)
 
     def _piece(self, path: Path, agent: Any) -> None:
-        if path[:1] != ("slaves",) or not is_connected(agent):
-            return
-        offer = Offer.from_json(
-            {
-                "id": {"value": agent["id"]},
-                "agent_id": {"value": agent["id"]},
-                "hostname": agent["hostname"],
-                "url": {"address": {"ip": agent["pid"].rpartition("@")[2].rpartition(":")[0]}},
-                "domain": agent.get("domain", {}),
-                "attributes": [_attribute(*item) for item in agent.get("attributes", {}).items()],
-            }
-        )
-        self._offers.append(evolve(offer, resources=_free(agent, self._role)))
+        if path[:1] == ("slaves",) and is_connected(agent):
+            self._offers.append(possible_offer(agent, self._role))
+
+
+def possible_offer(agent: Json, role: str) -> Offer:
+    """Return all that is free for `role` on an agent of `/slaves`."""
+    offer = Offer.from_json(
+        {
+            "id": {"value": agent["id"]},
+            "agent_id": {"value": agent["id"]},
+            "hostname": agent["hostname"],
+            "url": {"address": {"ip": agent["pid"].rpartition("@")[2].rpartition(":")[0]}},
+            "domain": agent.get("domain", {}),
+            "attributes": [_attribute(*item) for item in agent.get("attributes", {}).items()],
+        }
+    )
+    return evolve(offer, resources=_free(agent, role))
+
+
+def only_volumes(offers: Iterable[Offer]) -> tuple[Offer, ...]:
+    """Return the offers that have persistent volumes, without their other resources."""
+    return tuple(
+        evolve(offer, resources=volumes)
+        for offer in offers
+        if (volumes := tuple(r for r in offer.resources if volume_id(r) and r.amount))
+    )
 
 
 def _attribute(name: str, value: str | float) -> Json:

@@ -18,6 +18,7 @@ from attrs import field, frozen
 
 from etcdmesos.certificates.expiry import Expiry
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.etcd.members import ListedMember
 from etcdmesos.etcd.raft_log import LogPosition, Tail, committed_revision
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.statemachine.plain_values import plain, structured
@@ -212,6 +213,9 @@ class DescribeCopy(Order):
     """Say in a CopyReport which data is here.  It changes nothing, so an executor answers it
     whatever its epoch, and does not adopt that epoch."""
 
+    with_members: bool = False
+    """Also report the stored member list.  Executors of earlier versions then do not answer."""
+
 
 @frozen(kw_only=True)
 class CopyReport:
@@ -234,6 +238,8 @@ class CopyReport:
     """A value of `Down`; "" if etcd runs, is held, or is expected to start."""
     reason: str = field(default="", converter=cut)
     """Why etcd is down, in one line."""
+    members: tuple[ListedMember, ...] = ()
+    """The member list in the database file, if it was requested."""
 
     @property
     def disk_full(self) -> bool:
@@ -501,7 +507,16 @@ def name_of(kind: type[Order]) -> str:
     return _NAMES[kind]
 
 
-_LEFT_OUT_WHILE_EMPTY = ("user_token", "at_once", "extended", "last_index", "last_term", "tail")
+_LEFT_OUT_WHILE_EMPTY = (
+    "user_token",
+    "at_once",
+    "extended",
+    "last_index",
+    "last_term",
+    "tail",
+    "with_members",
+    "members",
+)
 """Fields that came later: earlier versions refuse messages with a field that they do not know."""
 
 

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.backups.catalogue import taken_at
 from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -24,7 +23,6 @@ from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.backups.storage import PARTY as BACKUPS
-from etcdmesos.simulation.backups.storage import UNIX_START
 from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.etcd.data_directory import DataDirectory, Snapshot
 from etcdmesos.simulation.etcd.members import hexadecimal
@@ -258,6 +256,14 @@ class CopyWatch:
         newest = max(leaders, key=lambda p: (self._clusters.index(p.cluster_id), p.raft.term))
         return hexadecimal(newest.cluster_id), frozenset(newest.raft.state.keys)
 
+    def can_rebuild(self) -> bool:
+        """Return whether a current member's data is on a volume, or held by an executor."""
+        held = {executor.container.sandbox for executor in self._world.executors.running}
+        folders = (
+            sandbox_of(stored.path) for stored in self._on_disks() if self._in_use(stored.data)
+        )
+        return any("volumes/" in folder or folder in held for folder in folders)
+
     def _on_disks(self) -> Iterator[_Stored]:
         for host in self._world.hosts.all():
             for path in host.disk.paths:
@@ -266,13 +272,14 @@ class CopyWatch:
                     yield _Stored(host, path, data)
 
     def _can_be_found(self, stored: _Stored) -> bool:
-        """Until the cluster is healthy again, data that the record has forgotten is known only
-        through the executor that runs on it."""
+        """Until the cluster is healthy again, a sandbox that the record has forgotten is known only
+        through the executor that runs on it.  Mesos always shows a volume."""
         if stored.destroyed or self._created.get(stored.data, 0.0) < self._forgotten_since:
             return True
         folder = sandbox_of(stored.path)
-        containers = (one.container for one in self._world.executors.running)
-        held = any(folder in (one.sandbox, one.volume) for one in containers)
+        if "volumes/" in folder:
+            return True
+        held = any(folder == one.container.sandbox for one in self._world.executors.running)
         return held and not self.reach.absence(stored.host.name).lasts
 
     def _intact(self, data: DataDirectory) -> bool:
@@ -296,9 +303,8 @@ class CopyWatch:
         if storage is None:
             return
         for name, snapshot in storage.snapshots().items():
-            if taken_at(name) - UNIX_START < self._forgotten_since:
-                keys = frozenset(snapshot.state.keys)
-                yield self._at(BACKUPS, f"the backup {name}", keys), snapshot.cluster_id
+            keys = frozenset(snapshot.state.keys)
+            yield self._at(BACKUPS, f"the backup {name}", keys), snapshot.cluster_id
 
     def _durable_copies(self) -> Iterator[f.Copy]:
         """The copies that still exist, each as far as the stored change log continues it."""

@@ -44,7 +44,7 @@ from etcdmesos.simulation.etcd.data_directory import (
 )
 from etcdmesos.simulation.etcd.members import hexadecimal
 from etcdmesos.simulation.etcd.options import Version
-from etcdmesos.simulation.etcd.world import EtcdClient
+from etcdmesos.simulation.etcd.world import EtcdClient, listed_member
 from etcdmesos.simulation.hosts import Host
 from etcdmesos.simulation.mesos.agent import Container
 from etcdmesos.statemachine.ports import Post
@@ -228,8 +228,9 @@ class ReseedPort:
         if not isinstance(data, DataDirectory) or data.empty or data.damaged:
             self.tell(CopyRead())
             return
-        revision = data.backend().revision
-        self.tell(CopyRead(cluster_id=hexadecimal(data.cluster_id), revision=revision))
+        backend, cluster_id = data.backend(), hexadecimal(data.cluster_id)
+        members = tuple(map(listed_member, backend.list()))
+        self.tell(CopyRead(cluster_id=cluster_id, revision=backend.revision, members=members))
 
     def _read_log(self, command: ReadLog) -> Iterator[float]:
         yield self._takes(_READING)

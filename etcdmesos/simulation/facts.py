@@ -579,6 +579,8 @@ class Settled(Fact):
     """What lies in every data directory, by host and path."""
     namesake: bool = False
     """Whether another framework of the same name had tasks."""
+    rebuildable: bool = False
+    """A current member's data is on a volume, or held by an executor."""
     commits: bool = True
     """Whether any cluster has a leader."""
     sound: bool = True

@@ -394,6 +394,7 @@ class Observer:
             keys=self._keys_served(record),
             lost_majority=lost,
             namesake=world.neighbour is not None,
+            rebuildable=self.copies.can_rebuild(),
             commits=self.copies.served()[1] is not None,
             voters=sum(not member.learner for member in listed) if listed else None,
             listed=len(listed) if listed else None,

@@ -34,7 +34,7 @@ from etcdmesos.cluster.state.events import (
 )
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.state.settings import RunMode
+from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.cluster.tasks.launch import new_member, server_task
@@ -152,7 +152,12 @@ RESTORE_WAITED_FOR = {
     Code.LOST_AGAIN,
     Code.RESTORE_GIVEN_UP,
 }
-REBUILD_WAITED_FOR = {Code.FRAMEWORK_NAME_TAKEN, Code.RECORD_OUTDATED, Code.CLUSTER_EXISTED}
+REBUILD_WAITED_FOR = {
+    Code.FRAMEWORK_NAME_TAKEN,
+    Code.RECORD_OUTDATED,
+    Code.CLUSTER_EXISTED,
+    Code.EARLIER_CLUSTER_HAS_VOLUMES,
+}
 REOPEN_ATTEMPTS = 10
 NEAR = (-5.0, -0.2, 0.0, 0.2, 1.5, 5.0, 30.0)
 """Seconds from a write to the moments that an operator goes back to."""
@@ -279,6 +284,8 @@ class Operator:
             world.restart_schedulers(run_mode=RunMode.REBUILD)
         elif Code.EARLIER_CLUSTER_HAS_BACKUPS in waits:
             self.restore(older=True)
+        elif Code.UNREAD_COPIES_NEED_CONSENT in waits and world.healed:
+            world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)
         elif Code.MORE_MEMBERS_THAN_WANTED in waits:
             world.restart_schedulers(cluster_size=size + 1)
             self.resize(self._wants_members or world.options.cluster_size)

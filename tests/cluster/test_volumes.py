@@ -83,7 +83,7 @@ def test_the_volume_of_a_member_that_was_replaced_is_destroyed() -> None:
 
 
 def test_volumes_on_machines_that_never_return_do_not_fill_the_record() -> None:
-    """ZooKeeper takes 1 MB.  Whichever is offered after all is destroyed, like any other."""
+    """ZooKeeper takes 1 MB.  Whichever is offered after all is found again."""
     now = record(1, 3)
     for number in range(1, 4001):
         one = make.member(number, "b", volume=512.0, sandbox="/s")
@@ -92,7 +92,7 @@ def test_volumes_on_machines_that_never_return_do_not_fill_the_record() -> None:
     assert [left.member for left in now.volumes_left[-2:]] == ["etcd-3999", "etcd-4000"]
     assert len(encode(now)) < 100_000
     found = with_found(now, [of_etcd_2(now)], 0.0, DAY)
-    assert destroyed(found, DAY + 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
+    assert found.volumes_left[-1].member == found.leftovers[0].name == "etcd-2"
 
 
 def test_the_volume_of_a_member_on_record_is_never_destroyed() -> None:
@@ -135,11 +135,11 @@ def test_what_was_destroyed_is_forgotten_without_another_offer() -> None:
 
 
 def test_what_an_agent_still_has_of_a_member_that_is_forgotten_is_given_back() -> None:
-    """It was without power when it should have; what is on the volume is kept for a day."""
+    """It was without power when it should have; the volume is kept until it has been read."""
     found = with_found(record(1, 3), [of_etcd_2(record())], 5.0, DAY)
     assert [(left.member, left.until) for left in found.volumes_left] == [("etcd-2", DAY + 5.0)]
-    assert destroyed(found, 6.0) == ([], ["cpus"])
-    assert destroyed(found, DAY + 6.0) == (["etcd-2.fw"], ["cpus", "disk"])
+    assert destroyed(found, DAY + 6.0) == ([], ["cpus"])
+    assert destroyed(evolve(found, leftovers=()), DAY + 6.0) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
 def test_what_is_known_or_of_others_is_not_found() -> None:

@@ -81,10 +81,16 @@ def test_a_cluster_moves_to_volumes_and_leaves_none_behind(tmp_path: Path) -> No
 
 @pytest.mark.skipif(not (which("curl") and which("jq")), reason="without curl and jq")
 def test_the_manual_frees_what_no_member_uses(tmp_path: Path) -> None:
-    """What a framework has left, also where one of its members still runs beside it."""
+    """What a framework has left, also where one of its members still runs beside it.  That member
+    has first lost its task and the record, and has restarted from its volume."""
     with mesos(tmp_path, agents=1) as real, on(tmp_path, real.master.address) as here:
         scheduler = here.scheduler(*FLAGS, "-cluster-size=1")
-        healthy(scheduler)
+        before = healthy(scheduler)
+        scheduler.kill()
+        os.kill(executor_process(tmp_path, "etcd-1"), signal.SIGKILL)
+        here.file.unlink()
+        scheduler = here.scheduler(*FLAGS, "-cluster-size=1", "-rebuild-record")
+        assert healthy(scheduler)["members"][0]["id"] == before["members"][0]["id"]
         (framework,) = here.frameworks()
         (agent,) = json.loads(get(real.master.address, "/slaves")[1])["slaves"]
         volume = {

@@ -23,6 +23,10 @@ from etcdmesos.simulation.world import World
 from tests.simulation import corruption_moments, data_losses, log_moments, plain_moments
 from tests.simulation.disk_moments import all_disks_are_full, etcds_crash_in_turn
 from tests.simulation.leftover_moments import a_partition_heals
+from tests.simulation.lost_record_moments import (
+    a_minority_returns_beside_a_newer_backup,
+    the_operator_waits_for_advice,
+)
 from tests.simulation.mesos_moments import (
     a_machine_vanishes,
     a_member_with_a_certificate_is_lost,
@@ -184,6 +188,9 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "bootstraps_beside_its_backups": data_losses.the_site_is_lost,
     "forgets_what_it_waited_for": data_losses.a_successor_lacks_the_flag,
     "forgets_where_the_data_is": data_losses.the_power_fails_after_a_rebuild,
+    "rebuilds_only_with_a_quorum": the_operator_waits_for_advice,
+    "bootstraps_beside_its_volumes": the_operator_waits_for_advice,
+    "forgets_the_backups_with_the_record": a_minority_returns_beside_a_newer_backup,
     "keeps_empty_volumes": data_losses.empty_volumes_fill_the_agents,
     "overlooks_a_newer_backup": data_losses.the_survivor_is_older_than_the_backup,
     "cuts_the_log_at_the_commit_index": data_losses.the_last_write_is_above_the_commit_index,

@@ -46,6 +46,7 @@ from etcdmesos.mesos.master_state import (
     last_words,
     sandbox_of,
 )
+from etcdmesos.mesos.possible_offers import OffersReading, only_volumes
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
@@ -135,9 +136,12 @@ class MasterReader:
             raise Unreadable(f"the master's state cannot be read: {error!r:.200}") from error
 
     def state(self, framework_name: str, role: str) -> MasterState:
-        """Read the master's state, and the quota of `role`.  Raises Unreadable."""
+        """Read the master's state, and the volumes and quota of `role`.  Raises Unreadable."""
         state = self.read(STATE_PATHS, StateReading(framework_name, role))
-        if role != "*":  # which has no quota
+        if role != "*":  # which has neither
+            with contextlib.suppress(NotThere):
+                agents = self.read(AGENTS_PATHS, OffersReading(role))
+                state = evolve(state, idle_volumes=only_volumes(agents))
             with contextlib.suppress(Unreadable):  # it only explains what happens
                 left = self.read(ROLES_PATHS, QuotaReading(role))
                 state = evolve(state, quota_left=left)

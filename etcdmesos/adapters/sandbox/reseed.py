@@ -45,7 +45,7 @@ from etcdmesos.adapters.sandbox.files import (
     size_of,
 )
 from etcdmesos.adapters.sandbox.own_data import has_v2_keys, old_entry, refused_entry
-from etcdmesos.adapters.sandbox.revision import UnreadableDatabase, read_revision
+from etcdmesos.adapters.sandbox.revision import UnreadableDatabase, read_members, read_revision
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_ids, read_log_end
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.disk_budget import MARGIN, NEW_LOG, to_run
@@ -292,6 +292,7 @@ class Reseed(Port):
         with suppress(UnreadableLog, UnreadableDatabase):
             _, cluster_id = read_ids(data)
             revision = read_revision(data)
+            return CopyRead(cluster_id=cluster_id, revision=revision, members=read_members(data))
         return CopyRead(cluster_id=cluster_id, revision=revision)
 
     # The running member

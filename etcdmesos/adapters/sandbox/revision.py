@@ -1,15 +1,21 @@
-"""The revision of a member's database, read from its file while etcd runs or while it is down."""
+"""These functions read a member's database file, while etcd runs or while it is down."""
 
 from __future__ import annotations
 
+import json
+from collections.abc import Callable
 from pathlib import Path
+from typing import TypeVar
 
 from etcdmesos.adapters.etcd.bbolt_reader import Reader, last_transaction
 from etcdmesos.adapters.etcd.facts import facts_in
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.etcd import buckets
 from etcdmesos.etcd.bbolt import NotReadable
+from etcdmesos.etcd.members import ListedMember
 
 _ATTEMPTS = 5
+T = TypeVar("T")
 
 
 class UnreadableDatabase(EtcdMesosError):
@@ -21,14 +27,36 @@ def read_revision(data_directory: Path) -> int:
 
     Raises UnreadableDatabase.
     """
+    return _read(data_directory, lambda reader: facts_in(reader).revision)
+
+
+def read_members(data_directory: Path) -> tuple[ListedMember, ...]:
+    """Return the member list of the last committed transaction.  Raises UnreadableDatabase."""
+    entries = _read(data_directory, lambda reader: list(reader.entries(buckets.MEMBERS)))
+    try:
+        return tuple(
+            ListedMember(
+                id=f"{fields['id']:016x}",
+                name=fields.get("name", ""),
+                peer_urls=tuple(fields["peerURLs"]),
+                client_urls=tuple(fields.get("clientURLs", ())),
+                learner=bool(fields.get("isLearner")),
+            )
+            for fields in (json.loads(value) for _, value in entries)
+        )
+    except (KeyError, TypeError, ValueError) as error:
+        raise UnreadableDatabase(f"the member list is damaged: {error!r}") from error
+
+
+def _read(data_directory: Path, extract: Callable[[Reader], T]) -> T:
     try:
         with open(data_directory / "member/snap/db", "rb") as file:
             for _ in range(_ATTEMPTS):
                 reader = Reader(file.fileno())
-                revision = facts_in(reader).revision
+                result = extract(reader)
                 # bbolt reuses the pages of a transaction only after it has committed another.
                 if last_transaction(file.fileno()) == reader.meta:
-                    return revision
+                    return result
     except (OSError, NotReadable) as error:
         raise UnreadableDatabase(f"the database cannot be read: {error}") from error
     raise UnreadableDatabase("the database changed while it was read")

@@ -28,7 +28,8 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
         taken_at=run.taken_at,
         revision=report.revision,
         term=report.term,
-        etcd_version=member.etcd_version,
+        # After a rebuild of the record, a stopped member has never reported its version.
+        etcd_version=member.etcd_version or model.settings.artifacts.etcd_version,
         size=report.size,
         sha256=report.sha256,
         tool=settings.tool,

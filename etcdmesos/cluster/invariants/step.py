@@ -9,6 +9,7 @@ from etcdmesos.cluster.invariants.orders import check_backups, check_orders, che
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.expiry import certificate_report
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS, serves
+from etcdmesos.cluster.queries.launch_config import READS_ONLY
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.state.commands import (
     AddLearner,
@@ -105,6 +106,8 @@ def _check_kills(before: Model, step: Step[Model, Record]) -> None:
     serving = _seen_serving(model)
     begun = (task for task in tasks - before.kills.keys() if task not in model.down)
     for member in filter(None, map(record.owner, begun)):
+        if READS_ONLY in member.given:
+            continue  # its task runs no etcd
         report = certificate_report(model, member)
         if member.renewal and report is not None and report.expiry.usable_until < report.clock:
             continue  # by its own clock, it can accept no connection

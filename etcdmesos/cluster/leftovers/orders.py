@@ -6,6 +6,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.leftovers import export
 from etcdmesos.cluster.leftovers.known import with_view
+from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.leftovers import hold_report, ignores_hold, snapshot_of, view_of
 from etcdmesos.cluster.queries.recovery_attempt import command_failure
 from etcdmesos.cluster.safety import gate
@@ -49,6 +50,12 @@ def hold_and_measure(context: Context, leftover: Leftover) -> Context:
     report, snapshot = hold_report(model, leftover), snapshot_of(model, leftover)
     if report is None:
         return _hold(context, leftover)
+    if snapshot is not None and not leftover.cluster_id:
+        if not assess(model, context.now).serving:
+            return context
+        # A quorum has every write that its own cluster ever committed.
+        shared = snapshot.revision if report.cluster_id == record.cluster_id else 0
+        leftover = evolve(leftover, cluster_id=report.cluster_id, base=shared)
     if snapshot is not None:
         base = shared_revision(leftover.base, leftover.tail, report.last_term or report.term)
         measured = evolve(leftover, base=base, revision=snapshot.revision, failure="", launches=0)

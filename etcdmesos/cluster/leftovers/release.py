@@ -22,9 +22,12 @@ def release_if_due(context: Context, leftover: Leftover) -> Context:
     model, now = context.model, context.now
     verdict = gate.permit(model, DropLeftover(leftover), now)
     if not isinstance(verdict, Wait):
+        context = context if leftover.released else leave_volumes(context, [leftover.member])
         return give_up_volumes(gate.drop_leftover(context, DropLeftover(leftover)), [leftover.name])
     if not leftover.released and gate.allows(model, EvictLeftover(leftover), now):
-        context = gate.evict_leftover(context, EvictLeftover(leftover))
+        context = gate.evict_leftover(
+            leave_volumes(context, [leftover.member]), EvictLeftover(leftover)
+        )
         context = give_up_volumes(context, [leftover.name])
     return context if verdict.until is None else context.wake_by(verdict.until)
 
@@ -49,6 +52,7 @@ def take_release(context: Context) -> Context:
         return refused(context, objection)
     context = leave_volumes(context, (lost for lost in record.lost_members if lost.name in names))
     for leftover in filter(None, map(record.leftover, names)):
+        context = context if leftover.released else leave_volumes(context, [leftover.member])
         context = gate.drop_leftover(context, DropLeftover(leftover, by_operator=True))
     context = give_up_volumes(context, names).update_record(
         lost_members=tuple(

@@ -13,7 +13,10 @@ from etcdmesos.cluster.leftovers.known import returned, with_view
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
 from etcdmesos.cluster.queries.copies import backup_of
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.launch_config import READS_ONLY, launched_with
 from etcdmesos.cluster.queries.leftovers import is_running, view_of
+from etcdmesos.cluster.queries.new_cluster import reads_copies
 from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, image_for
 from etcdmesos.cluster.state.commands import Launch, Reconcile
 from etcdmesos.cluster.state.events import TaskUpdated
@@ -25,7 +28,7 @@ from etcdmesos.cluster.tasks.launch import leftover_task, with_task
 from etcdmesos.cluster.volumes import ASK_AGAIN, ASKED_FOR
 from etcdmesos.mesos.containers import with_work_dir
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import Resource, port_ranges, volume_id
+from etcdmesos.mesos.resources import Resource, opened, port_ranges, volume_id
 from etcdmesos.mesos.tasks import ALIVE, TaskState
 from etcdmesos.protocol.member_spec import said_with
 from etcdmesos.statemachine.context import event_of
@@ -85,7 +88,7 @@ def _looked_for(model: Model, leftover: Leftover, now: float) -> bool:
         return False
     unix, news = model.unix_time(now), max(model.mesos.since, view_of(model, leftover).ended_at)
     recent = now < news + ASKED_FOR or unix < leftover.since + ASKED_FOR
-    return recent or unix % LOOK_EVERY < LOOK_FOR
+    return recent or reads_copies(model.record) or unix % LOOK_EVERY < LOOK_FOR
 
 
 def launch_task(context: Context, leftover: Leftover) -> Context:
@@ -93,6 +96,10 @@ def launch_task(context: Context, leftover: Leftover) -> Context:
     model = context.model
     if not needs_task(model, leftover):
         return context
+    if not (
+        leftover.cluster_id or reads_copies(model.record) or assess(model, context.now).serving
+    ):
+        return context  # the members may need its room to restart
     free = [held.offer for i, held in model.offers.items() if i not in model.reserved_offers()]
     offers = places.of_its_machine(free, leftover.member)
     if not offers or not _has_ended(model, leftover, offers):
@@ -109,7 +116,8 @@ def launch_task(context: Context, leftover: Leftover) -> Context:
         peer_port=place.peer_port,
         client_port=place.client_port,
     )
-    member = with_task(member, place, model.unix_time(context.now), leftover.member.given)
+    config = {"image": settings.container_image, **launched_with(model, leftover.member)}
+    member = with_task(member, place, model.unix_time(context.now), {**config, READS_ONLY: "true"})
     context = with_leftovers(
         context, evolve(leftover, member=member, launches=leftover.launches + 1)
     )
@@ -156,7 +164,7 @@ def _settings(model: Model, leftover: Leftover) -> Settings:
         plain_metrics=False,
         constraints=(),
         artifacts=artifacts_without_quorum(model, member) or ours.artifacts,
-        task_user=member.given.get("user", ours.task_user),
+        task_user=launched_with(model, member).get("user", ours.task_user),
         container_image=image_for(model, member, leftover.launches),
     )
 
@@ -165,6 +173,9 @@ def _place(
     model: Model, leftover: Leftover, offers: Sequence[Offer], settings: Settings
 ) -> Place | None:
     """The copy needs two ports: agents may kill a container that listens on other ones."""
+    # All of a small agent may be reserved for the member.
+    claim = model.record.claim_of(leftover.name)
+    offers = [evolve(offer, resources=opened(offer.resources, claim)) for offer in offers]
     found = places.choose([without_members_ports(model, offer) for offer in offers], 1, settings)
     if not found or not leftover.member.volume:
         return next(iter(found), None)

@@ -22,7 +22,7 @@ def ask_for_upload(context: Context, leftover: Leftover) -> Context:
     snapshot, report = snapshot_of(model, leftover), hold_report(model, leftover)
     if model.settings.backups is None or snapshot is None or report is None:
         return context
-    if backup_of(model, leftover):
+    if backup_of(model, leftover) or not leftover.cluster_id:
         return context
     if context.now < (upload_at := view_of(model, leftover).upload_at):
         return context.wake_by(upload_at)

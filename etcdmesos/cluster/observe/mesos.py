@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.new_cluster import is_new
+from etcdmesos.cluster.queries.new_cluster import is_new, reads_copies
 from etcdmesos.cluster.queries.stale_record import is_newer
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -114,7 +114,7 @@ def give_up_framework(context: Context) -> Context:
     message, record = event_of(context, e.FrameworkRefused).message, context.model.record
     removed = any(words in message.lower() for words in REMOVED)
     if removed and record.framework_id:
-        if not is_new(record) or record.uninstalling:
+        if not is_new(record) or reads_copies(record) or record.uninstalling:
             return framework_removed(context, message)
         return not_subscribed(context.update_record(framework_id=""), message)
     return context.emit(

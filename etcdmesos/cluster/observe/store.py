@@ -6,7 +6,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.membership.departure import with_size_given
 from etcdmesos.cluster.migration.members import halved
-from etcdmesos.cluster.queries.new_cluster import awaits
+from etcdmesos.cluster.queries.new_cluster import awaits, reads_copies
 from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.safety.origin import with_origin
@@ -89,7 +89,8 @@ def take_record(context: Context) -> Context:
         leadership=evolve(leadership, epoch=record.epoch),
         store=StoreLink(
             loaded=True,
-            rebuilding=settings.run_mode is RunMode.REBUILD and awaits(record, Origin.ESTABLISHED),
+            rebuilding=reads_copies(record)
+            or (settings.run_mode is RunMode.REBUILD and awaits(record, Origin.ESTABLISHED)),
             load_at=store.load_at,
             saves_failed=store.saves_failed,
         ),
@@ -116,13 +117,14 @@ def _mistake(record: Record, settings: Settings) -> str:
             f"{record.framework_name} belongs to cluster {record.cluster_name}"
         )
     if settings.run_mode in (RunMode.RUN, RunMode.REBUILD) and not record.uninstalling:
-        return _mistake_about_tls(record, settings)
+        return mistake_about_tls(record, settings)
     if settings.run_mode is RunMode.UNINSTALL and not record.uninstalling:
         return halved(record)
     return ""
 
 
-def _mistake_about_tls(record: Record, settings: Settings) -> str:
+def mistake_about_tls(record: Record, settings: Settings) -> str:
+    """Return an error if the members need certificates that this scheduler lacks, or ""."""
     secure = any(member.scheme == "https" for member in record.members)
     if settings.tls is None and secure:
         return (

@@ -33,6 +33,10 @@ The member takes that hostname after its data is found there.
 """
 
 
+READS_ONLY = "reads-only"
+"""This entry marks a task that keeps a copy of the data, and never starts etcd on it."""
+
+
 RAISED_MEMORY = "raised-mem"
 """This entry holds the increased memory, in MiB, of a member that ran out of memory."""
 

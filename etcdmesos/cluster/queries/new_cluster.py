@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record
+from etcdmesos.mesos.resources import claim_of
 
 
 def is_new(record: Record) -> bool:
@@ -15,6 +17,25 @@ def is_new(record: Record) -> bool:
 def awaits(record: Record, origin: Origin) -> bool:
     """Return whether `record` has no cluster yet, and expects a cluster from `origin`."""
     return is_new(record) and record.origin is origin
+
+
+def reads_copies(record: Record) -> bool:
+    """Return whether `record` is half rebuilt: it has the copies of the data, but no members."""
+    return bool(record.leftovers) and awaits(record, Origin.ESTABLISHED) and not record.uninstalling
+
+
+def frameworks_with_volumes(model: Model) -> tuple[str, ...]:
+    """Return the other frameworks that have volumes of this cluster, unless they were given up."""
+    state, settings = model.mesos.state, model.settings
+    if state is None or not state.idle_volumes:
+        return ()
+    claims = (claim_of(volume) for agent in state.idle_volumes for volume in agent.resources)
+    ids = {
+        claim.framework_id for claim in claims if claim and claim.cluster == settings.cluster_name
+    }
+    ids -= {model.record.framework_id, *state.unrelated_frameworks}
+    ended = {*model.endings.noted, *map(origin_in, settings.start_empty)}
+    return tuple(sorted(each for each in ids if origin_of(each) not in ended))
 
 
 def new_cluster_blocker(model: Model) -> Reason | None:
@@ -31,6 +52,8 @@ def new_cluster_blocker(model: Model) -> Reason | None:
         return Reason(Code.WAITING_FOR_AGENTS, count=master_state.outstanding_agents)
     if (namesake := namesake_blocker(model)) is not None:
         return namesake
+    if record.origin is Origin.EMPTY and (frameworks := frameworks_with_volumes(model)):
+        return Reason(Code.EARLIER_CLUSTER_HAS_VOLUMES, frameworks=frameworks)
     return empty_bootstrap_blocker(record) if record.origin is Origin.ESTABLISHED else None
 
 

@@ -21,6 +21,7 @@ What may stop a member?
   member at a time restarts with its data, also in a closed cluster, and none whose vote may be
   needed by a member that serves out of this scheduler's sight.  If clients without TLS need its
   vote, the operator must request the restart.
+- A rebuild of the record, whose task has only read the data.  The member then restarts with it.
 - An abandoned bootstrap or restore, whose members have no acknowledged writes.
 - A reseed, or a restore over a running cluster.  It stops etcd and keeps the data.  It kills only
   an executor that does not confirm the stop.  If that member may have the newest copy, the attempt
@@ -46,6 +47,7 @@ When is a copy discarded?
   (`leftovers.py`).  When it returns, its etcd is stopped; its task is killed if it does not confirm
   that.  It is released if it has nothing that the cluster lacks.  Once the backup target has its
   snapshot, it is released a day after its return, or when a new member needs the room.
+- A volume that the record does not know becomes a leftover, so it is read first.
 - The data of a member that was removed as corrupt is kept for a day.
 - `etcd-mesos-ctl release` accepts the loss of a leftover or of a former member's volume.
 - What reseeds set aside in a sandbox is deleted after the cluster has been healthy for a day.
@@ -78,7 +80,7 @@ from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.launch_config import current_launch_config, differences
+from etcdmesos.cluster.queries.launch_config import READS_ONLY, current_launch_config, differences
 from etcdmesos.cluster.queries.leftovers import ignores_hold
 from etcdmesos.cluster.queries.members import down_reason, statuses
 from etcdmesos.cluster.queries.memo import memoised
@@ -164,7 +166,7 @@ def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
     abandoned = member.step is Step.REMOVING and (
         not record.served or (restore is not None and restore.stage is RestoreStage.ENDING)
     )
-    if unconfirmed or abandoned or act.task_id in model.kills:
+    if unconfirmed or abandoned or READS_ONLY in member.given or act.task_id in model.kills:
         return Granted()
     if (failure := down_reason(model, member)) is not None:
         return _may_stop_failing(model, member, failure, now)

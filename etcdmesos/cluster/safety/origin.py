@@ -6,7 +6,8 @@
    another framework of this name with tasks.  It never becomes `empty` again, so a scheduler that
    lacks the flag, or no longer sees those tasks, keeps waiting.  -uninstall deletes the record.
 3. The master's state shows that no cluster of this name can be running: the master hides no
-   frameworks, expects no agent to register again, and has no such framework with tasks.
+   frameworks, expects no agent to register again, and has no such framework with tasks.  Only
+   an empty cluster also waits while agents have the volumes of such a framework.
 4. The backup target has no timeline of this framework name that never ended, except those that the
    operator has abandoned.  The record lists them, so a scheduler that cannot see them waits too.
    A target that cannot be read delays the bootstrap only for a limited time.

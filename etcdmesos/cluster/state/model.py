@@ -76,7 +76,7 @@ class StoreLink:
     unreadable: bool = False
     """The stored record can't be read, and the operator allowed to put it aside."""
     rebuilding: bool = False
-    """There is no usable record, and the operator allowed to rebuild it from the running tasks."""
+    """There is no usable record, and the operator allowed to rebuild it."""
     load_at: float = 0.0
     reason: str = ""
     """Why it is not loaded."""
@@ -319,6 +319,9 @@ class OperatorTask:
     """Why the last attempt failed."""
     tries: int = 0
     """Selects the member to ask for etcd's list: another one each time."""
+    read: frozenset[str] = frozenset()
+    read_at: float = 0.0
+    """The members whose data a rebuild has read, and when that last changed."""
     forgetting: bool = False
     """The operator asked for the record to be put aside."""
 

@@ -242,7 +242,8 @@ class Leftover:
     """With one task: its last one, or the one that was launched to keep its data."""
     cluster_id: str
     generation: int
-    """The generation of the cluster that it belonged to; `cluster_id` is that cluster's, too."""
+    """The generation of the cluster that it belonged to; `cluster_id` is that cluster's, too.
+    For data that the record did not know, the ID is "" until the data is measured."""
     base: int
     """The revision of that cluster from which the next one started; 0 if it started from other
     data."""

@@ -10,12 +10,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from etcdmesos.cluster.defrag.running import doing
 from etcdmesos.cluster.health.availability import unseen
+from etcdmesos.cluster.lost_record.plan import rebuild_blocker
 from etcdmesos.cluster.membership.bootstrap import hopeless
 from etcdmesos.cluster.membership.departure import WHY, leaving
 from etcdmesos.cluster.membership.departure import why as why_it_leaves
 from etcdmesos.cluster.membership.replacement import blocked
 from etcdmesos.cluster.migration.adoption import adopts
-from etcdmesos.cluster.operator_tasks import obstacle_to_rebuild, tasks_left
+from etcdmesos.cluster.operator_tasks import tasks_left
 from etcdmesos.cluster.placement import offered
 from etcdmesos.cluster.queries.expiry import locked_out
 from etcdmesos.cluster.queries.health import Assessment, assess, health_unknown
@@ -72,11 +73,11 @@ def standing_by(model: Model) -> str:
     return sentence(_recovering(model, 0.0))
 
 
-def _recovering(model: Model, _now: float) -> Iterator[Reason]:
+def _recovering(model: Model, now: float) -> Iterator[Reason]:
     leadership, store = model.leadership, model.store
     if leadership.held and store.rebuilding:
         yield Reason(Code.REBUILDING_RECORD)
-        yield obstacle_to_rebuild(model)
+        yield rebuild_blocker(model, now)
         return
     reason = readiness_blocker(model) or reconciliation_blocker(model)
     if reason is not None:

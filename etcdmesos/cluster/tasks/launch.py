@@ -70,6 +70,8 @@ METRICS_PORT = "metrics-port"
 """A label of members that have one."""
 VOLUME = "volume"
 """A label of members whose data is on a persistent volume: its size in MiB."""
+LEFTOVER = "leftover"
+"""This label replaces "member" on a task that never starts etcd."""
 
 
 def labels_of(member: Member, record: Record) -> tuple[tuple[str, str], ...]:
@@ -120,6 +122,16 @@ class Labels:
             return None
         ours = (texts.get("cluster"), texts.get("token")) == (cluster_name, token)
         return read if ours else None
+
+    @classmethod
+    def of_any(cls, labels: Mapping[str, str], cluster_name: str, framework_id: str) -> Self | None:
+        """Like `of`, but also accept the task of a leftover."""
+        as_member = {f"{PREFIX}member": labels.get(PREFIX + LEFTOVER, ""), **labels}
+        return cls.of(as_member, cluster_name, framework_id)
+
+    @property
+    def reads_only(self) -> bool:
+        return LEFTOVER in self.texts
 
     @property
     def number(self) -> int:
@@ -358,7 +370,7 @@ def _container(
 
 def leftover_task(member: Member, place: Place, record: Record, settings: Settings) -> Task:
     """The task that takes the data of a former member over, and never starts etcd on it.  Neither
-    its name nor its labels are those of a member, so clients and -rebuild-record ignore it."""
+    its name nor its labels are those of a member, so clients ignore it."""
     member = evolve(member, generation=record.generation, metrics_port=0)
     if settings.tls is None:
         member = evolve(member, scheme="http", certified=False)
@@ -369,7 +381,10 @@ def leftover_task(member: Member, place: Place, record: Record, settings: Settin
         task,
         name=LEFTOVER_NAME,
         discovery_name=LEFTOVER_NAME,
-        labels=((CLUSTER, record.cluster_name), (f"{PREFIX}leftover", member.name)),
+        labels=tuple(
+            (PREFIX + LEFTOVER if key == f"{PREFIX}member" else key, text)
+            for key, text in task.labels
+        ),
         data=spec.to_json(),
     )
 

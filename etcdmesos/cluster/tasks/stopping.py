@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from etcdmesos.cluster.queries.launch_config import READS_ONLY
 from etcdmesos.cluster.queries.members import down_reason
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.safety import gate
@@ -19,7 +20,11 @@ def plan_kills(context: Context) -> Context:
     if not model.mesos.subscribed:
         return context  # the framework is over, and its tasks with it
     begun = (StopTask(i, kill.agent_id, kill.executor_id) for i, kill in model.kills.items())
-    failed = (m for m in model.record.members if m.step is Step.REMOVING or down_reason(model, m))
+    failed = (
+        m
+        for m in model.record.members
+        if m.step is Step.REMOVING or down_reason(model, m) or READS_ONLY in m.given
+    )
     proposed = (*_of_members(model, failed), *map(StopTask.of, model.strays().values()), *begun)
     for _, act in sorted({act.task_id: act for act in proposed}.items()):
         context = gate.stop_task(context, act)

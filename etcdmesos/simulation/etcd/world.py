@@ -232,7 +232,7 @@ class EtcdClient:
         def read(answer: tuple[int, tuple[Member, ...]]) -> MemberList:
             cluster_id, members = answer
             return MemberList(
-                cluster_id=hexadecimal(cluster_id), members=tuple(map(_listed, members))
+                cluster_id=hexadecimal(cluster_id), members=tuple(map(listed_member, members))
             )
 
         def told(refusal: GatewayError) -> None:
@@ -270,7 +270,7 @@ class EtcdClient:
         learner: bool = True,
     ) -> None:
         """Add a member, a learner by default."""
-        self._call(url, Request("add_member", (peer_urls, learner)), done, _listed)
+        self._call(url, Request("add_member", (peer_urls, learner)), done, listed_member)
 
     def promote(self, url: str, member_id: str, done: Done[None]) -> None:
         """Make the learner a voter."""
@@ -335,7 +335,8 @@ def _failure(answer: Refusal | CallFailure, timeout: float = 2.0) -> GatewayErro
     return GatewayError(outcome, f"{answer.value} within {timeout:g} s")
 
 
-def _listed(member: Member) -> ListedMember:
+def listed_member(member: Member) -> ListedMember:
+    """Return the entry as the product sees it."""
     return ListedMember(
         id=hexadecimal(member.id),
         name=member.name,

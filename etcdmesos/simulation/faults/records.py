@@ -8,6 +8,7 @@ from attrs import evolve, frozen
 
 from etcdmesos.simulation.facts import Stored
 from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.faults.machines import PowerCut
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
@@ -41,6 +42,20 @@ class RecordRolledBack(Fault):
     def inject(self, world: World) -> None:
         world.records.restore(chosen(world.records.history, self.pick))
         world.operator.rebuild_when_asked()
+
+
+@frozen(kw_only=True)
+class RecordLostInPowerCut(Fault):
+    """Agents, the Mesos master and the scheduler lose power, and the record does not survive it."""
+
+    group = "disasters"
+
+    def available(self, world: World) -> bool:
+        return _has_served(world) and PowerCut(pick=0, seconds=0.0).available(world)
+
+    def inject(self, world: World) -> None:
+        PowerCut(pick=self.pick, seconds=self.seconds).inject(world)
+        RecordLost(pick=self.pick, seconds=self.seconds).inject(world)
 
 
 def _has_served(world: World) -> bool:

@@ -16,8 +16,10 @@ from etcdmesos.embedded.model.books import AgentRecord, Framework
 from etcdmesos.embedded.model.messages import ExecutorToFramework, RegisterSlave
 from etcdmesos.embedded.model.process import Json, Like, Stream
 from etcdmesos.embedded.model.tasks import Task
+from etcdmesos.embedded.state_endpoint import slave_full
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask, MasterState
 from etcdmesos.mesos.offers import MachineWindow
+from etcdmesos.mesos.possible_offers import only_volumes, possible_offer
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.simulation.channel import End
 from etcdmesos.simulation.mesos.calls import call_of
@@ -220,6 +222,13 @@ class Master(master.Master):
                 for framework in known.frameworks.values()
                 if framework.info["name"] == framework_name and not self._registry.frameworks_hidden
             ),
+            idle_volumes=only_volumes(
+                possible_offer(slave_full(known, agent), role)
+                for agent in known.agents.values()
+                if agent.connected
+                for role in agent.total.reserved
+            ),
+            unrelated_frameworks=frozenset(known.completed_frameworks),
         )
 
     def schedule(self) -> tuple[MachineWindow, ...]:
@@ -235,6 +244,7 @@ class Master(master.Master):
             active=framework.connected,
             connected=framework.connected,
             tasks=tuple(listed(task) for task in (*known, *framework.unreachable.values())),
+            completed=tuple(map(listed, framework.completed)),
         )
 
 

@@ -256,15 +256,21 @@ def awaited_clusters_are_not_replaced(books: Books, fact: EtcdStarted) -> Iterat
         yield f"{fact.member} bootstraps an empty cluster instead of joining the adopted one"
 
 
+def _launches_without_data(fact: Stepped) -> bool:
+    """Return whether the step launches a task that does not take over existing data."""
+    launches = (command for command in fact.step.commands if isinstance(command, Launch))
+    tasks = (task for launch in launches for task in launch.tasks)
+    return any(not MemberSpec.from_json(task.data).data_from for task in tasks)
+
+
 @oracle(Invariant.BOOTSTRAP, Stepped)
 def looks_around_before_a_bootstrap(books: Books, fact: Stepped) -> Iterator[str]:
     """A gang is launched only when the master shows no agents outstanding, no namesake's tasks, and
     the scheduler's own framework: who does not see that one sees no other."""
-    launches = [x for x in fact.step.commands if isinstance(x, Launch)]
     state = books.to(fact.process).state
     known = (*fact.before.record.members, *fact.before.record.lost_members)
     # Beside members on record it is no bootstrap: one of them is replaced, or all are dead.
-    if not launches or state is None or known:
+    if not _launches_without_data(fact) or state is None or known:
         return
     if state.outstanding_agents:
         yield f"a bootstrap starts while {state.outstanding_agents} agents are outstanding"
@@ -283,7 +289,7 @@ def no_bootstrap_beside_backups(books: Books, fact: Stepped) -> Iterator[str]:
     record, catalogue = fact.step.model.record, books.to(fact.process).catalogue
     if catalogue is None or record.served or record.restore or fact.before.record.members:
         return
-    if not any(isinstance(command, Launch) for command in fact.step.commands):
+    if not _launches_without_data(fact):
         return
     ours = [backup for backup in catalogue.backups if backup.framework == record.framework_name]
     named = (*fact.before.settings.start_empty, *(backup.restored_from for backup in ours))

@@ -79,8 +79,8 @@ def unfinished(fact: Settled, model: Model) -> str:
             return f"reported healthy while etcd lists {fact.voters} voters, {fact.listed} members"
         return "" if _blocked_by_a_split(fact, model) else _still_moving(record)
     if Code.REBUILDING_RECORD in _codes(fact, model):
-        # A quorum must confirm the member list from which the record is rebuilt.
-        return "the record is not rebuilt, although the cluster is serving" if fact.commits else ""
+        possible = fact.commits or fact.rebuildable
+        return "the record is not rebuilt, although a member's data is intact" if possible else ""
     if fact.namesake and Code.CLUSTER_EXISTED in _codes(fact, model):
         return ""  # only the operator knows whose data the other framework had
     if _blocked_by_volumes(fact, model) or _blocked_by_a_split(fact, model):

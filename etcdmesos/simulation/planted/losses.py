@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.cluster.operator_tasks import SKIPPED_GENERATIONS
+from etcdmesos.cluster.lost_record.building import SKIPPED_GENERATIONS
 from etcdmesos.cluster.queries import copies, stale_record
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import acts, leftovers, recovery, seed_choice

@@ -1,0 +1,66 @@
+"""Data that the record does not describe becomes a leftover, so that it is read before it goes."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.cluster.state.record import (
+    Leftover,
+    Member,
+    Purpose,
+    Record,
+    RecordedTask,
+    Role,
+    Step,
+    number_of,
+)
+from etcdmesos.mesos.offers import Offer
+from etcdmesos.mesos.tasks import TaskState
+
+SKIPPED_TASKS = 100
+"""At least this many task numbers are skipped, because forgotten tasks may have had them."""
+
+
+def member_on(agent: Offer, name: str, size: float) -> Member:
+    """Return a member of which only the volume on `agent` is known."""
+    return Member(
+        name=name,
+        generation=0,
+        role=Role.VOTER,
+        step=Step.LAUNCHING,
+        host=agent.address,
+        peer_port=0,
+        client_port=0,
+        agent_id=agent.agent_id,
+        hostname=agent.hostname,
+        region=agent.region,
+        zone=agent.zone,
+        attributes=agent.attributes,
+        volume=size,
+    )
+
+
+def ended_task(member: Member, record: Record) -> RecordedTask:
+    """Return a placeholder for the member's last task, which the next task is numbered after."""
+    last = number_of(member.tasks[-1].id) if member.tasks else record.epoch + record.sequence
+    task_id = f"{member.name}-{last + SKIPPED_TASKS}"
+    return RecordedTask(
+        id=task_id,
+        purpose=Purpose.SERVER,
+        agent_id=member.agent_id,
+        executor_id=task_id,
+        ended=TaskState.GONE.value,
+        given=member.given,
+    )
+
+
+def unread(member: Member, record: Record, unix: float) -> Leftover:
+    """Return the leftover for the data of `member`, whose cluster is unknown."""
+    return Leftover(
+        member=evolve(member, tasks=member.tasks or (ended_task(member, record),)),
+        cluster_id="",
+        generation=member.generation or 1,
+        base=0,
+        since=unix,
+        until=unix,
+    )

@@ -1,0 +1,151 @@
+"""These functions find a cluster's framework, tasks and volumes in the master's state."""
+
+from __future__ import annotations
+
+from attrs import evolve, frozen
+
+from etcdmesos.cluster.leftovers.unknown import ended_task, member_on, unread
+from etcdmesos.cluster.queries.launch_config import READS_ONLY
+from etcdmesos.cluster.queries.new_cluster import frameworks_with_volumes, reads_copies
+from etcdmesos.cluster.queries.stale_record import member_name
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import (
+    Leftover,
+    Member,
+    Purpose,
+    Record,
+    RecordedTask,
+    number_of,
+)
+from etcdmesos.cluster.tasks.launch import Labels
+from etcdmesos.mesos.master_state import ListedFramework, ListedTask
+from etcdmesos.mesos.resources import volume_id
+from etcdmesos.mesos.tasks import ALIVE, DEAD, HEARSAY, MAY_RUN
+
+
+@frozen(kw_only=True)
+class Remains:
+    """The master still knows this much about a cluster."""
+
+    framework: ListedFramework
+    tasks: tuple[tuple[ListedTask, Labels], ...] = ()
+    """These tasks are of any generation, because a seed has the labels of the former cluster."""
+    volumes: tuple[Member, ...] = ()
+    """These members have a volume that no task uses."""
+
+    @property
+    def servers(self) -> list[tuple[ListedTask, Labels]]:
+        """Return the tasks that were launched to run etcd."""
+        return [(task, labels) for task, labels in self.tasks if not labels.reads_only]
+
+    @property
+    def running(self) -> list[tuple[ListedTask, Labels]]:
+        """Return the tasks whose etcd may be running."""
+        return [(task, labels) for task, labels in self.servers if task in self.framework.tasks]
+
+    @property
+    def newest(self) -> frozenset[str]:
+        """Return the IDs of the running tasks with the highest generation."""
+        highest = max((labels.generation for _, labels in self.running), default=0)
+        return frozenset(task.id for task, labels in self.running if labels.generation == highest)
+
+    @property
+    def auto_compaction(self) -> str:
+        """Return the setting of the member that was added last, or ""."""
+        settings = ((labels.number, labels.auto_compaction) for _, labels in self.servers)
+        return max(settings, default=(0, ""))[1]
+
+
+def find_remains(model: Model) -> Remains | Reason:
+    """Return the cluster to rebuild the record from, or why there is none yet."""
+    state, name = model.mesos.state, model.settings.cluster_name
+    if model.mesos.removed:
+        return Reason(Code.FRAMEWORK_REMOVED, cluster=name, framework=model.record.framework_id)
+    if state is None:
+        return Reason(Code.WAITING_FOR_MASTER_STATE)
+    own = _remains_of(model, model.record.framework_id)
+    if reads_copies(model.record):
+        return own
+    listed = [_remains_of(model, framework.id) for framework in state.frameworks]
+    # A new master knows a framework without tasks only from the labels of its volumes.
+    candidates = (
+        [remains for remains in listed if remains.running]
+        or [remains for remains in listed if remains.tasks or remains.volumes]
+        or ([own] if own.volumes else [])
+        or [_remains_of(model, framework_id) for framework_id in frameworks_with_volumes(model)]
+    )
+    # A new master waits ten minutes for agents that have returned with other IDs.  The copies of a
+    # stopped cluster can be read meanwhile, because their member lists show which ones are missing.
+    if state.outstanding_agents and (not candidates or candidates[0].running):
+        return Reason(Code.WAITING_FOR_AGENTS, count=state.outstanding_agents)
+    if len(candidates) > 1:
+        ids = tuple(sorted(remains.framework.id for remains in candidates))
+        return Reason(Code.SEVERAL_FRAMEWORKS, frameworks=ids, cluster=name)
+    return candidates[0] if candidates else Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=name)
+
+
+def _remains_of(model: Model, framework_id: str) -> Remains:
+    state = model.mesos.state
+    assert state is not None
+    forgotten = ListedFramework(id=framework_id, name="", active=False, connected=False, tasks=())
+    framework = next((each for each in state.frameworks if each.id == framework_id), forgotten)
+    tasks = [
+        (task, labels)
+        for task in (*framework.completed, *framework.tasks)
+        if (labels := Labels.of_any(task.labels, model.settings.cluster_name, framework_id))
+    ]
+    volumes = []
+    for agent in state.idle_volumes:
+        for volume in agent.resources:
+            name, _, owner = volume_id(volume).partition(".")
+            if owner == framework_id and name and member_name(name) == name:
+                volumes.append(member_on(agent, name, volume.amount))
+    return Remains(
+        framework=framework, tasks=tuple(sorted(tasks, key=_recency)), volumes=tuple(volumes)
+    )
+
+
+def _recency(labelled: tuple[ListedTask, Labels]) -> tuple[bool, int, int]:
+    """Sort the task last that has an address now.
+
+    Tasks that have exited may have had that address, and so may an unreachable earlier task.
+    """
+    task, labels = labelled
+    return task.state in (*ALIVE, *MAY_RUN), labels.number, number_of(task.id)
+
+
+def recorded_task(task: ListedTask) -> RecordedTask:
+    """Return the record's entry for a task that the master lists."""
+    return RecordedTask(
+        id=task.id,
+        purpose=Purpose.SERVER,
+        agent_id=task.agent_id,
+        executor_id=task.executor_id or task.id,
+        ended=task.state.value if task.state in DEAD and task.state not in HEARSAY else "",
+    )
+
+
+def possible_copies(
+    model: Model, remains: Remains, record: Record, now: float
+) -> dict[str, Leftover]:
+    """Return, by member name, each sandbox or volume that may have data."""
+    assert model.mesos.state is not None
+    members: dict[str, Member] = {}
+    destroyed = set()
+    for task, labels in sorted(remains.tasks, key=lambda labelled: number_of(labelled[0].id)):
+        recorded = recorded_task(task)
+        if labels.reads_only:
+            recorded = evolve(recorded, given={READS_ONLY: "true"})
+        member = evolve(labels.member(), agent_id=task.agent_id, tasks=(recorded,))
+        members[member.name] = evolve(member, sandbox=recorded.sandbox(remains.framework.id))
+    for name, member in members.items():
+        connected = member.agent_id in model.mesos.state.registered_agents
+        if member.volume and member.tasks[-1].ended and connected:
+            destroyed.add(name)
+    for volume in remains.volumes:
+        destroyed.discard(volume.name)
+        known = members.get(volume.name) or evolve(volume, tasks=(ended_task(volume, record),))
+        members[volume.name] = evolve(known, host=volume.host, hostname=volume.hostname)
+    unix = model.unix_time(now)
+    return {name: unread(m, record, unix) for name, m in members.items() if name not in destroyed}

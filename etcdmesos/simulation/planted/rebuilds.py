@@ -1,0 +1,35 @@
+"""These planted bugs overlook a copy of the data after the record is lost."""
+
+from __future__ import annotations
+
+from etcdmesos.backups.manifest import Manifest
+from etcdmesos.cluster.lost_record import plan
+from etcdmesos.cluster.queries import copies, new_cluster
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.planted.registry import gate_with, planted, replacing
+
+
+@planted("it_ends_well")
+def rebuilds_only_with_a_quorum() -> Cores:
+    """A rebuild waits for a quorum, although nothing restarts the members without a record."""
+    return replacing(gate_with({}), plan, _no_quorum_confirms=lambda *_: False)
+
+
+@planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")
+def bootstraps_beside_its_volumes() -> Cores:
+    """Only tasks show that a cluster existed, so an empty one starts beside its intact volumes."""
+    return replacing(gate_with({}), new_cluster, frameworks_with_volumes=lambda _: ())
+
+
+@planted("acknowledged_writes_are_kept")
+def forgets_the_backups_with_the_record() -> Cores:
+    """A reseed compares only backups of the record's generation, which a rebuild has raised."""
+    real = copies.current_backups
+
+    def current(model: Model) -> tuple[Manifest, ...]:
+        return tuple(
+            backup for backup in real(model) if backup.generation == model.record.generation
+        )
+
+    return replacing(gate_with({}), copies, current_backups=current)

@@ -1,0 +1,131 @@
+"""-rebuild-record brings a cluster back from its disks when no quorum runs."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
+from etcdmesos.cluster.status.why import why
+from etcdmesos.simulation.faults.records import RecordRolledBack
+from etcdmesos.simulation.schedule import settle, uninstall
+from etcdmesos.simulation.world import World
+from tests.simulation.lost_record_moments import (
+    RESEED_TIMEOUT,
+    a_minority_returns_beside_a_newer_backup,
+    an_old_majority_returns_first,
+    lose_power_and_record,
+    member_hosts,
+    on_volumes,
+    only_the_volumes_are_left,
+    reseed_without_two,
+    the_operator_waits_for_advice,
+)
+from tests.simulation.worst_moments import by_name, durable, phase, reach
+
+
+def status(world: World) -> str:
+    return why(world.scheduler.model, world.scheduler.now)
+
+
+def assert_restarted_with_every_write(world: World) -> None:
+    settle(world, 300.0)
+    assert phase(world) == "healthy", status(world)
+    assert not durable(world).recoveries
+    assert world.observer.copies.served()[1] >= world.books.acknowledged.keys()
+
+
+@pytest.mark.parametrize("options", [{}, {"cluster_size": 1}, {"cluster_size": 5, "tls": True}])
+def test_members_restart_from_their_volumes(options: dict[str, Any]) -> None:
+    world = only_the_volumes_are_left(**options)
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    assert_restarted_with_every_write(world)
+    assert [m.number for m in durable(world).members] == [*range(1, world.options.cluster_size + 1)]
+    uninstall(world)
+
+
+@pytest.mark.parametrize("volume_size", [0.0, 512.0])
+@pytest.mark.parametrize("running", [0, 1])
+def test_members_restart_while_the_master_shows_their_tasks(
+    volume_size: float, running: int
+) -> None:
+    world = on_volumes(volume_size=volume_size)
+    hosts = member_hosts(world)[running:]
+    lose_power_and_record(world, hosts, hosts)
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    assert_restarted_with_every_write(world)
+
+
+def test_no_empty_cluster_starts_beside_the_volumes() -> None:
+    assert_restarted_with_every_write(the_operator_waits_for_advice())
+
+
+def test_a_scheduler_without_the_flag_finishes_the_rebuild() -> None:
+    world = on_volumes()
+    hosts = member_hosts(world)
+    lose_power_and_record(world, hosts, hosts[:2])
+    world.run(30.0)
+    assert "to read the data of etcd-3" in status(world)
+    world.restart_schedulers(run_mode=RunMode.RUN)
+    reach(world, lambda: bool(world.observer.copies.served()[0]))
+    assert_restarted_with_every_write(world)
+
+
+def test_the_proven_policy_waits_for_every_copy() -> None:
+    world = on_volumes()
+    hosts = member_hosts(world)
+    world.restart_schedulers(reseed_policy=ReseedPolicy.PROVEN)
+    lose_power_and_record(world, hosts, hosts[:2])
+    world.run(3 * RESEED_TIMEOUT)
+    assert "the data of etcd-3 cannot be read" in status(world)
+    assert not by_name(world)
+
+
+@pytest.mark.parametrize("agents", [3, 5])
+def test_volumes_of_a_replaced_cluster_are_read_and_kept(agents: int) -> None:
+    """With three agents the seed is still alone, and with five it has new peers."""
+    world = an_old_majority_returns_first(agents=agents)
+    assert_restarted_with_every_write(world)
+    assert [copy.name for copy in durable(world).leftovers if copy.revision] == ["etcd-2", "etcd-3"]
+
+
+def test_no_timeout_starts_volumes_that_a_backup_proves_outdated() -> None:
+    world = on_volumes(backup_interval=1800.0)
+    former = reseed_without_two(world)
+    lose_power_and_record(world, member_hosts(world), former)
+    world.run(3 * RESEED_TIMEOUT)
+    assert "is from a later cluster" in status(world)
+    assert_restarted_with_every_write(world)
+
+
+def test_a_minority_is_reseeded() -> None:
+    world = a_minority_returns_beside_a_newer_backup()
+    assert durable(world).reseeds[0].backup
+    settle(world, 300.0)
+
+
+def test_an_outdated_record_is_rebuilt_and_a_removed_members_volume_goes() -> None:
+    world = on_volumes(agents=4)
+    old, removed = len(world.records.history) - 1, member_hosts(world)[0]
+    world.mesos.power_off(removed)
+    reach(world, lambda: bool(durable(world).member("etcd-4")) and phase(world) == "healthy")
+    for host in member_hosts(world):
+        world.mesos.power_off(host)
+    world.inject(RecordRolledBack(pick=old, seconds=0.0))
+    assert_restarted_with_every_write(world)
+    world.run(60.0)
+    assert not any("/volumes/" in path for path in world.hosts[removed].disk.paths)
+
+
+def test_a_volume_that_turns_up_after_the_rebuild_is_read() -> None:
+    world = on_volumes()
+    former = reseed_without_two(world)
+    world.mesos.kill_master()
+    lose_power_and_record(world, [], [])
+    world.mesos.start_master()
+    reach(world, lambda: phase(world) == "degraded")
+    assert not durable(world).leftovers
+    for host in former:
+        world.mesos.power_on(host)
+    reach(world, lambda: sum(bool(copy.revision) for copy in durable(world).leftovers) == 2)
