@@ -24,6 +24,7 @@ class SqliteStore:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._version = 0
+        self._found: int | None = None  # the last version seen, even if it was unreadable
         self._closed = False
         with self._transaction() as database:
             for statement in SCHEMA:
@@ -32,6 +33,7 @@ class SqliteStore:
     def load(self) -> Record | None:
         with self._connection() as database:
             version, data = database.execute("SELECT version, data FROM record").fetchone()
+        self._found = version
         record = None if data is None else decode(data)
         self._version = version
         return record
@@ -47,6 +49,8 @@ class SqliteStore:
             version, data = database.execute("SELECT version, data FROM record").fetchone()
             if data is None:
                 raise StoreUnavailable(f"{self._path} has no record to archive")
+            if self._found not in (None, version):
+                raise SaveConflict(f"another scheduler has changed the record in {self._path}")
             row = database.execute("INSERT INTO archive (data) VALUES (?)", (data,)).lastrowid
             database.execute("UPDATE record SET version = version + 1, data = NULL")
         self._version = version + 1
@@ -60,7 +64,7 @@ class SqliteStore:
             update = "UPDATE record SET version = version + 1, data = ? WHERE version = ?"
             if database.execute(update, (data, self._version)).rowcount == 0:
                 raise SaveConflict(f"another scheduler has changed the record in {self._path}")
-        self._version += 1
+        self._version = self._found = self._version + 1
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:

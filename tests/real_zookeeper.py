@@ -207,8 +207,6 @@ class Line:
         self._clients: set[socket.socket] = set()
         self._to_servers = self._to_client = True
         self._is_cut = self._closed = False
-        self.asked = 0
-        """Bytes that went to the servers."""
         for address in addresses:
             listener = socket.create_server(("127.0.0.1", 0))
             self._targets[listener] = address
@@ -301,7 +299,6 @@ class Line:
             data = source.recv(65536)
             if data:
                 self._peer[source].sendall(data)
-                self.asked += len(data) if source in self._clients else 0
                 return
         except OSError:
             pass

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
+from functools import partial
 from random import Random
 from typing import cast
 
@@ -211,6 +212,48 @@ class RecordStoreContract:
             with pytest.raises(StoreUnavailable):
                 call()
         assert new_store().load() == FIRST
+
+
+class FencedRecordStoreContract(RecordStoreContract):
+    """Adds optional tests: a stale store cannot change a record that was created again."""
+
+    @pytest.mark.parametrize("removal", ["delete", "put_aside"])
+    @pytest.mark.parametrize("record", [FIRST, SECOND], ids=["equal", "different"])
+    def test_a_recreated_record_is_fenced(
+        self, new_store: OpenStore, removal: str, record: Record
+    ) -> None:
+        """Both records were saved equally often, so versions that start again would match."""
+        writer, reader, other = new_store(), new_store(), new_store()
+        writer.save(FIRST)
+        _await_record(reader, FIRST)
+        _await_record(other, FIRST)
+        getattr(other, removal)()
+        assert other.load() is None
+        other.save(record)
+        for stale in (writer, reader):
+            for call in (partial(stale.save, THIRD), stale.delete, stale.put_aside):
+                with pytest.raises(SaveConflict):
+                    call()
+        _await_record(writer, record)
+        writer.save(THIRD)
+        _await_record(other, THIRD)
+
+    def test_only_the_damage_that_was_read_is_archived(
+        self, new_store: OpenStore, damage: Damage
+    ) -> None:
+        """Two schedulers rebuild a damaged record.  The slower one must not archive the result."""
+        fast, slow = new_store(), new_store()
+        fast.save(FIRST)
+        damage()
+        for store in (fast, slow):
+            with pytest.raises(RecordUnreadable):
+                store.load()
+        fast.put_aside()
+        assert fast.load() is None
+        fast.save(SECOND)
+        with pytest.raises(SaveConflict):
+            slow.put_aside()
+        _await_record(slow, SECOND)
 
 
 def _await_record(store: Store, expected: Record | None) -> None:

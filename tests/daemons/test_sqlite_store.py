@@ -2,12 +2,12 @@
 
 import pytest
 
-from etcdmesos.contracts.record_store import RecordStoreContract
+from etcdmesos.contracts.record_store import FencedRecordStoreContract
 from etcdmesos.errors import StoreUnavailable
 from examples.sqlite_store import SqliteStore
 
 
-class TestSqliteStore(RecordStoreContract):
+class TestSqliteStore(FencedRecordStoreContract):
     @pytest.fixture
     def open_store(self, tmp_path):
         return lambda: SqliteStore(tmp_path / "record.db")

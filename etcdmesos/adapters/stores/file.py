@@ -65,6 +65,8 @@ class FileStore:
         self._folder = directory / framework_name
         self._file = self._folder / "record.json"
         self._seen: bytes | None = None
+        self._found: bytes | None = None
+        """What it may archive: the last data that it read or wrote, even if that is unreadable."""
         self._held: int | None = None
         self._closed = False
         try:
@@ -109,6 +111,8 @@ class FileStore:
         """
         self._refuse_if_closed()
         data = self._read()
+        if data is not None:
+            self._found = data
         record = None if data is None else self._decode(data)
         self._seen = data
         return record
@@ -121,29 +125,29 @@ class FileStore:
         """
         self._refuse_if_closed()
         with self._write_lock():
-            if self._read() != self._seen:
-                raise SaveConflict(
-                    f"{self._file} was changed by another process: it has to be read again"
-                )
-            version = 0 if self._seen is None else json.loads(self._seen)["version"]
+            self._require(self._seen)
+            if self._seen is None:
+                # Starting at 1 could repeat the bytes of a deleted record that a session has seen.
+                version = time.time_ns() // 1000
+            else:
+                version = json.loads(self._seen)["version"]
             data = b'{"record": %b, "version": %d}\n' % (encode(record), version + 1)
             self._replace(data)
-            self._seen = data
+            self._seen = self._found = data
 
     def delete(self) -> None:
         """Remove what this session last saw; its folder and locks stay.  Raises as `save` does."""
         self._refuse_if_closed()
         with self._write_lock():
-            if self._read() != self._seen:
-                raise SaveConflict(
-                    f"{self._file} was changed by another process: it has to be read again"
-                )
+            self._require(self._seen)
             self._take_away(lambda: self._file.unlink(missing_ok=True))
 
     def put_aside(self) -> str:
         """Rename the file to the next free record-<n>.json; returns its path."""
         self._refuse_if_closed()
         with self._write_lock():
+            if self._found is not None and self._read() is not None:
+                self._require(self._found)
             free = (self._folder / f"record-{n}.json" for n in itertools.count(1))
             aside = next(path for path in free if not path.exists())
             self._take_away(lambda: self._file.rename(aside))
@@ -155,6 +159,12 @@ class FileStore:
         if self._held is not None:
             os.close(self._held)
             self._held = None
+
+    def _require(self, expected: bytes | None) -> None:
+        if self._read() != expected:
+            raise SaveConflict(
+                f"{self._file} was changed by another process: it has to be read again"
+            )
 
     def _read(self) -> bytes | None:
         try:

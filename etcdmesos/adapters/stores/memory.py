@@ -47,6 +47,8 @@ class MemoryStore:
         self._place = MemoryPlace() if place is None else place
         # A session that has loaded nothing takes the place for empty, as the other stores do.
         self._seen = 0
+        self._found: int | None = None
+        """What it may archive: the last version that it read or wrote, even an unreadable one."""
         self._closed = False
 
     def load(self) -> Record | None:
@@ -54,6 +56,7 @@ class MemoryStore:
         self._refuse_if_closed()
         with self._place.lock:
             data, version = self._place.data, self._place.version
+        self._found = version
         record = None if data is None else decode(data)
         self._seen = version
         return record
@@ -63,22 +66,16 @@ class MemoryStore:
         self._refuse_if_closed()
         data = encode(record)
         with self._place.lock:
-            if self._place.version != self._seen:
-                raise SaveConflict(
-                    "the record was changed by another process: it has to be read again"
-                )
+            self._require(self._seen)
             self._place.data = data
             self._place.version += 1
-            self._seen = self._place.version
+            self._seen = self._found = self._place.version
 
     def delete(self) -> None:
         """Forget the record this session last saw.  Raises SaveConflict."""
         self._refuse_if_closed()
         with self._place.lock:
-            if self._place.version != self._seen:
-                raise SaveConflict(
-                    "the record was changed by another process: it has to be read again"
-                )
+            self._require(self._seen)
             self._empty()
 
     def put_aside(self) -> str:
@@ -87,9 +84,15 @@ class MemoryStore:
         with self._place.lock:
             if self._place.data is None:
                 raise StoreUnavailable("there is no record to archive")
+            if self._found is not None:
+                self._require(self._found)
             self._place.aside.append(self._place.data)
             self._empty()
             return f"aside {len(self._place.aside)}"
+
+    def _require(self, version: int) -> None:
+        if self._place.version != version:
+            raise SaveConflict("the record was changed by another process: it has to be read again")
 
     def _empty(self) -> None:
         self._place.data = None

@@ -1,12 +1,19 @@
 """The record in ZooKeeper: `-zk-framework-persist=zk://h1:2181,h2:2181,h3:2181/path`.
 
     /path/<framework name>/record         the record, as JSON
+    /path/<framework name>/record/pin-…   ephemeral, for the duration of one write
     /path/<framework name>/framework_id   its framework id alone, for operators
     /path/<framework name>/record-<n>     records that were put aside
 
 A save is one compare-and-set on the record's znode version, together with the framework id when
 that changed.  kazoo's retry is not used for it: after a lost answer it would find one's own write
 and call it a conflict.
+
+A version alone is no fence, because it starts again when the znode is deleted and created again,
+and a transaction can compare nothing else.  So a writer first creates a child of the record, its
+pin, and then checks that the record's last change is the one that it has seen.  Its transaction
+deletes the pin.  No client can delete the record without deleting the pin, and then that
+transaction fails.
 
 A write whose answer was lost may linger in kazoo's queue or on its way.  It cannot overtake the
 next `load`: requests of one session are carried out in order, and those of a connection that the
@@ -16,8 +23,9 @@ session has left are refused.
 from __future__ import annotations
 
 import logging
+import uuid
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -28,9 +36,11 @@ from kazoo.exceptions import (
     NoAuthError,
     NodeExistsError,
     NoNodeError,
+    NotEmptyError,
     RolledBackError,
     RuntimeInconsistency,
 )
+from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL, Permissions
 
 from etcdmesos.adapters.zookeeper.client import (
@@ -72,7 +82,7 @@ _NO_SUCH_VERSION = 2**31 - 1
 class ZooKeeperStore:
     """An ErasableStore on `/path/<framework_name>/record`; the path is made at the first save.
 
-    Any number of them may share one session.  Every call ends within two or three times the
+    Any number of them may share one session.  Every call ends within a few times the
     session's `answer_seconds`.
     """
 
@@ -84,7 +94,11 @@ class ZooKeeperStore:
         self._folder = znode_path(f"{path}/{framework_name}", repr(framework_name))
         self._record = f"{self._folder}/record"
         self._framework_id = f"{self._folder}/framework_id"
-        self._seen: int | None = None
+        self._pin = f"{self._record}/pin-{uuid.uuid4().hex}"
+        self._seen: ZnodeStat | None = None
+        """The record that this object may replace."""
+        self._found: ZnodeStat | None = None
+        """What it may archive: the last data that it read or wrote, even if that is unreadable."""
         self._framework_id_seen: str | None = None
         self._closed = False
 
@@ -100,15 +114,16 @@ class ZooKeeperStore:
             self._session.catch_up(wait_seconds=wait)
             data, stat = self._session.ask(lambda client: client.get_async(self._record))
         except NoNodeError:
-            self._seen = None
+            self._seen = self._framework_id_seen = None
             return None
         except (AnswerLost, NotConnected, KazooException) as error:
             raise _unavailable(f"cannot read {self._record}", error) from error
+        self._found = stat
         try:
             record = decode(data)
         except RecordUnreadable as error:
             raise type(error)(f"{self._record} in ZooKeeper: {error}") from error
-        self._seen = stat.version
+        self._seen = stat
         return record
 
     def save(self, record: Record, /) -> None:
@@ -132,17 +147,16 @@ class ZooKeeperStore:
 
         def write(transaction: TransactionRequest) -> None:
             if seen is None:
-                transaction.create(self._record, data, acl=acl)
-            else:
-                transaction.set_data(self._record, data, version=seen)
+                # Only a set answers with the znode's state, which the next write compares.
+                transaction.create(self._record, acl=acl)
+            transaction.set_data(self._record, data, version=seen.version if seen else 0)
             if id_is_there:
                 transaction.set_data(self._framework_id, framework_id)
             elif id_changed:
                 transaction.create(self._framework_id, framework_id, acl=acl)
 
-        results = self._commit(write)
-        # A create answers with the path, a set with the new state.
-        self._seen = 0 if seen is None else results[0].version
+        results = self._commit(write)[1:] if seen is None else self._commit_over(seen, write)
+        self._seen = self._found = results[0]
         self._framework_id_seen = record.framework_id
 
     def try_writing(self) -> None:
@@ -175,17 +189,18 @@ class ZooKeeperStore:
         id_is_there = self._is_there(self._framework_id)
 
         def remove(transaction: TransactionRequest) -> None:
-            transaction.delete(self._record, version=seen)
+            transaction.delete(self._record, version=seen.version)
             if id_is_there:
                 transaction.delete(self._framework_id)
 
-        self._commit(remove)
+        self._commit_over(seen, remove, removes=True)
         self._seen = self._framework_id_seen = None
 
     def put_aside(self) -> str:
         """Move what is stored to a znode record-<number> beside it, whose path is returned.
 
-        The framework id stays.  Raises SaveUnknown, SaveConflict or StoreUnavailable.
+        The framework id stays.  Raises SaveUnknown, StoreUnavailable, or SaveConflict if this
+        object has seen other data.
         """
         self._refuse_if_closed()
         # A server that is behind would have us move what is not stored any more: a conflict.
@@ -193,12 +208,14 @@ class ZooKeeperStore:
         data, stat = self._prepare(
             lambda: self._session.ask(lambda client: client.get_async(self._record))
         )
+        if self._found is not None and _last_change(stat) != _last_change(self._found):
+            raise self._conflict()
 
         def move(transaction: TransactionRequest) -> None:
             transaction.create(f"{self._record}-", data, acl=self._session.acl, sequence=True)
             transaction.delete(self._record, version=stat.version)
 
-        results = self._commit(move)
+        results = self._commit_over(stat, move, removes=True)
         self._seen = None
         return str(results[0])
 
@@ -215,6 +232,59 @@ class ZooKeeperStore:
         """What comes before the write itself: whatever fails here, the record was not touched."""
         try:
             return step()
+        except (AnswerLost, NotConnected, KazooException) as error:
+            raise self._cannot_write(error) from error
+
+    def _commit_over(
+        self, seen: ZnodeStat, fill: Callable[[TransactionRequest], None], *, removes: bool = False
+    ) -> list[Any]:
+        """Commit a transaction only if the record is still `seen`.  Raises as `save` does."""
+        with self._pinned() as own_pins:
+            children, stat = self._ask_record(
+                lambda client: client.get_children_async(self._record, include_data=True)
+            )
+            if _last_change(stat) != _last_change(seen):
+                if not own_pins:
+                    self.try_writing()  # a missing permission is the more useful error
+                raise self._conflict()
+            # A writer that hangs must not keep the record from being removed.
+            all_pins = {f"{self._record}/{child}" for child in children}
+            pins = own_pins | all_pins if removes else own_pins
+
+            def unpin_and_fill(transaction: TransactionRequest) -> None:
+                for pin in pins:
+                    transaction.delete(pin)
+                fill(transaction)
+
+            return self._commit(unpin_and_fill)[len(pins) :]
+
+    @contextmanager
+    def _pinned(self) -> Iterator[set[str]]:
+        """Create this object's pin, and delete it again if the write is rejected.
+
+        After a lost answer the pin stays until the next write, or the end of the session.
+        """
+        create = partial(KazooClient.create_async, acl=self._session.acl, ephemeral=True)
+        pins = {self._pin}
+        try:
+            self._ask_record(lambda client: create(client, self._pin))
+        except StoreForbidden:
+            pins = set()  # an ACL may allow writes but no children, and saves must still work
+        try:
+            yield pins
+        except (SaveConflict, StoreForbidden):
+            with suppress(AnswerLost, NotConnected, KazooException):
+                self._session.ask(lambda client: client.delete_async(self._pin))
+            raise
+
+    def _ask_record(self, request: Callable[[KazooClient], Any]) -> Any:
+        """Send a request that needs the record's znode, but does not change its data."""
+        try:
+            return self._session.ask(request)
+        except NodeExistsError:
+            return None  # the pin of an earlier write serves as well
+        except NoNodeError as error:
+            raise self._conflict() from error
         except (AnswerLost, NotConnected, KazooException) as error:
             raise self._cannot_write(error) from error
 
@@ -238,7 +308,7 @@ class ZooKeeperStore:
             raise SaveUnknown(
                 f"{self._record} may or may not have been written: {error}"
             ) from error
-        except (BadVersionError, NodeExistsError, NoNodeError) as error:
+        except (BadVersionError, NodeExistsError, NoNodeError, NotEmptyError) as error:
             raise self._conflict() from error
         except (NotConnected, KazooException) as error:
             raise self._cannot_write(error) from error
@@ -255,6 +325,11 @@ class ZooKeeperStore:
     def _refuse_if_closed(self) -> None:
         if self._closed:
             raise StoreUnavailable(f"the record store on {self._folder} is closed")
+
+
+def _last_change(stat: ZnodeStat) -> tuple[int, int]:
+    """Identify a znode's last write.  Transaction IDs alone repeat if ZooKeeper loses its data."""
+    return stat.mzxid, stat.mtime
 
 
 def _unavailable(what: str, error: Exception) -> StoreUnavailable:

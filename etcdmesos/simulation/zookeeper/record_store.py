@@ -48,8 +48,10 @@ class ZooKeeperRecord:
 
     _client: Client
     _path: str
-    _seen: int | None = None
-    """The version last seen; None: there was none, or nothing was read."""
+    _seen: Stat | None = None
+    """The record last seen; None: there was none, or nothing was read."""
+    _found: Stat | None = None
+    """What it may archive: the last data that it read or wrote, even if that is unreadable."""
     _closed: bool = False
 
     def load(self, done: Callable[[Record | StoreError | None], None]) -> None:
@@ -95,15 +97,17 @@ class ZooKeeperRecord:
             return None
         except (AnswerLost, NotConnected) as error:
             raise StoreUnavailable(f"cannot read {self._path}: {error}") from error
+        self._found = znode.stat
         record = decode(znode.data)
-        self._seen = znode.stat.version
+        self._seen = znode.stat
         return record
 
     def _save(self, data: bytes) -> Steps[None]:
         seen = self._seen
-        write = Create(self._path, data) if seen is None else SetData(self._path, data, seen)
-        (answer,) = yield from self._commit(write)
-        self._seen = answer.version if isinstance(answer, Stat) else 0
+        create = Create(self._path, data, with_stat=True)
+        write = create if seen is None else SetData(self._path, data, seen.version)
+        (stat,) = yield from self._commit(seen, write)
+        self._seen = self._found = stat
 
     def _delete(self) -> Steps[None]:
         seen = self._seen
@@ -111,13 +115,14 @@ class ZooKeeperRecord:
             if (yield from self._prepare(Exists(self._path))) is not None:
                 raise SaveConflict(f"{self._path} is another's")
             return
-        yield from self._commit(Delete(self._path, seen))
+        yield from self._commit(seen, Delete(self._path, seen.version))
         self._seen = None
 
     def _put_aside(self) -> Steps[str]:
         yield from self._prepare(Sync())
         znode = yield from self._prepare(Get(self._path))
         made, _ = yield from self._commit(
+            self._found or znode.stat,
             Create(f"{self._path}-", znode.data, sequence=True),
             Delete(self._path, znode.stat.version),
         )
@@ -131,9 +136,10 @@ class ZooKeeperRecord:
         except (AnswerLost, NotConnected, NoNode) as error:
             raise StoreUnavailable(f"cannot write {self._path}: {error}") from error
 
-    def _commit(self, *writes: Write) -> Steps[tuple[Any, ...]]:
+    def _commit(self, seen: Stat | None, *writes: Write) -> Steps[tuple[Any, ...]]:
+        pinned = None if seen is None else (self._path, seen)
         try:
-            answers: tuple[Any, ...] = yield self._ask(Transaction(writes))
+            answers: tuple[Any, ...] = yield self._ask(Transaction(writes, pinned))
         except AnswerLost as error:
             raise SaveUnknown(f"{self._path} may or may not have been written: {error}") from error
         except NotConnected as error:

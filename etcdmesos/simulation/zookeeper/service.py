@@ -41,6 +41,8 @@ class Stat:
     version: int
     owner: int
     """The session whose end is the znode's; 0 for none."""
+    created: int = 0
+    """Differs between znodes that had the same path one after the other."""
 
 
 @frozen
@@ -101,6 +103,8 @@ class Create:
     data: bytes = b""
     ephemeral: bool = False
     sequence: bool = False
+    with_stat: bool = False
+    """It ends in the Stat instead."""
 
 
 @frozen
@@ -128,6 +132,8 @@ class Transaction:
     """All of the writes or none.  Ends in a tuple of their answers, or in the first refusal."""
 
     writes: tuple[Write, ...]
+    pinned: tuple[str, Stat] | None = None
+    """This znode must be in this state.  A real store ensures that with two more requests."""
 
 
 Request = Exists | Get | Children | Sync | Transaction
@@ -182,6 +188,10 @@ class Tree:
         del self.znodes[path]
 
     def _all_or_none(self, transaction: Transaction, session: int) -> tuple[Any, ...]:
+        if transaction.pinned is not None:
+            path, stat = transaction.pinned
+            if self.answer(Exists(path), session) != stat:
+                raise BadVersion(path)
         before, made = dict(self.znodes), dict(self._made)
         try:
             return tuple(self._write(write, session) for write in transaction.writes)
@@ -191,7 +201,8 @@ class Tree:
 
     def _write(self, write: Write, session: int) -> Any:
         if isinstance(write, Create):
-            return self._create(write, session)
+            path = self._create(write, session)
+            return self.znodes[path].stat if write.with_stat else path
         znode = self.znodes.get(write.path)
         if znode is None:
             raise NoNode(write.path)
@@ -201,7 +212,7 @@ class Tree:
             self.remove(write.path)
             return None
         assert isinstance(write, SetData)
-        stat = Stat(znode.stat.version + 1, znode.stat.owner)
+        stat = Stat(znode.stat.version + 1, znode.stat.owner, znode.stat.created)
         self.znodes[write.path] = Znode(write.data, stat)
         return stat
 
@@ -214,7 +225,7 @@ class Tree:
         if path in self.znodes:
             raise NodeExists(path)
         self._made[parent] = number + 1
-        self.znodes[path] = Znode(write.data, Stat(0, session if write.ephemeral else 0))
+        self.znodes[path] = Znode(write.data, Stat(0, session if write.ephemeral else 0, number))
         return path
 
 

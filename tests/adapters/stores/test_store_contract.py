@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from etcdmesos.contracts.record_store import RecordStoreContract
+from etcdmesos.contracts.record_store import FencedRecordStoreContract
 from tests.adapters.stores.places import PLACES, Sessions
 
 pytestmark = pytest.mark.real
@@ -21,7 +21,7 @@ def place(request, tmp_path, sessions):
     return PLACES[request.param](tmp_path, sessions)
 
 
-class TestStores(RecordStoreContract):
+class TestStores(FencedRecordStoreContract):
     @pytest.fixture
     def open_store(self, place):
         return place.session

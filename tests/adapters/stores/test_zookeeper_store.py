@@ -6,14 +6,17 @@ import logging
 import threading
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 from attrs import evolve
+from kazoo.client import TransactionRequest
+from kazoo.security import make_acl
 
 from etcdmesos.adapters.stores.zookeeper import RECORD_BYTES_MAX, ZooKeeperStore
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
+from etcdmesos.cluster.state.codec import encode
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import BadUsage, SaveConflict, SaveUnknown, StoreUnavailable
 from tests import real_zookeeper
@@ -78,6 +81,27 @@ def other(servers: real_zookeeper.ZooKeeperServers, path: str) -> Iterator[Sched
     scheduler.close()
 
 
+@pytest.fixture
+def before_commit(monkeypatch: pytest.MonkeyPatch):
+    """Return a function that schedules an action just before kazoo next commits to the record."""
+    send = TransactionRequest.commit_async
+
+    def schedule(action: Callable[[], object]) -> None:
+        def commit(transaction: TransactionRequest):
+            if any(operation.path.endswith("/record") for operation in transaction.operations):
+                monkeypatch.undo()
+                action()
+            return send(transaction)
+
+        monkeypatch.setattr(TransactionRequest, "commit_async", commit)
+
+    return schedule
+
+
+def children(session: ZooKeeperSession, znode: str) -> list[str]:
+    return session.ask(lambda client: client.get_children_async(znode), wait_seconds=60.0)
+
+
 def read(session: ZooKeeperSession, znode: str) -> bytes:
     data, _ = session.ask(lambda client: client.get_async(znode), wait_seconds=60.0)
     assert isinstance(data, bytes)
@@ -107,12 +131,12 @@ def test_the_framework_id_may_be_there_before(one: Scheduler, path: str) -> None
     assert read(one.session, f"{path}/etcd-test/framework_id") == b"fw-2"
 
 
-def test_a_write_whose_answer_is_held_back_is_unknown(one: Scheduler) -> None:
+def test_a_write_whose_answer_is_held_back_is_unknown(one: Scheduler, before_commit) -> None:
     """Frozen after the request went out: unknown within the limit; read again, it was written,
     and one's own write is no conflict."""
     one.store.load()
     one.store.save(RECORD)
-    one.line.freeze_answers()
+    before_commit(one.line.freeze_answers)
     began = time.monotonic()
     with pytest.raises(SaveUnknown, match="may or may not have been written"):
         one.store.save(NEXT)
@@ -123,11 +147,13 @@ def test_a_write_whose_answer_is_held_back_is_unknown(one: Scheduler) -> None:
     assert one.store.load() == LAST
 
 
-def test_a_write_cut_off_is_unknown_at_once(patient: Scheduler) -> None:
+def test_a_write_cut_off_is_unknown_at_once(
+    patient: Scheduler, other: Scheduler, before_commit
+) -> None:
     """The connection ends after the request was sent: unknown without waiting for the limit."""
     patient.store.load()
     patient.store.save(RECORD)
-    patient.line.freeze_answers()
+    before_commit(patient.line.freeze_answers)
     raised: list[Exception] = []
 
     def save() -> None:
@@ -136,10 +162,10 @@ def test_a_write_cut_off_is_unknown_at_once(patient: Scheduler) -> None:
         except Exception as error:
             raised.append(error)
 
-    sent = patient.line.asked
+    other.store.load()
     saving = threading.Thread(target=save)
     saving.start()
-    until(lambda: patient.line.asked > sent, "the request is sent")
+    until(lambda: other.store.load() == NEXT, "the request has arrived")
     patient.line.cut()
     began = time.monotonic()
     saving.join()
@@ -152,14 +178,14 @@ def test_a_write_cut_off_is_unknown_at_once(patient: Scheduler) -> None:
 
 
 def test_a_write_that_never_arrives_is_unknown_and_stays_away(
-    one: Scheduler, other: Scheduler
+    one: Scheduler, other: Scheduler, before_commit
 ) -> None:
     """What was held back before it reached a server never appears once the record was read again
     by anybody's later session; and saving on without reading is a conflict or works, never both.
     """
     one.store.load()
     one.store.save(RECORD)
-    one.line.freeze()
+    before_commit(one.line.freeze)
     with pytest.raises(SaveUnknown):
         one.store.save(NEXT)
     one.line.cut()
@@ -226,6 +252,68 @@ def test_a_wiped_path_is_a_conflict_and_then_empty(one: Scheduler, path: str) ->
     assert one.store.load() is None
     one.store.save(LAST)
     assert one.store.load() == LAST
+
+
+@pytest.mark.parametrize("during_the_write", [False, True])
+@pytest.mark.parametrize("method", ["save", "delete", "put_aside"])
+def test_a_record_that_was_recreated_by_hand_is_fenced(
+    one: Scheduler, path: str, before_commit, method: str, during_the_write: bool
+) -> None:
+    """The new znode has the same version.  The stale writer may hang after all of its checks."""
+    znode = f"{path}/etcd-test/record"
+
+    def recreate(client):
+        version = client.exists(znode).version
+        client.delete(znode, recursive=True)
+        client.create(znode, encode(LAST))
+        for _ in range(version):
+            client.set(znode, encode(LAST))
+        return client.exists_async(znode)
+
+    one.store.load()
+    one.store.save(RECORD)
+    if during_the_write:
+        before_commit(lambda: one.session.ask(recreate))
+    else:
+        one.session.ask(recreate)
+    with pytest.raises(SaveConflict):
+        getattr(one.store, method)(*([NEXT] if method == "save" else []))
+    assert one.store.load() == LAST
+    assert children(one.session, znode) == []
+
+
+def test_a_writer_that_hangs_does_not_block_a_delete(
+    one: Scheduler, other: Scheduler, before_commit
+) -> None:
+    one.store.load()
+    one.store.save(RECORD)
+    other.store.load()
+    before_commit(other.store.delete)
+    with pytest.raises(SaveConflict):
+        one.store.save(NEXT)
+    assert one.store.load() is None
+
+
+def test_a_pin_whose_answer_was_lost_is_reused(one: Scheduler, path: str) -> None:
+    one.store.load()
+    one.store.save(RECORD)
+    one.line.freeze_answers()
+    with pytest.raises(StoreUnavailable):
+        one.store.save(NEXT)
+    one.line.thaw()
+    until(lambda: loaded(one.store), "ZooKeeper answers again")
+    assert one.store.load() == RECORD
+    one.store.save(LAST)
+    assert children(one.session, f"{path}/etcd-test/record") == []
+
+
+def test_a_record_whose_acl_forbids_children_is_saved(one: Scheduler, path: str) -> None:
+    one.store.load()
+    one.store.save(RECORD)
+    acl = [make_acl("world", "anyone", read=True, write=True)]
+    one.session.ask(lambda client: client.set_acls_async(f"{path}/etcd-test/record", acl))
+    one.store.save(NEXT)
+    assert one.store.load() == NEXT
 
 
 def test_a_record_that_is_too_large_is_refused_in_words(one: Scheduler) -> None:
