@@ -14,7 +14,7 @@ states:
   none: No reseed is in progress.
   measuring: Each survivor that responds saves a snapshot.  The cluster is not changed.
   holding: Every reachable member stops etcd and keeps its data.
-  copying: The best candidate has no snapshot of its whole log.  It takes one from a copy of its data, or fetches the backup.
+  copying: The best candidate has no snapshot of its whole log.  It takes one from a copy of its data, or fetches the backup.  A rollback does both, and keeps the first snapshot as its undo.
   extending: The best candidate applies the missing revisions from the change log to its snapshot.
   seeding: The seed member restores its snapshot as a new cluster.  The scheduler waits for that cluster to serve.
   releasing: The reseed was abandoned.  Members restart with their original data.
@@ -26,6 +26,7 @@ events:
   hold_unconfirmed: Some executors have not confirmed in time that etcd is stopped.
   copy_needed: The best candidate has no snapshot yet.
   copied: The candidate now has a snapshot.
+  undo_saved: The backup target has the last writes of the members that a rollback has stopped, or their data cannot be copied.
   extension_needed: The change log has revisions that the best candidate's snapshot lacks.
   extended: The candidate has extended its snapshot, or has stopped trying.
   backup_preferred: A verified backup, together with its change log, is newer than every survivor.
@@ -43,7 +44,7 @@ events:
   cluster_restored: All members have stopped, and the cluster is restored from a backup instead.
 
 transitions:
-  - {trigger: begun, source: [none, releasing], dest: holding, conditions: is_rollback, before: record_attempt, why: "the cluster was just backed up, so no snapshots are needed"}
+  - {trigger: begun, source: [none, releasing], dest: holding, conditions: is_rollback, before: record_attempt, why: "the cluster was just backed up, and the last writes are saved after the members have stopped"}
   - {trigger: begun, source: [none, releasing], dest: measuring, before: record_attempt, why: "survivors are asked for new snapshots, even if some have not confirmed their release"}
   - {trigger: ordered, source: [measuring, holding, copying, extending], before: record_order, why: the operator accepts the risk from unreachable members}
 
@@ -53,6 +54,7 @@ transitions:
   - {trigger: backup_preferred, source: holding, before: choose_backup, why: the scheduler uses the newest copy of the data}
   - {trigger: copy_needed, source: holding, dest: copying, before: choose_candidate, why: the original data is not modified}
   - {trigger: copied, source: copying, dest: holding, before: choose_again, why: another candidate may now be better}
+  - {trigger: undo_saved, source: [holding, copying], dest: holding, before: record_undo, why: a member may now fetch the backup to restore}
   - {trigger: backup_dropped, source: copying, dest: holding, before: drop_backup, why: all copies are compared again}
   - {trigger: extension_needed, source: holding, dest: extending, before: choose_to_extend, why: the candidate's original snapshot and data are not modified}
   - {trigger: extended, source: extending, dest: holding, before: choose_again, why: the safety gate compares the new snapshot with all other copies}
@@ -77,6 +79,7 @@ impossible:
   - {trigger: [hold_unconfirmed, majority_intact, backup_preferred, copy_needed, extension_needed, seed_chosen], source: [none, measuring, copying, extending, seeding, releasing], why: a seed member is chosen only while all members are held}
   - {trigger: candidate_failed, source: [none, measuring, seeding, releasing], why: a seed member is chosen only while all members are held}
   - {trigger: [copied, backup_dropped], source: [none, measuring, holding, extending, seeding, releasing], why: no copy was requested}
+  - {trigger: undo_saved, source: [none, measuring, extending, seeding, releasing], why: the undo is completed before a seed member is chosen}
   - {trigger: extended, source: [none, measuring, holding, copying, seeding, releasing], why: no extension was requested}
   - {trigger: [seed_verified, seed_failed], source: [none, measuring, holding, copying, extending, releasing], why: there is no seed member}
   - {trigger: [quorum_returned, given_up], source: [none, seeding, releasing], why: the old quorum cannot return after a seed member has started}

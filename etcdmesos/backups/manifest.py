@@ -170,8 +170,8 @@ class Manifest:
     """Of a member without quorum, before a reseed: acknowledged writes may be missing, and others
     be in it that never were."""
     leftover: bool = False
-    """Of a former member that returned after a reseed or restore.  It has writes that the cluster
-    lacks, and lacks all newer ones, so it is only used when it is named."""
+    """Of a former member that returned after a reseed or restore, or that a rollback stopped.  It
+    has writes that the cluster lacks, and lacks all newer ones, so it is used only by name."""
     before_restore: bool = False
     """Taken before a restore of some keys, so it has the mistake that was being repaired."""
     reason: str = ""

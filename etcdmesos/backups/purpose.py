@@ -22,7 +22,7 @@ BEFORE_REPEATED_RESTORE = "before repeated restore"
 def purpose(manifest: Manifest, undo_backups: Collection[str] = ()) -> dict[str, Any]:
     """The `reason` and `undo` of a listed backup.  `undo_backups` are the names in the record,
     which identify the undo backups of versions that stored no reason."""
-    if manifest.leftover or manifest.survivor:
+    if (manifest.leftover or manifest.survivor) and not manifest.reason:
         return {"reason": "former member" if manifest.leftover else "before reseed", "undo": False}
     if manifest.before_restore:
         return {"reason": "before restore -prefix", "undo": True}

@@ -1,6 +1,7 @@
 """Watches what every disk, volume and backup really holds, and who destroys it.
 
-It never reads the record.  Nothing is judged here: see `oracles/data.py`.
+It takes only the name of an undo backup from the record, as the operator does.  Nothing is judged
+here: see `oracles/data.py`.
 """
 
 from __future__ import annotations
@@ -65,6 +66,10 @@ class CopyWatch:
         """The position of the newest one that clients were directed to."""
         self._choices: dict[str, f.Census] = {}
         """By the token of a seed, what existed when it was ordered."""
+        self._undo = ""
+        """The backup that the last seed's scheduler offers as the undo of its rollback."""
+        self._uncopyable: set[str] = set()
+        """The keys in data that could not be copied since the last request for a rollback."""
         self._launched: list[str] = []
         """The tokens that tasks were launched with, oldest first."""
         self._abandoned: set[str] = set()
@@ -90,18 +95,22 @@ class CopyWatch:
             self._world.see(f.LossAccepted(request="uninstall"))
         answers = (one for one in fact.step.commands if isinstance(one, c.AnswerOperator))
         if any(one.accepted for one in answers):
-            self._accepted(fact.event)
+            self._accepted(fact.event, serving=fact.before.phase not in ("bootstrapping", "lost"))
+        if any(isinstance(command, c.SendMessage) for command in fact.step.commands):
+            reseed = fact.step.model.record.reseed
+            self._undo = reseed.before if reseed is not None else ""
         if self._announced < len(self._clusters) - 1:
             self._look_at_members(fact)
         if fact.step.model.phase == "healthy":
             self._forgotten_since = math.inf
             self.reach.recovered()
 
-    def _accepted(self, request: Event) -> None:
+    def _accepted(self, request: Event, *, serving: bool) -> None:
         if isinstance(request, e.ReseedAsked):
             self._world.see(f.LossAccepted(request="reseed", member=request.member))
         elif isinstance(request, e.RestoreAsked):
-            living = request.over_living
+            living = request.over_living and serving
+            self._uncopyable.clear()
             self._world.see(f.LossAccepted(request="restore -over-living" if living else "restore"))
         elif isinstance(request, e.UninstallAsked):
             self._world.see(f.LossAccepted(request="uninstall"))
@@ -135,6 +144,9 @@ class CopyWatch:
         order = orders.decode(command.data) if isinstance(command, c.SendMessage) else None
         if isinstance(order, orders.Seed) and order.token not in self._choices:
             census = self.census()
+            if self._undo:
+                undo = self._world.observer.log.saved_with(self._undo)
+                census = evolve(census, undo=undo, uncopyable=frozenset(self._uncopyable))
             logged = tuple(self._with_the_log())
             self._choices[order.token] = evolve(census, copies=(*census.copies, *logged))
         if isinstance(order, orders.Release):
@@ -198,6 +210,11 @@ class CopyWatch:
                 census=census,
             )
         )
+
+    def copy_failed(self, data: OnDisk | None) -> None:
+        """A fault has kept an executor from taking a snapshot of a stopped member's data."""
+        if isinstance(data, DataDirectory):
+            self._uncopyable.update(data.logged_keys())
 
     def agent_gone(self, host: Host) -> None:
         """The operator has told Mesos that this machine never returns."""

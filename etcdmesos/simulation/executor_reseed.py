@@ -85,6 +85,10 @@ class Watcher(Protocol):
         """A snapshot was restored where a member's data was, at a path with its host."""
         ...
 
+    def copy_failed(self, host: Host, path: str) -> None:
+        """A fault has kept the data directory at a path from being copied."""
+        ...
+
     def forced(self, host: Host, path: str, *, own: bool) -> None:
         """`--force-new-cluster` was run; `own`: on the member's data, and on no copy."""
         ...
@@ -174,6 +178,8 @@ class ReseedPort:
         except StopIteration:
             self._next()
         except OfflineFailure as failure:
+            if isinstance(command, RunCopy) and not self._cancelled and self._watcher is not None:
+                self._watcher.copy_failed(self._host, self._path(command.data_directory))
             self.tell(CommandFailed(command=command, reason=str(failure)))
             self._next()
         else:

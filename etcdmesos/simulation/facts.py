@@ -351,6 +351,10 @@ class Census:
     copies: tuple[Copy, ...] = ()
     majority: tuple[str, ...] = ()
     """The machines of members that could form a quorum of the announced cluster, if any could."""
+    undo: frozenset[str] = frozenset()
+    """The keys that the undo command of a rollback restores, unless a fault damages the target."""
+    uncopyable: frozenset[str] = frozenset()
+    """The keys in the data that a fault has kept an executor from copying in this rollback."""
 
 
 @frozen(kw_only=True)

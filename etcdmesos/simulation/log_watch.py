@@ -67,6 +67,7 @@ class LogWatch:
         """The delivered keys that no segment has yet, each with that scheduler's process."""
         self._disturbed_at = 0.0
         self._faults = 0
+        self._arrived: list[Segment] = []
         self._suspect: list[SuspectLog] = []
 
     @property
@@ -152,6 +153,7 @@ class LogWatch:
         backup, segment = filed.folder.removesuffix(LOG), filed.segment
         manifest = next((one for one in self._storage.manifests() if one.name == backup), None)
         history, written = self._history[segment.cluster_id], keys_in(segment.revisions)
+        self._arrived.append(segment)
         for key in written.values():
             self._only_in_memory.pop(key, None)
         self._world.say("backups", f"{filed.folder}/{filed.file} is stored")
@@ -207,6 +209,16 @@ class LogWatch:
         revision = max((at for at, key in self._history[cluster].items() if key in keys), default=0)
         revision = max(revision, self._began_at.get(cluster, 0))
         return keys.union(continued(revision, segments, cluster).values())
+
+    def saved_with(self, backup: str) -> frozenset[str]:
+        """Return the keys that were stored in `backup` and in the log that continues it, even if a
+        fault has damaged them since."""
+        for manifest, snapshot in self._storage.counted():
+            if manifest.name == backup:
+                segments = () if manifest.leftover else self._arrived
+                logged = continued(snapshot.revision, segments, manifest.cluster_id)
+                return frozenset({*snapshot.state.keys, *logged.values()})
+        return frozenset()
 
     # What is made of it
 

@@ -339,6 +339,10 @@ class Observer:
         self.copies.removes(path)
         self._world.see(f.DataRemoved(path=f"{host.name}:{path}"))
 
+    def copy_failed(self, host: Host, path: str) -> None:
+        """A fault has kept an executor from copying a data directory."""
+        self.copies.copy_failed(host.disk.read(path))
+
     def forced(self, host: Host, path: str, *, own: bool) -> None:
         """An executor had `--force-new-cluster` run on a copy of a data directory."""
         self._world.say(host.name, f"runs {'' if own else 'a copy of '}{path} as a new cluster")

@@ -55,6 +55,7 @@ from tests.simulation.rare_moments import (
     what_was_given_up_comes_back,
 )
 from tests.simulation.recorded_seeds import without_comparisons
+from tests.simulation.undo_moments import a_busy_cluster_is_rolled_back
 from tests.simulation.worst_moments import (
     a_removal_is_in_flight,
     a_restart_would_cost_the_quorum,
@@ -250,6 +251,7 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "takes_the_first_survivor": one_is_behind,
     "takes_the_last_outsider_unasked": a_cluster_is_taken_in,
     "takes_the_one_before_unasked": the_newest_backup_is_damaged,
+    "takes_the_undo_before_the_stop": a_busy_cluster_is_rolled_back,
     "waits_for_the_unreachable": machines_are_lost_with_what_was_launched,
     "what_is_rescinded_is_called_off": a_schedule_is_posted_again,
     "what_is_shown_is_all_there_is": a_namesake_is_hidden,

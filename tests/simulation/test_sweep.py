@@ -23,7 +23,7 @@ def test_a_sample_keeps_every_invariant(operation: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "case", ["reseed/6/RecordRolledBack/short", "restore-over-living/6/RecordRolledBack/short"]
+    "case", ["reseed/6/RecordRolledBack/short", "restore-over-living/8/RecordRolledBack/short"]
 )
 def test_a_seed_that_a_rolled_back_record_does_not_know_keeps_its_writes(case: str) -> None:
     outcome = sweep.run(sweep.parse(case))

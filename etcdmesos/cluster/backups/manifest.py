@@ -8,7 +8,7 @@ from etcdmesos.cluster.backups.undo import earlier_restore
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.reseed import Reseeded
-from etcdmesos.cluster.state.restore import Restored
+from etcdmesos.cluster.state.restore import Restored, RestorePoint
 from etcdmesos.cluster.state.settings import BackupSettings
 from etcdmesos.cluster.state.views import BackupRun
 
@@ -36,7 +36,7 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
         survivor=run.survivor is not None,
         leftover=run.of_leftover,
         before_restore=model.backups.before_restore and run.survivor is None,
-        reason="" if run.survivor or model.backups.before_restore else _reason(model),
+        reason=_reason(model, run),
         restored_from=ancestor(record),
         branch=_branch(record, cluster.generation),
         unchanged_from=0 if run.survivor else _unchanged_from(record, report.revision),
@@ -45,12 +45,21 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
     )
 
 
-def _reason(model: Model) -> str:
+def _reason(model: Model, run: BackupRun) -> str:
     """Why the backup in progress is taken."""
+    reseed = model.record.reseed
+    if run.is_undo and reseed is not None and reseed.point is not None:
+        return _undo_reason(model, reseed.point)
+    if run.survivor or model.backups.before_restore:
+        return ""
     order, view = model.restore_prepared(), model.backups
     asked_at, point = (order.saving_since, order.point) if order else (None, None)
     if point is None or asked_at is None or view.opened_at is None or view.opened_at < asked_at:
         return view.reason or purpose.SCHEDULED
+    return _undo_reason(model, point)
+
+
+def _undo_reason(model: Model, point: RestorePoint) -> str:
     repeated = earlier_restore(model.record.restores, point.name, point.revision)
     return purpose.BEFORE_REPEATED_RESTORE if repeated else purpose.BEFORE_RESTORE
 

@@ -8,7 +8,7 @@ from etcdmesos.backups.manifest import Catalogue, origin_of
 from etcdmesos.backups.purpose import MANUAL
 from etcdmesos.cluster.backups.checks import note_catalogue, note_new_backup
 from etcdmesos.cluster.backups.listed import with_backup, without_backup
-from etcdmesos.cluster.backups.schedule import fail, with_run
+from etcdmesos.cluster.backups.schedule import awaits_undo, fail, with_run
 from etcdmesos.cluster.leftovers.upload import note_upload
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.queries.copies import base_backups
@@ -78,6 +78,8 @@ def take_verified(context: Context) -> Context:
     context = with_backup(context, manifest)
     view = context.model.backups
     ours = _is(view.run, manifest.name)
+    if ours and awaits_undo(context.model):
+        context = context.update(reseeding=evolve(context.model.reseeding, uploaded=manifest.name))
     if manifest.leftover:
         view = evolve(view, run=None if ours else view.run, look_at=context.now)
         return note_upload(context.update(backups=view), manifest.member, manifest.name)

@@ -107,6 +107,8 @@ def plan_backups(context: Context) -> Context:
     settings = context.model.settings.backups
     if settings is None:
         return context
+    if (run := context.model.backups.run) is not None and run.is_undo:
+        context = fail(context, "the rollback has ended")
     context = _plan_calling_off(plan_look(context))
     if context.model.backups.run is not None:
         return _plan_run(context, settings)
@@ -114,11 +116,13 @@ def plan_backups(context: Context) -> Context:
 
 
 def look_at_backups(context: Context) -> Context:
-    """Only read the list of backups, for the operator; nothing is sent or deleted."""
+    """Read the list of backups.  Nothing is deleted, and only the undo of a rollback is sent."""
     settings = context.model.settings.backups
     if settings is None:
         return context
-    if context.model.backups.run is not None:
+    if awaits_undo(context.model):
+        context = _plan_run(context, settings)
+    elif context.model.backups.run is not None:
         context = fail(context, "every member is gone")
     return plan_look(context)
 
@@ -349,6 +353,8 @@ def fail(context: Context, reason: str) -> Context:
     view, settings = context.model.backups, context.model.settings.backups
     assert settings is not None
     run = view.run
+    if awaits_undo(context.model):
+        context = context.update(reseeding=evolve(context.model.reseeding, upload_failure=reason))
     if run is not None and run.of_leftover:
         context = note_failed_upload(context, run.task_id, reason)
         return _call_off(context.update(backups=evolve(view, run=None)), run)
@@ -466,7 +472,32 @@ def send_survivor(context: Context, member: Member, taken: SavedSnapshot, term: 
     model, view = context.model, context.model.backups
     if model.settings.backups is None or _has(model, taken.sha256):
         return context
-    survivor = Survivor(
+    return context.update(backups=evolve(view, survivor=_survivor(model, member, taken, term)))
+
+
+def send_undo(context: Context, member: Member, taken: SavedSnapshot, term: int) -> Context:
+    """Start to upload the snapshot of a member that was stopped for a rollback."""
+    model = context.model
+    view = model.backups
+    if model.settings.backups is None or view.run is not None:
+        return context
+    if view.opened_at is not None and context.now < view.opened_at + NAMES_APART:
+        return context.wake_by(view.opened_at + NAMES_APART)
+    stopped = evolve(_survivor(model, member, taken, term), leftover=True, undo=True)
+    return _begin_with(context, stopped, model.settings.backups)
+
+
+def awaits_undo(model: Model) -> bool:
+    """Return whether a rollback waits for the backup in progress."""
+    reseed = model.record.reseed
+    run = model.backups.run
+    if reseed is None or run is None:
+        return False
+    return reseed.undo_pending and run.is_undo and run.member == reseed.seed
+
+
+def _survivor(model: Model, member: Member, taken: SavedSnapshot, term: int) -> Survivor:
+    return Survivor(
         member=member.name,
         task_id=member.tasks[-1].id,
         kept=Kept(path=taken.path, sha256=taken.sha256, revision=taken.revision, term=term),
@@ -474,7 +505,6 @@ def send_survivor(context: Context, member: Member, taken: SavedSnapshot, term: 
         cluster_id=model.record.cluster_id,
         generation=model.record.generation,
     )
-    return context.update(backups=evolve(view, survivor=survivor))
 
 
 def _has(model: Model, sha256: str) -> bool:

@@ -236,7 +236,7 @@ def _check_the_one(model: Model, reseed: Reseed, order: Order) -> None:
     owner = model.record.owner(order.task_id)
     if owner is None or owner.name != reseed.seed:
         raise InvariantBroken("a command for the seed member would go to another member")
-    point = reseed.point
+    point = reseed.to_fetch
     if isinstance(order, FetchBackup) and (point is None or order.sha256 != point.sha256):
         raise InvariantBroken("the wrong backup would be fetched")
     if isinstance(order, ExtendSnapshot) and reseed.stage is not ReseedStage.EXTENDING:

@@ -75,7 +75,7 @@ def candidate_of(model: Model, member: Member) -> Candidate | None:
 
 
 def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) -> Candidate:
-    snapshot, point = report.snapshot, reseed.point
+    snapshot, point = report.snapshot, reseed.to_fetch
     if point is not None:
         # The backup replaces the data, so prefer a member that has already fetched it.
         fetched = snapshot if snapshot is not None and snapshot.sha256 == point.sha256 else None
@@ -85,6 +85,12 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
         # Only a copy has the log's tail.  The operator has accepted this member without it.
         position = LogPosition(commit_index=position.commit_index, last_index=position.commit_index)
     complete = snapshot is not None and snapshot.reaches(position.last_index)
+    if (
+        reseed.undo_pending
+        and snapshot is not None
+        and snapshot.applied_index < position.last_index
+    ):
+        complete = False  # a backup that the member fetched in an earlier attempt has no index
     return Candidate(
         member=member,
         position=position,

@@ -78,6 +78,15 @@ class Copied(Decision):
 
 
 @frozen(kw_only=True)
+class UndoSaved(Decision):
+    """This backup undoes the rollback."""
+
+    backup: str
+    warning: str = ""
+    """Which acknowledged writes it may lack; "" if it has all of them."""
+
+
+@frozen(kw_only=True)
 class ExtensionNeeded(Decision):
     """The change log has revisions that the best candidate's snapshot lacks."""
 
@@ -278,6 +287,7 @@ def record_attempt(context: Context) -> Context:
         member=begun.member,
         point=begun.point,
         before=begun.before,
+        undo_pending=bool(begun.before),
         details=begun.details,
     )
     highest = highest_revision(model)
@@ -322,6 +332,16 @@ def choose_candidate(context: Context) -> Context:
     """Note whose data is to be copied."""
     needed = event_of(context, CopyNeeded)
     return context.update_reseed(seed=needed.member, proven=needed.proven)
+
+
+def record_undo(context: Context) -> Context:
+    """Save the name of the backup that undoes the rollback, and what it may lack."""
+    saved = event_of(context, UndoSaved)
+    details = _reseed(context).details
+    caveat = "; ".join(filter(None, [details.caveat, saved.warning]))
+    return context.update_reseed(
+        before=saved.backup, undo_pending=False, seed="", details=evolve(details, caveat=caveat)
+    )
 
 
 def choose_backup(context: Context) -> Context:
@@ -434,7 +454,9 @@ def release(context: Context) -> Context:
         context = _asking_for_progress_anew(context)
         context = context.update(views=without(context.model.views, *stopped))
     context = _in_a_new_generation(stop_watching(context))
-    return context.update_reseed(disobedient=(), seed="", chosen=None, why=why, details=NO_DETAILS)
+    return context.update_reseed(
+        disobedient=(), seed="", chosen=None, why=why, details=NO_DETAILS, undo_pending=False
+    )
 
 
 def note_restart(context: Context) -> Context:
@@ -505,6 +527,7 @@ RESEED: Machine[Context] = Machine(
             end_the_unconfirmed,
             rule_out,
             choose_candidate,
+            record_undo,
             choose_backup,
             drop_backup,
             choose_to_extend,

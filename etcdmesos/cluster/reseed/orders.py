@@ -70,9 +70,9 @@ def order_for(model: Model, member: Member, now: float) -> Order | None:
         released = reports_state(model, member, ExecutorState.UNHELD)
         return None if released else orders.Release(**to, in_force=model.record.generation)
     if member.name == reseed.seed and reseed.stage is ReseedStage.COPYING:
-        if reseed.point is None:
+        if reseed.to_fetch is None:
             return orders.MeasureCopy(**to)
-        return fetching(model, member, reseed.point, copy_limit(model))
+        return fetching(model, member, reseed.to_fetch, copy_limit(model))
     if member.name == reseed.seed and reseed.stage is ReseedStage.EXTENDING:
         # Until there is an address, a hold asks for its report.
         return _extending(model, member) or gate.hold_order(model, member, now)

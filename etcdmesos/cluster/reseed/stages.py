@@ -36,6 +36,7 @@ from etcdmesos.cluster.queries.recovery_attempt import (
 from etcdmesos.cluster.queries.seed_candidates import candidates
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import decisions as d
+from etcdmesos.cluster.reseed import undo
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
 from etcdmesos.cluster.reseed.newer import (
     check_backup,
@@ -77,7 +78,9 @@ def plan_reseed(context: Context) -> Context:
     if isinstance(due, Decision):
         return decide(RESEED, context, due).wake_by(context.now + SOON).check_again()
     context = context if due.until is None else context.wake_by(due.until)
-    if reseed.stage is ReseedStage.COPYING and reseed.point is not None:
+    if reseed.stage is ReseedStage.COPYING and reseed.undo_pending:
+        context = undo.plan_upload(context, reseed)
+    elif reseed.stage is ReseedStage.COPYING and reseed.point is not None:
         context = lend(context, reseed.point, _ends_at(context.model, copy_limit(context.model)))
     if reseed.stage is ReseedStage.HOLDING:
         context = check_backup(search_log(context))
@@ -212,6 +215,8 @@ def next_in_hold(model: Model, reseed: Reseed, now: float) -> Decision | Wait:
     if not reachable_members(model):
         return Wait(stopped.reason or Reason(Code.NO_SECOND_CLUSTER))
     proven = not stopped.unproven
+    if reseed.undo_pending:
+        return undo.choose_source(model, reseed, proven=proven)
     best = next(iter(candidates(model)), None)
     if best is None:
         corrupt = tuple(member.name for member in reachable_members(model) if member.corrupt)
@@ -236,6 +241,8 @@ def _nobody(reseed: Reseed) -> str:
 
 def _copying(context: Context, reseed: Reseed) -> Decision | NotYet:
     """Choose again once the candidate has a snapshot, or rule it out if it gets none."""
+    if reseed.undo_pending:
+        return undo.next_for_source(context, reseed)
     model, member = context.model, context.model.record.member(reseed.seed)
     limit = copy_limit(model)
     order = orders.MeasureCopy if reseed.point is None else orders.FetchBackup

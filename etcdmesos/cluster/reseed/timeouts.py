@@ -26,8 +26,8 @@ def seed_limit(model: Model) -> float:
 def _longer(model: Model) -> float:
     """Return the extra seconds to allow for the size of the backup or the database."""
     reseed = model.record.reseed
-    if reseed is not None and reseed.point is not None:
-        return reseed.point.size / model.settings.restore.slowest
+    if reseed is not None and reseed.to_fetch is not None:
+        return reseed.to_fetch.size / model.settings.restore.slowest
     reports = [report_of(model, member) for member in model.record.members]
     saved = [report.snapshot.size for report in reports if report and report.snapshot]
     return max(copy_seconds(model), max(saved, default=0) // COPIED)

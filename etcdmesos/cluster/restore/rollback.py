@@ -4,8 +4,8 @@ A scratch etcd is started on the backup.  Then another backup is taken, which un
 Meanwhile the cluster serves, and nothing is on record.  So the order ends with this scheduler, as
 nobody wants it carried out hours later.
 
-Then a reseed begins: all members are held, and one of them becomes the cluster out of the backup
-(`../reseed/stages.py`).  If that fails, they go on from their own data.
+Then a reseed begins: all members are held, the undo gets their last writes (`../reseed/undo.py`),
+and one of them restores the backup.  If that fails, they restart with their own data.
 """
 
 from __future__ import annotations

@@ -409,7 +409,7 @@ def _to_fetch(context: Context) -> RestorePoint | None:
     if reseed is None:
         return restore.point if restore is not None else None
     fetches = context.model.in_charge and reseed.stage is ReseedStage.COPYING
-    return reseed.point if fetches else None
+    return reseed.to_fetch if fetches else None
 
 
 def take_restore_outcome(context: Context, command: c.Command) -> Context:

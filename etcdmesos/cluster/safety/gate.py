@@ -40,7 +40,8 @@ When is a copy discarded?
 - A seed that has taken writes is never discarded.  If its task ended, it is restarted on its data.
   If it is unreachable, -reseed-policy decides how long to wait.
 - A backup is restored automatically only if no reachable agent has the data of a member.  It is
-  restored over a running cluster only after a new backup that undoes the restore.
+  restored over a running cluster only after a new backup that undoes the restore.  The stopped
+  members then add the last writes to that undo, unless their data cannot be copied.
 - A former member's volume is destroyed only while a quorum serves, and a day after a reseed or
   restore at the earliest.  That does not apply to an empty one, or during an uninstall.
 - A former member that may be newer than the new cluster (a leftover) is kept without a deadline

@@ -32,7 +32,7 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
     """Grant the seed if no reachable copy is newer, or the operator has named the source."""
     reseed = _reseed(model)
     if reseed.living:
-        return Granted()
+        return Wait(Reason(Code.BACKING_UP_FIRST)) if reseed.undo_pending else Granted()
     if act.member.corrupt and not reseed.member and reseed.point is None:
         return Wait(Reason(Code.ONLY_CORRUPT_LEFT, members=(act.member.name,)))
     if isinstance(log_verdict := _no_newer_log(model, act, now), Wait) or reseed.member:

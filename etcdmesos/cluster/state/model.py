@@ -308,6 +308,10 @@ class ReseedView:
     seen_at: float = 0.0
     sent: Mapping[str, OrderSent] = {}
     """By task id."""
+    uploaded: str = ""
+    """The undo backup that was verified in this stage."""
+    upload_failure: str = ""
+    """Why the upload of the undo backup failed."""
 
 
 @frozen(kw_only=True)

@@ -23,7 +23,7 @@ class ReseedStage(enum.Enum):
     """Every reachable member stops its etcd and keeps its data."""
     COPYING = "copying"
     """The best candidate has no snapshot yet: one is made from a copy of its data, or it fetches
-    the backup."""
+    the backup.  A rollback does both, and keeps the first snapshot as its undo."""
     EXTENDING = "extending"
     """The best candidate adds the revisions that only the change log has to its snapshot."""
     SEEDING = "seeding"
@@ -94,6 +94,8 @@ class Reseed:
     """
     before: str = ""
     """This backup undoes the rollback.  The name is "" after a loss of quorum."""
+    undo_pending: bool = False
+    """`before` may still lack the last writes, so no member may fetch `point` yet."""
     restarted: bool = False
     """The seed's task ended, and another one was launched on its data."""
     survivor_revision: int = 0
@@ -106,6 +108,11 @@ class Reseed:
     def living(self) -> bool:
         """Return whether the cluster was serving when the attempt began."""
         return bool(self.before)
+
+    @property
+    def to_fetch(self) -> RestorePoint | None:
+        """Return the backup that candidates need now, or None while their own data counts."""
+        return None if self.undo_pending else self.point
 
     @property
     def is_rollback(self) -> bool:

@@ -99,7 +99,7 @@ class RestoreDetails:
     point_in_time: bool = False
     """Whether the change log moved the backup to another revision."""
     caveat: str = ""
-    """How the result differs from the cluster at that moment; "" if it does not."""
+    """How the result differs from the cluster at that moment, and what the undo may lack."""
     without_leased: bool = False
     """Whether leases and their keys were left out."""
     skipped: tuple[SkippedBackup, ...] = ()

@@ -56,6 +56,8 @@ class Survivor:
     too."""
     leftover: bool = False
     """It is a former member instead, which has returned after the new cluster had started."""
+    undo: bool = False
+    """It was stopped for a rollback, which its snapshot undoes.  `leftover` is set, too."""
 
 
 @frozen(kw_only=True)
@@ -92,6 +94,11 @@ class BackupRun:
     @property
     def of_leftover(self) -> bool:
         return self.survivor is not None and self.survivor.leftover
+
+    @property
+    def is_undo(self) -> bool:
+        """Return whether it saves the data of a member that was stopped for a rollback."""
+        return self.survivor is not None and self.survivor.undo
 
 
 @frozen(kw_only=True)

@@ -277,7 +277,7 @@ def _missing(model: Model, backup: Manifest, revision: int) -> str:
 def _steps_of_rollback() -> list[str]:
     return [
         "1. the backup is checked",
-        "2. an undo backup is taken: restore it with -at=end to undo this",
+        "2. an undo backup is taken: the result shows the command that undoes this",
         "3. all members are stopped, and keep their data; clients cannot connect until step 5",
         "4. one of them restores the backup as a new cluster, with raised revisions",
         "5. once it serves, the other members are replaced with new ones",

@@ -265,7 +265,8 @@ def _rollback(model: Model) -> Progress | None:
             "restoring a backup", steps, int(order is not None and order.point is not None)
         )
     stages = (ReseedStage.HOLDING, ReseedStage.COPYING, ReseedStage.SEEDING)
-    return Progress("restoring a backup", steps, 2 + stages.index(reseed.stage))
+    stage = ReseedStage.HOLDING if reseed.undo_pending else reseed.stage
+    return Progress("restoring a backup", steps, 2 + stages.index(stage))
 
 
 def _uninstall(model: Model, _now: float) -> Progress:

@@ -117,6 +117,9 @@ def _holding(model: Model, reseed: Reseed, now: float) -> Iterator[Reason]:
 
 
 def _copying(model: Model, reseed: Reseed, _now: float) -> Iterator[Reason]:
+    if reseed.undo_pending:
+        yield Reason(Code.BACKING_UP_FIRST)
+        return
     if reseed.point is None:
         yield Reason(Code.WAITING_FOR_COPY, member=reseed.seed)
         return
@@ -482,6 +485,8 @@ def _rollback(model: Model) -> dict[str, Any] | None:
         point = reseed.point
         assert point is not None
         stage = "fetching" if reseed.stage is ReseedStage.COPYING else reseed.stage.value
+        if reseed.undo_pending:
+            stage = ReseedStage.HOLDING.value
         known = {"backup": point.name, "revision": point.revision, "generation": reseed.generation}
         known |= _as_of(point) | _leases(point)
         return {"source": point.name, "stage": stage, "began": iso(reseed.began), **told, **known}

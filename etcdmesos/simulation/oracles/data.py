@@ -82,6 +82,8 @@ def _covers(
     request = consent.fact
     if books.data.position(write.cluster) >= consent.before:
         return False
+    if request.request == "restore -over-living":
+        return write.key in began.census.undo or write.key in began.census.uncopyable
     if request.request != "reseed":
         return request.request == "uninstall" or began.from_backup
     if request.member:
@@ -110,9 +112,9 @@ def _only_in(fact: CopyDestroyed, writes: Iterable[WriteAcknowledged]) -> list[s
 @oracle(Invariant.NEWEST_COPY, CopyDestroyed)
 def lost_writes_stay_recoverable(books: Books, fact: CopyDestroyed) -> Iterator[str]:
     """The last copy of writes that the cluster lacks is never destroyed, however old it is, unless
-    an operator has released it, or has rolled those writes back."""
+    an operator has released it, or has rolled those writes back and got an undo for them."""
     data, writes = books.data, books.acknowledged.values()
-    lacking = (w for w in writes if data.is_given_up(w) and w.cluster not in data.rolled_back)
+    lacking = (w for w in writes if data.is_given_up(w) and w.key not in data.rolled_back)
     if not data.has_accepted("uninstall") and (lost := _only_in(fact, lacking)):
         yield f"the product destroyed {fact.copy.name}; the cluster lacks {named(lost)}"
 

@@ -41,7 +41,7 @@ class DataBooks:
     accepted: tuple[Consent, ...] = ()
     """Each holds until a later cluster is announced."""
     rolled_back: set[str] = field(factory=set)
-    """Clusters that the operator has replaced by a backup while they served."""
+    """Keys that the operator has rolled back, if the undo had them or a fault prevented that."""
     written_to: set[str] = field(factory=set)
     """Clusters that have acknowledged a write."""
     revisions: dict[int, f.WriteAcknowledged] = field(factory=dict)
@@ -60,9 +60,10 @@ class DataBooks:
 
     def announce(self, fact: f.ClusterAnnounced) -> None:
         """Take in that a cluster has replaced the ones before it."""
-        restored = self.clusters[fact.cluster].fact.from_backup
-        if self.announced is not None and restored and self.has_accepted("restore -over-living"):
-            self.rolled_back.add(self.announced.cluster)
+        census = self.clusters[fact.cluster].fact.census
+        self.rolled_back -= self.clusters[fact.cluster].fact.keys
+        if self.has_accepted("restore -over-living"):
+            self.rolled_back |= census.undo | census.uncopyable
         self.announced, position = fact, self.position(fact.cluster)
         self.accepted = tuple(one for one in self.accepted if one.before > position)
 

@@ -7,6 +7,8 @@ from attrs import evolve
 from etcdmesos.cluster.lost_record.building import SKIPPED_GENERATIONS
 from etcdmesos.cluster.queries import copies, stale_record
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.reseed import undo
+from etcdmesos.cluster.reseed.decisions import UndoSaved
 from etcdmesos.cluster.safety import acts, leftovers, recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Model
@@ -105,6 +107,15 @@ def a_reseed_request_accepts_every_loss() -> Cores:
         return Granted() if asked else real(model, act, now)
 
     return gate_with({acts.ChooseSeed: choose})
+
+
+@planted(KEPT)
+def takes_the_undo_before_the_stop() -> Cores:
+    """The undo of a rollback is only the backup of the running cluster, so it lacks the writes that
+    were acknowledged until the members stopped."""
+    return replacing(
+        gate_with({}), undo, choose_source=lambda _, reseed, **__: UndoSaved(backup=reseed.before)
+    )
 
 
 @planted("lost_writes_stay_recoverable")

@@ -23,6 +23,11 @@ report etcd-1 held commit=10
 report etcd-2 held commit=11
 report etcd-3 held commit=11
 tick 0.1
+report etcd-2 held commit=11 snapshot=11
+backup opened
+backup sent revision=101
+backup counted
+tick 0.1
 lent
 tick 0.1
 fetched etcd-1

@@ -141,6 +141,8 @@ def test_a_rollback_saves_its_details_and_reports_them() -> None:
     assert status(stage)["reseed"]["why"] == why
     for name in ("etcd-1", "etcd-2", "etcd-3"):
         stage.play(f"report {name} held commit=10")
+    stage.play("tick 0.1\nreport etcd-1 held commit=10 snapshot=10")
+    stage.play("backup opened\nbackup sent revision=100\nbackup counted")
     stage.play("tick 0.1\nlent\ntick 0.1\nfetched etcd-1\ntick 0.1")
     stage.play("report etcd-1 seeded\nrestored etcd-1\ntick 1")
     assert status(stage)["restores"][-1]["why"] == why

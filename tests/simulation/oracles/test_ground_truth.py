@@ -95,6 +95,14 @@ def test_an_automatic_restore_accepts_only_what_no_reachable_copy_has(
     )
 
 
+@pytest.mark.parametrize("excuse", [{}, {"undo": COPY.keys}, {"uncopyable": COPY.keys}])
+def test_a_rollback_may_lose_only_what_its_undo_has_or_cannot_have(excuse) -> None:
+    restored = evolve(RESTORED[0], census=evolve(RESTORED[0].census, **excuse))
+    facts = (*SERVES, f.LossAccepted(request="restore -over-living"), restored, announced("c2"))
+    assert bool(make.verdict(KEPT, *facts)) is not bool(excuse)
+    assert bool(make.verdict("lost_writes_stay_recoverable", *facts, DESTROYED)) is not bool(excuse)
+
+
 def test_no_revision_is_issued_twice() -> None:
     said = make.verdict("revisions_never_go_back", *SERVES, began("c2"), wrote("l", "c2", 2))
     assert said == "revision 2 was issued twice: for k and for l"

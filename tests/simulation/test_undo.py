@@ -1,0 +1,107 @@
+"""The undo of a rollback has every acknowledged write, or the result says what it may lack."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.backups.moment import END
+from etcdmesos.backups.purpose import purpose
+from etcdmesos.cluster.state.commands import VerifyBackup
+from etcdmesos.cluster.status.recovery import of_a_restore
+from etcdmesos.protocol import orders
+from etcdmesos.simulation.faults.base import at_order
+from etcdmesos.simulation.world import World
+from tests.simulation.undo_moments import a_busy_cluster_is_rolled_back, busy_cluster, roll_back
+from tests.simulation.worst_moments import durable, phase, reach
+
+
+def assert_serves_the_first_clusters_writes(world: World) -> None:
+    reach(world, lambda: phase(world) == "healthy")
+    first = next(iter(world.books.data.clusters))
+    written = {key for key, write in world.books.acknowledged.items() if write.cluster == first}
+    assert written
+    assert written <= world.observer.copies.served()[1]
+
+
+def assert_undo_is_complete(world: World) -> None:
+    reach(world, lambda: phase(world) == "healthy")
+    (restored,) = durable(world).restores
+    assert "may lack" not in of_a_restore(restored)
+    (undo,) = (backup for backup in world.storage.manifests() if backup.name == restored.before)
+    assert purpose(undo) == {"reason": "before restore", "undo": True}
+    roll_back(world, source=restored.before, at=END)
+    assert_serves_the_first_clusters_writes(world)
+
+
+def host_of(world: World, order: orders.Order):
+    containers = (executor.container for executor in world.executors.running)
+    return next(each.host for each in containers if each.executor_id == order.task_id)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"cluster_size": 1},
+        {"cluster_size": 5},
+        {"volume_size": 1024.0},
+        {"change_log_interval": 5.0},
+    ],
+    ids=str,
+)
+def test_the_undo_has_every_acknowledged_write(options) -> None:
+    assert_undo_is_complete(a_busy_cluster_is_rolled_back(**options))
+
+
+def test_the_next_scheduler_completes_the_undo() -> None:
+    world = busy_cluster()
+    epoch = durable(world).epoch
+    world.scheduler.crash_before(
+        lambda command: isinstance(command, VerifyBackup) and command.manifest.leftover
+    )
+    roll_back(world)
+    assert durable(world).epoch > epoch
+    assert_undo_is_complete(world)
+
+
+def test_the_rollback_is_abandoned_if_the_target_rejects_the_last_writes() -> None:
+    world = busy_cluster()
+    at_order(world, orders.Hold, lambda _: setattr(world.storage, "full", True))
+    roll_back(world)
+    assert not durable(world).restores
+    assert_serves_the_first_clusters_writes(world)
+
+
+def test_the_rollback_is_abandoned_if_only_a_minority_is_left() -> None:
+    """The last writes may be only on the disks of the two others."""
+    world = busy_cluster(volume_size=1024.0)
+    for executor in list(world.executors.running)[:2]:
+        at_order(world, orders.Hold, lambda _, executor=executor: executor.kill())
+    roll_back(world)
+    assert not durable(world).restores
+    assert_serves_the_first_clusters_writes(world)
+
+
+def fail_the_first_copy(world: World, until: type[orders.Order]) -> None:
+    def fill_disk(order: orders.Order) -> None:
+        disk = host_of(world, order).disk
+        disk.full = True
+        at_order(world, until, lambda _: setattr(disk, "full", False))
+
+    at_order(world, orders.MeasureCopy, lambda order: world.clock.call_after(0, fill_disk, order))
+
+
+def test_another_member_provides_the_undo_if_a_copy_fails() -> None:
+    world = busy_cluster()
+    fail_the_first_copy(world, until=orders.BackupKept)
+    roll_back(world)
+    assert_undo_is_complete(world)
+
+
+def test_the_result_says_what_the_undo_may_lack_if_no_data_can_be_copied() -> None:
+    world = busy_cluster(cluster_size=1)
+    fail_the_first_copy(world, until=orders.FetchBackup)
+    roll_back(world)
+    world.run(2.0)
+    (restored,) = durable(world).restores
+    revision = world.storage.snapshots()[restored.before].revision
+    assert f"the undo may lack writes after revision {revision}," in of_a_restore(restored)
