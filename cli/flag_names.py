@@ -47,6 +47,7 @@ OF_ANY_PROGRAM = (
     "before",
     "ca-cert-file",
     "ca-key-file",
+    "cancel",
     "case",
     "cert-file",
     "certificate-domain",

@@ -83,6 +83,7 @@ events:
   resume_asked: The operator asks to resume after a pause.
   reseed_asked: The operator asks to start a new cluster from a surviving member.
   restore_asked: The operator asks to restore the cluster from a backup.
+  cancel_restore_asked: The operator cancels the restore of a lost cluster.
   close_asked: The operator asks to stop writes and store all data at the backup target.
   reopen_asked: The operator asks to reopen a closed cluster for writes.
   restore_keys_asked: The operator starts or finishes a restore of selected keys.
@@ -158,6 +159,7 @@ transitions:
   - {trigger: declare_dead_asked, source: '*', before: take_declare_dead, why: unreachable members can block any phase}
   - {trigger: acknowledge_asked, source: '*', before: take_acknowledge, why: it changes no member}
   - {trigger: release_asked, source: '*', before: take_release, why: a restore or a new member may need the resources that the data occupies}
+  - {trigger: cancel_restore_asked, source: '*', before: take_cancel_restore, why: the lost members may have returned with their data}
   - {trigger: pause_asked, source: [recovering, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost], before: take_pause, why: the operation in progress finishes first}
   - {trigger: resume_asked, source: '*', before: take_resume, why: the record can contain a pause in any phase}
   - {trigger: restore_keys_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: take_restore_keys, why: the client writes the keys after a backup is taken}
@@ -229,7 +231,7 @@ reconcile:
   - {source: recovering, actions: [stop_watching, stop_timers, plan_putting_aside, plan_rebuild, note_existing_cluster, keep_links, plan_restarts, plan_probes, plan_offers, plan_change_log], why: "make no changes except restarting stopped members with their data, because a new master takes minutes to report missing agents"}
   - {source: bootstrapping, actions: [note_existing_cluster, keep_links, plan_volumes, restore_if_new, adopt_if_new, look_for_timelines, plan_endings, plan_bootstrap, plan_kills, plan_probes, plan_offers], why: "wait for enough offers, then start all members at once"}
   - {source: [healthy, degraded, reconfiguring], actions: [keep_links, plan_closing, hold_leftovers, release_leftovers, plan_volumes, ask_for_expiry, restart_expired, plan_restarts, keep_leftovers, plan_maintenance, plan_corrupt_alarm, plan_comparison, plan_rollout, plan_move, plan_membership, watch_quorum, plan_retention, plan_log_checks, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_rollback, plan_change_log, plan_backups, plan_checks, plan_survey, plan_drills, plan_backup_retention, plan_endings, plan_defrag, relieve_slow_leader], why: "monitor the members, replace lost ones, and kill stray tasks"}
-  - {source: reseeding, actions: [keep_links, hold_leftovers, restart_seed, plan_reseed, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups], why: only the reseed may change members}
+  - {source: reseeding, actions: [keep_links, hold_leftovers, restart_seed, look_before_seeding, plan_reseed, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_change_log, plan_backups], why: only the reseed may change members}
   - {source: paused, actions: [keep_links, hold_leftovers, stop_watching, watch_pause, ask_for_expiry, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_backups, plan_checks, plan_survey, plan_drills, plan_backup_retention], why: "make no changes except killing stray tasks, which could form a second cluster"}
   - {source: closed, actions: [keep_links, hold_leftovers, stop_watching, ask_for_expiry, restart_expired, plan_restarts, plan_descriptions, plan_kills, plan_probes, plan_offers, plan_comparison, plan_change_log, plan_closing, plan_backups, plan_checks, plan_survey], why: keep the data unchanged (a member that restarts with its data keeps the alarm)}
   - {source: lost, actions: [keep_links, hold_leftovers, watch, plan_restarts, plan_descriptions, plan_kills, plan_volumes, plan_offers, look_at_backups, plan_change_log, restore_if_lost], why: "restart members with their data, restore a backup, and kill stray tasks"}

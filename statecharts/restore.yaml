@@ -26,6 +26,8 @@ events:
   backup_missing: There is no backup.
   check_failed: The backup could not be checked.
   data_returned: A lost member's agent has returned with the member's data.
+  cancelled: The operator has cancelled the restore.
+  look_needed: The restore needs the room of volumes on which the last look found no data.
   place_found: An agent has offered enough resources for the member.
   fetched: The member has fetched and verified the backup.
   member_failed: The member stopped, failed, or timed out.
@@ -43,6 +45,8 @@ transitions:
   - {trigger: check_failed, source: choosing, dest: failed, before: [count_attempt, give_up], why: the retry limit was reached}
 
   - {trigger: data_returned, source: [choosing, launching], dest: none, before: go_back, why: the member's data contains every acknowledged write}
+  - {trigger: cancelled, source: [choosing, launching], dest: none, before: go_back, why: no new member exists yet}
+  - {trigger: look_needed, source: launching, dest: none, before: [defer, go_back], why: a disk may have been mounted since the last look}
   - {trigger: place_found, source: launching, dest: fetching, before: launch_member, why: the member starts without data}
   - {trigger: fetched, source: fetching, dest: seeding, why: the backup is in the member's sandbox}
   - {trigger: seed_verified, source: seeding, dest: none, before: take_over, why: "the new cluster is serving, and the other members will join as learners"}
@@ -54,8 +58,8 @@ transitions:
 impossible:
   - {trigger: begun, source: [choosing, launching, fetching, seeding, ending], why: a restore is already in progress}
   - {trigger: [backup_chosen, backup_refused, backup_missing, check_failed], source: [none, launching, fetching, seeding, ending, failed], why: no backup is being checked}
-  - {trigger: data_returned, source: [none, fetching, seeding, ending, failed], why: "a new member was already launched, or no restore is in progress"}
-  - {trigger: place_found, source: [none, choosing, fetching, seeding, ending, failed], why: the scheduler is not waiting for an offer}
+  - {trigger: [data_returned, cancelled], source: [none, fetching, seeding, ending, failed], why: "a new member was already launched, or no restore is in progress"}
+  - {trigger: [place_found, look_needed], source: [none, choosing, fetching, seeding, ending, failed], why: the scheduler is not waiting for an offer}
   - {trigger: fetched, source: [none, choosing, launching, seeding, ending, failed], why: no member is fetching a backup}
   - {trigger: seed_verified, source: [none, choosing, launching, fetching, ending, failed], why: there is no seed member}
   - {trigger: member_failed, source: [none, choosing, launching, ending, failed], why: no member is fetching or restoring a backup}

@@ -40,6 +40,8 @@ FLAGS = (
            "their keys, so that applications elect again"),
     f.Flag("key", f.text, None, "restore exactly one key; otherwise the same as -prefix",
            once=True, takes="KEY"),
+    f.Flag("cancel", f.boolean, False, "cancel the restore of a lost cluster, so that members "
+           "whose data is back can restart"),
     f.Flag("prefix", f.text, "", "restore only the keys with this prefix, without an outage; "
            "-delete-newer, -overwrite-leased, -skip-leased, -without-backup and the flags for "
            "access to backups and etcd apply to this mode"),
@@ -55,6 +57,9 @@ FLAGS = (
 
 def restore(client: Client, values: Values, output: Output) -> None:
     """Restore the cluster, or the keys of -prefix or -key.  Raises EtcdMesosError."""
+    if values["cancel"]:
+        _cancel(client, values, output)
+        return
     values = {**values, "source": values["source"] or LATEST}
     some_keys = values["prefix"] or values["key"] is not None
     with with_advice(values):
@@ -62,6 +67,24 @@ def restore(client: Client, values: Values, output: Output) -> None:
 
 
 # The whole cluster
+
+
+def _cancel(client: Client, values: Values, output: Output) -> None:
+    if values["source"]:
+        raise BadUsage("-cancel takes no SOURCE: it cancels the restore in progress")
+    for name in (
+        "at",
+        "dry_run",
+        "key",
+        "older",
+        "over_living",
+        "prefix",
+        "wait",
+        "without_leased",
+    ):
+        if values[name]:
+            raise BadUsage(f"-cancel cannot be used with -{name.replace('_', '-')}")
+    show_operation(client.cancel_restore(), output)
 
 
 def _restore_cluster(client: Client, values: Values, output: Output) -> None:

@@ -162,6 +162,10 @@ class Client:
         )
         return restore.start(self.connection, request)
 
+    def cancel_restore(self) -> Operation:
+        """Cancel the restore of a lost cluster, unless its new member is already launched."""
+        return self._start("cancel-restore", {})
+
     def declare_dead(self, *members: str) -> Operation:
         """Declare members dead when Mesos cannot confirm it."""
         return self._start("declare-dead", {"members": members})

@@ -43,12 +43,13 @@ from etcdmesos.cluster.observe import expiry as expiry_reports
 from etcdmesos.cluster.placement import offers
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import all_ended
+from etcdmesos.cluster.queries.missing_data import is_looking
 from etcdmesos.cluster.queries.own_data import members_awaited
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reseed import newer, quorum_watch, retention
 from etcdmesos.cluster.reseed import stages as reseeding
-from etcdmesos.cluster.restore import rollback
+from etcdmesos.cluster.restore import cancelling, rollback
 from etcdmesos.cluster.restore import stages as restoring
 from etcdmesos.cluster.rollout import running as rollout
 from etcdmesos.cluster.rollout.running import follow
@@ -118,11 +119,16 @@ def never_served(context: Context) -> bool:
 
 def all_gone(context: Context) -> bool:
     """The cluster has served, all its members have ended, and none can be restarted on its data at
-    once or is expected to be."""
+    once or is expected to be.  A lost cluster stays lost while a task looks for missing data."""
     model, now = context.model, context.now
-    if not (model.record.served and all_ended(model)) or seed_of(model.record) is not None:
+    lost = model.record.members if model.phase == "lost" else ()
+    looking = [m.name for m in lost if is_looking(model, m) and len(m.tasks) == 1]
+    if not (model.record.served and all_ended(model, looking)) or seed_of(model.record) is not None:
         return False
-    return not members_awaited(model, now) and next_restart(model, now) is None
+    restart = next_restart(model, now)
+    # Absent members were already waited for before a restore was deferred.
+    awaited = model.record.deferred_restore is None and members_awaited(model, now)
+    return not awaited and (restart is None or restart.member.data_gone)
 
 
 def somebody_left(context: Context) -> bool:
@@ -196,7 +202,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = defined_in(
     *(backup_retention, change_log, checks, copies, drills, endings, origin, retention, survey),
     *(maintenance, mesos, log_checks, offers, operator, operator_tasks, outcomes),
     *(newer, reconcile, relaunch, reseeding, restoring, rollout, quorum_watch, schedule, rollback),
-    *(leftover_orders, leftover_tasks, leftovers, rebuild, release),
+    *(cancelling, leftover_orders, leftover_tasks, leftovers, rebuild, release),
     *(acknowledgements, alarm, comparing, slow_leader, store, tasks, volumes),
 )
 """What `statecharts/cluster.yaml` has done; each is defined with its subject."""

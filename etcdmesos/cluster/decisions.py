@@ -12,6 +12,7 @@ from typing import Any, Generic, Literal, TypeVar
 
 from attrs import Factory, evolve, frozen
 
+from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.events import OperatorAsked
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Member, Role, Step
@@ -36,6 +37,8 @@ class NotYet:
     """Nothing to decide before `until`, unless something happens; None if only an event matters."""
 
     until: float | None = None
+    blocker: Reason | None = None
+    """The gate's reason, if the plan can act on it."""
 
 
 @frozen

@@ -168,6 +168,9 @@ class Code(enum.Enum):
         "{member} may have writes that this cluster lacks: waiting for {hostname} to offer "
         "resources for a task to read its data"
     )
+    LEFTOVER_NOT_FOUND = (
+        "the data of {member} was not found on {hostname}: looking again until {until}"
+    )
     LEFTOVER_RETURNED = "{member} has returned: stopping its etcd, and reading its data"
     LEFTOVER_UNREADABLE = (
         "{member} may have writes that this cluster lacks, but its data on {hostname}[ in {path}] "
@@ -734,7 +737,16 @@ class Code(enum.Enum):
     )
     RESTORING_SOON = "about to restore the cluster from a backup"
     DATA_LEFT_BEHIND = "copy the members' data now, before Mesos deletes it: {places}"
-    DATA_GONE = "the data of {members} is gone"
+    DATA_GONE = "the data of {members} was not found"
+    LOOKING_FOR_DATA = "looking again for the data of {members}"
+    DATA_MAY_TURN_UP = (
+        "waiting for the data of {members}, because another member's data has turned up "
+        "({left:.0f} s left)"
+    )
+    DATA_IS_BACK = (
+        "the data of {members} is back, and may be newer than the backup: to restart the cluster "
+        "with it, run etcd-mesos-ctl restore -cancel"
+    )
     NEWEST_BACKUP = "the newest backup is {backup}, revision {revision}, in {target}"
     NEWEST_BACKUP_OF_SURVIVOR = (
         "the newest backup is {backup}, revision {revision}, taken from a survivor without quorum, "

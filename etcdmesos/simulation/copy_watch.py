@@ -38,6 +38,9 @@ if TYPE_CHECKING:
 
 __all__ = ["CopyWatch"]
 
+MOUNT_NOTICED_WITHIN = 30.0
+"""Nothing announces a mount, so a scheduler may act for so many seconds on its last look."""
+
 
 @frozen
 class _Stored:
@@ -83,6 +86,7 @@ class CopyWatch:
         self._destroyed: list[_Stored] = []
         """What the product destroyed while no quorum had a copy of its own."""
         self._declared_gone: set[DataDirectory] = set()
+        self._unnoticed_until: dict[OnDisk, float] = {}
         self._created: dict[DataDirectory, float] = {}
         self._forgotten_since = math.inf
         """A fault has destroyed what the record said of data that was created after this time."""
@@ -112,16 +116,30 @@ class CopyWatch:
             living = request.over_living and serving
             self._uncopyable.clear()
             self._world.see(f.LossAccepted(request="restore -over-living" if living else "restore"))
+        elif isinstance(request, e.CancelRestoreAsked):
+            self._world.see(f.LossAccepted(request="restore -cancel"))
         elif isinstance(request, e.UninstallAsked):
             self._world.see(f.LossAccepted(request="uninstall"))
         elif isinstance(request, e.ReleaseAsked | e.DeclareDeadAsked):
-            stored = list(self._on_disks())
+            stored = [
+                _Stored(host, path, data)
+                for host in self._world.hosts.all()
+                for path, data in host.disk.everything().items()
+                if isinstance(data, DataDirectory)
+            ]
             # All that lies beside a member's own data directory goes with it.
             named = "|".join(map(re.escape, request.members))
             own = (
                 one for one in stored if re.search(rf"(^|/)({named})(-[0-9]+|\.etcd)?$", one.path)
             )
-            folders = {sandbox_of(one.path) for one in own}
+            folders = set()
+            for copy in own:
+                # The scheduler can neither restart nor read an external member.
+                managed = copy.host.name in self._world.mesos.agents
+                if managed and isinstance(request, e.DeclareDeadAsked):
+                    self.reach.declared_dead(copy.host)
+                else:
+                    folders.add(sandbox_of(copy.path))
             self._declared_gone |= {one.data for one in stored if sandbox_of(one.path) in folders}
 
     def _look_at_members(self, fact: f.Stepped) -> None:
@@ -216,6 +234,12 @@ class CopyWatch:
         if isinstance(data, DataDirectory):
             self._uncopyable.update(data.logged_keys())
 
+    def mounted(self, contents: list[OnDisk]) -> None:
+        """Note that a disk with these contents was mounted late."""
+        for content in contents:
+            if isinstance(content, DataDirectory):
+                self._unnoticed_until[content] = self._world.clock.now + MOUNT_NOTICED_WITHIN
+
     def agent_gone(self, host: Host) -> None:
         """The operator has told Mesos that this machine never returns."""
         self._declared_gone |= {one.data for one in self._on_disks() if one.host is host}
@@ -300,7 +324,8 @@ class CopyWatch:
         return held and not self.reach.absence(stored.host.name).lasts
 
     def _intact(self, data: DataDirectory) -> bool:
-        written_off = data in self._declared_gone and data.holder is None
+        unnoticed = self._world.clock.now < self._unnoticed_until.get(data, 0.0)
+        written_off = (unnoticed or data in self._declared_gone) and data.holder is None
         return not data.empty and not data.damaged and not written_off
 
     def _in_use(self, data: DataDirectory) -> bool:

@@ -413,6 +413,7 @@ class ExecutorHosts:
         for path in host.disk.paths:
             if path.startswith(f"{sandbox}/"):
                 host.disk.delete(path)
+        host.disk.orphan(sandbox)
         if self.watcher is not None:
             self.watcher.collected(host, sandbox)
 

@@ -388,7 +388,7 @@ class CopyDestroyed(Fact):
 class LossAccepted(Fact):
     """A scheduler has accepted an operator's request that may lose writes."""
 
-    request: Literal["reseed", "restore", "restore -over-living", "uninstall"]
+    request: Literal["reseed", "restore", "restore -over-living", "restore -cancel", "uninstall"]
     member: str = ""
     """The member whose data the operator has chosen for a reseed."""
 

@@ -59,7 +59,28 @@ class Disk:
     on_delete: Callable[[str, OnDisk], None] | None = field(default=None, repr=False)
     """Told of what was deleted, and where it was."""
     _content: dict[str, OnDisk] = field(factory=dict)
+    _hidden: dict[str, OnDisk] = field(factory=dict)
     _links: dict[str, str] = field(factory=dict)
+
+    def unmount(self) -> None:
+        """Hide everything on the disk."""
+        self._hidden.update(self._content)
+        self._content.clear()
+
+    def mount(self) -> list[OnDisk]:
+        """Show what was hidden, and return it."""
+        hidden, self._hidden = self._hidden, {}
+        self._content = {**hidden, **self._content}
+        return list(hidden.values())
+
+    def everything(self) -> dict[str, OnDisk]:
+        """Return all contents by path, including hidden ones."""
+        return {**self._hidden, **self._content}
+
+    def orphan(self, folder: str) -> None:
+        """Drop what is hidden below a folder that Mesos has forgotten: no task can reach it."""
+        below = f"{folder}/"
+        self._hidden = {path: x for path, x in self._hidden.items() if not path.startswith(below)}
 
     def link(self, folder: str, target: str) -> None:
         """Make a symbolic link of one folder to another."""

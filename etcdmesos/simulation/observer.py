@@ -423,13 +423,12 @@ class Observer:
         return frozenset(name for name in names if not external.joined(name))
 
     def _with_data(self, record: Record | None) -> frozenset[str]:
-        """The members whose data lies on their machines, unless people said that those are gone."""
+        """The members whose data lies on their machines, also if they were declared dead."""
         return frozenset(
             member.name
             for member in (record.members if record is not None else ())
             if member.sandbox
             and member.tasks
-            and all(t.ended != "TASK_GONE_BY_OPERATOR" for t in member.tasks)
             and find_data(
                 self._world.hosts[member.host].disk,
                 OwnData(sandbox=member.sandbox, member_id=member.id),

@@ -179,6 +179,7 @@ class Operator:
         self._wants_users: bool | None = None
         self._wants_members: int | None = None
         self._rolls = False
+        self._follows_restores = False
         self._rebuilds = False
 
     def add(self, through: EtcdProcess, peer_url: str, *, learner: bool) -> None:
@@ -322,6 +323,25 @@ class Operator:
         self._asked += 1
         asked = RestoreAsked(number=self._asked, source=source, older=older, at=at)
         self._world.scheduler.post(evolve(asked, over_living=over_living))
+        if not self._follows_restores:
+            self._follows_restores = True
+            self._cancel_if_data_is_back()
+
+    def _cancel_if_data_is_back(self) -> None:
+        self._world.clock.call_after(LOOKS_EVERY, self._cancel_if_data_is_back)
+        if Code.DATA_IS_BACK in self._waits():
+            self._asked += 1
+            self._world.scheduler.post(e.CancelRestoreAsked(number=self._asked))
+
+    def declare_dead(self) -> None:
+        """Declare the members dead whose agents have no power."""
+        world, model = self._world, self._world.scheduler.model
+        if model is None or world.scheduler.paused:
+            return
+        off = {agent for agent in world.mesos.agents if not world.hosts[agent].up}
+        if names := tuple(member.name for member in model.record.members if member.host in off):
+            self._asked += 1
+            world.scheduler.post(e.DeclareDeadAsked(number=self._asked, members=names))
 
     def moment(self, pick: int) -> Moment:
         """The revision of an acknowledged write, or a time near it."""
@@ -401,7 +421,7 @@ class Operator:
             self._name_the_seed()
         if Code.NO_MAJORITY_AGREES in waits:
             self._remove_damaged()
-        if Code.DATA_TAKES_ROOM in waits:
+        if Code.DATA_TAKES_ROOM in waits and Code.DATA_IS_BACK not in waits:
             self._release()
         if Code.OUTSIDERS_VOTE in waits and world.observer.settled().lost_majority:
             assert world.outsiders is not None

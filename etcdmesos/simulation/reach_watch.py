@@ -107,6 +107,10 @@ class ReachWatch:
         for pair in impaired | self._cuts.keys():
             self._cuts[pair].note(now, absent=pair in impaired, watched=watched)
 
+    def declared_dead(self, host: Host) -> None:
+        """Count the machine's current absence as long enough: the operator has ended the wait."""
+        self._absences[host.name].began -= self._world.options.reseed_timeout
+
     def restarted(self, host: Host) -> None:
         """The scheduler has the held etcd on this machine started again."""
         self._restarted.add(host)

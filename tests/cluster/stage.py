@@ -441,6 +441,9 @@ class Stage(
             self.say(f"dry run: {line}")
         self.feed(e.DeclareDeadAsked(number=1, members=names), " ".join(names))
 
+    def do_cancel_restore(self) -> None:
+        self.feed(e.CancelRestoreAsked(number=1))
+
     def do_release(self, *names: str) -> None:
         """Asked over the admin interface, after a dry run."""
         assert self.model is not None

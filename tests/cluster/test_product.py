@@ -401,6 +401,7 @@ def events_of(model: Model) -> Iterator[Event]:
         yield e.RestartAsked(number=1, member=member)
         yield e.DeclareDeadAsked(number=1, members=(member,))
         yield e.ReleaseAsked(number=1, members=(member,))
+    yield e.CancelRestoreAsked(number=1)
     for name in (model.settings.cluster_name, "another"):
         yield e.UninstallAsked(number=1, cluster=name)
         yield e.ForgetAsked(number=1, cluster=name)

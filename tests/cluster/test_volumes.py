@@ -254,7 +254,10 @@ def test_whose_data_is_gone_leaves_his_room_to_the_member_that_is_restored() -> 
     assert stage.model is not None
     stage.play("tick 300\nrestore\ntick 60\nchecked 1800\ntick 20")
     assert stage.model.record.volumes_left == ()
-    stage.play("tick 20")
+    offers = "offers a:volume=etcd-1:disk=4200 b:volume=etcd-2:disk=4200"
+    stage.play(f"{offers}\ntick 12\n{offers}")
+    assert stage.model.record.volumes_left == (), "the executors look again first"
+    stage.play('failed etcd-1-2 etcd-2-2 ended="for good"\ntick 1')
     record = stage.model.record
     assert [(one.member, one.until) for one in record.volumes_left] == [
         ("etcd-1", 0),

@@ -55,6 +55,11 @@ from tests.simulation.rare_moments import (
     what_was_given_up_comes_back,
 )
 from tests.simulation.recorded_seeds import without_comparisons
+from tests.simulation.returning_data import (
+    disks_are_mounted_late,
+    the_declared_dead_return_after_a_restore,
+    volumes_return_during_a_restore,
+)
 from tests.simulation.undo_moments import a_busy_cluster_is_rolled_back
 from tests.simulation.worst_moments import (
     a_removal_is_in_flight,
@@ -239,6 +244,9 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "keeps_offers_of_an_old_subscription": mesos_fails_over_while_one_is_added,
     "launches_by_the_flags_on_the_way_back": a_rollout_is_undone,
     "leaves_only_when_asked": nobody_asks_to_leave_a_machine,
+    "looks_only_once": disks_are_mounted_late,
+    "releases_the_declared_dead": the_declared_dead_return_after_a_restore,
+    "cannot_cancel_a_restore": volumes_return_during_a_restore,
     "never_loads_again": the_record_is_out_of_reach,
     "never_subscribes_again": the_master_is_gone_for_a_moment,
     "only_a_refusal_is_silence": a_machine_vanishes,

@@ -25,6 +25,7 @@ from etcdmesos.cluster.state.commands import AnswerOperator, Command
 from etcdmesos.cluster.state.events import (
     AcknowledgeAsked,
     BackupAsked,
+    CancelRestoreAsked,
     CloseAsked,
     CommandDone,
     DeclareDeadAsked,
@@ -206,6 +207,11 @@ OPERATIONS = (
             at=moment_in(told["at"]),
             without_leased=told["without_leased"],
         ),
+    ),
+    Operation(
+        name="cancel-restore",
+        asks=CancelRestoreAsked,
+        summary="Cancel the restore of a lost cluster, so that its members can restart",
     ),
     Operation(
         name="acknowledge",

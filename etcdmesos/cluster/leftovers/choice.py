@@ -72,5 +72,5 @@ def _awaited(model: Model, members: Iterable[Member], base: int, now: float) -> 
             until=unix + model.settings.keep_for,
         )
         for member in members
-        if member.tasks and (member.sandbox or member.volume) and not member.data_gone
+        if member.tasks and (member.sandbox or member.volume)
     )

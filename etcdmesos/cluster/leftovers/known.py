@@ -23,6 +23,6 @@ def with_view(context: Context, leftover: Leftover, **changes: Any) -> Context:
 
 def returned(model: Model, leftover: Leftover, now: float) -> Leftover:
     """`leftover` once its machine is back: the time for which it is kept begins."""
-    if leftover.returned:
+    if leftover.returned or leftover.member.data_gone:
         return leftover
     return evolve(leftover, returned=True, until=model.unix_time(now) + model.settings.keep_for)

@@ -56,7 +56,7 @@ def take_release(context: Context) -> Context:
         context = gate.drop_leftover(context, DropLeftover(leftover, by_operator=True))
     context = give_up_volumes(context, names).update_record(
         lost_members=tuple(
-            evolve(lost, volume=0.0, data_gone=True) if lost.name in names else lost
+            evolve(lost, volume=0.0, sandbox="", data_gone=True) if lost.name in names else lost
             for lost in record.lost_members
         )
     )

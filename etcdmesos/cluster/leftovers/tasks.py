@@ -10,17 +10,19 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers.known import returned, with_view
+from etcdmesos.cluster.observe.missing_data import note_missed
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
 from etcdmesos.cluster.queries.copies import backup_of
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import READS_ONLY, launched_with
 from etcdmesos.cluster.queries.leftovers import is_running, view_of
+from etcdmesos.cluster.queries.missing_data import look_of
 from etcdmesos.cluster.queries.new_cluster import reads_copies
 from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, image_for
 from etcdmesos.cluster.state.commands import Launch, Reconcile
 from etcdmesos.cluster.state.events import TaskUpdated
-from etcdmesos.cluster.state.model import Context, Model, with_leftovers, without
+from etcdmesos.cluster.state.model import TAKES_ORDERS, Context, Model, with_leftovers, without
 from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.state.settings import Settings
@@ -52,6 +54,9 @@ def take_leftover_status(context: Context) -> Context:
     if status.state in ALIVE:
         if not is_running(model, leftover):
             return context  # a late update of a task that has ended
+        if member.data_gone and status.state in TAKES_ORDERS:
+            member = evolve(member, data_gone=False)
+            leftover = evolve(leftover, member=member, returned=False)
         task = evolve(leftover.task, ended="")
         member = evolve(member, tasks=(task,), sandbox=said.get("sandbox", member.sandbox))
         return with_leftovers(
@@ -67,14 +72,22 @@ def take_leftover_status(context: Context) -> Context:
         sandbox=with_work_dir(member.sandbox, said.get("sandbox", "")),
         data_gone=said.get("ended") == "for good",
     )
+    if member.data_gone:
+        context = note_missed(context, leftover.member)
+        leftover = evolve(leftover, launches=0)
+        if not leftover.member.data_gone:
+            until = model.unix_time(context.now) + model.settings.keep_for
+            leftover = evolve(leftover, until=until)
     failure = status.explanation if leftover.launches >= LAUNCHES else leftover.failure
     context = with_view(context, leftover, report=None, ended_at=context.now)
     return with_leftovers(context, evolve(leftover, member=member, failure=failure))
 
 
-def needs_task(model: Model, leftover: Leftover) -> bool:
+def needs_task(model: Model, leftover: Leftover, now: float) -> bool:
     """Whether no task keeps its data, and the backup target does not have it either."""
-    over = backup_of(model, leftover) or leftover.member.data_gone or leftover.launches >= LAUNCHES
+    if leftover.member.data_gone and now < look_of(model, leftover.member).due_at:
+        return False
+    over = backup_of(model, leftover) or leftover.launches >= LAUNCHES
     return not (over or leftover.released or is_running(model, leftover))
 
 
@@ -84,9 +97,11 @@ def offers_wanted(model: Model, now: float) -> bool:
 
 
 def _looked_for(model: Model, leftover: Leftover, now: float) -> bool:
-    if not needs_task(model, leftover) or model.record.uninstalling:
+    if not needs_task(model, leftover, now) or model.record.uninstalling:
         return False
     unix, news = model.unix_time(now), max(model.mesos.since, view_of(model, leftover).ended_at)
+    if leftover.member.data_gone:
+        news = max(news, look_of(model, leftover.member).due_at)
     recent = now < news + ASKED_FOR or unix < leftover.since + ASKED_FOR
     return recent or reads_copies(model.record) or unix % LOOK_EVERY < LOOK_FOR
 
@@ -94,7 +109,7 @@ def _looked_for(model: Model, leftover: Leftover, now: float) -> bool:
 def launch_task(context: Context, leftover: Leftover) -> Context:
     """Launch a task on its data as soon as its machine offers room for one."""
     model = context.model
-    if not needs_task(model, leftover):
+    if not needs_task(model, leftover, context.now):
         return context
     if not (
         leftover.cluster_id or reads_copies(model.record) or assess(model, context.now).serving

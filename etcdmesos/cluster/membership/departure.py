@@ -12,6 +12,7 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.cluster.observe.missing_data import stop_waiting
 from etcdmesos.cluster.queries.alarms import corrupt_ids
 from etcdmesos.cluster.queries.busy_members import defragmenting
 from etcdmesos.cluster.queries.health import Assessment, assess, serves_others
@@ -19,6 +20,7 @@ from etcdmesos.cluster.queries.members import silent_for, statuses
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.quorum_loss import quorum_gone
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.reseed.quorum_watch import watch
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginReseed, RestoreLost
 from etcdmesos.cluster.state.commands import Command, MoveLeader
@@ -41,6 +43,7 @@ from etcdmesos.cluster.state.record import (
 )
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.tasks import ALIVE, TaskState, TaskStatus
+from etcdmesos.statemachine.step import TimerFired
 
 WHY = {
     BY_OPERATOR: "the operator requested it",
@@ -233,17 +236,21 @@ def _outcome(model: Model, now: float, names: Sequence[str]) -> str:
     members = tuple(as_mortal(m) if m.name in names else m for m in model.record.members)
     record = evolve(model.record, members=members)
     after = evolve(model, record=record, tasks={**model.tasks, **ends})
+    after = stop_waiting(Context(model=after, event=TimerFired(), now=now), names).model
+    paused = "nothing else would happen until the pause ends" if model.pause(now) else ""
     if all(after.ended(member) for member in after.record.members):
         what = (
-            gate.blocker(after, RestoreLost(), now)
+            paused
+            or gate.blocker(after, RestoreLost(), now)
             or "it would be restored from its newest backup at once"
         )
         return f"every member would be dead, and the cluster lost: {what}"
     if quorum_gone(after, now):
-        waits = gate.blocker(after, BeginReseed(), now)
+        after = watch(Context(model=after, event=TimerFired(), now=now)).model
+        waits = paused or gate.blocker(after, BeginReseed(), now)
         next_step = waits or "the cluster would be reseeded at once"
         return f"quorum would be lost: {next_step}"
-    return f"{', '.join(names)} would be replaced one by one"
+    return f"{', '.join(names)} would be replaced one by one{' after the pause' if paused else ''}"
 
 
 # Hands etcd's leadership to another member: because the operator asked for it, or before the

@@ -9,7 +9,14 @@ from attrs import evolve
 from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.health.probes import missed_anew
-from etcdmesos.cluster.membership.restartable import Restartable, next_restart, to_restart
+from etcdmesos.cluster.membership.restartable import (
+    Restartable,
+    chooses_seed,
+    next_restart,
+    restart_at,
+    to_restart,
+)
+from etcdmesos.cluster.observe.missing_data import note_turned_up
 from etcdmesos.cluster.placement.places import own_shortage
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.launch_config import (
@@ -19,7 +26,7 @@ from etcdmesos.cluster.queries.launch_config import (
     launched_with,
     options_at_launch,
 )
-from etcdmesos.cluster.queries.own_data import start_blocked_until
+from etcdmesos.cluster.queries.own_data import start_blocked_until, written_off
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, seed_of
 from etcdmesos.cluster.queries.restart_config import image_for, resource_choices, restart_requested
@@ -95,9 +102,8 @@ def plan_restarts(context: Context) -> Context:
     """Restart every member that can be restarted on its data and has room on its agent."""
     context = _replaced_instead(_forget(context))
     for member in to_restart(context.model, context.now):
-        known = context.model.restarts.get(member.name)
-        if known is not None and context.now < known.again_at:
-            context = context.wake_by(known.again_at)
+        if context.now < (at := restart_at(context.model, member)):
+            context = context.wake_by(at)
         if context.now < (until := start_blocked_until(context.model, member)):
             context = context.wake_by(until)
     while (found := next_restart(context.model, context.now)) is not None:
@@ -108,6 +114,11 @@ def plan_restarts(context: Context) -> Context:
 def restart_seed(context: Context) -> Context:
     """Restart a seed whose task has ended on its data: clients may have written to it."""
     return context if seed_of(context.model.record) is None else plan_restarts(context)
+
+
+def look_before_seeding(context: Context) -> Context:
+    """Look again for missing data while a reseed chooses its seed."""
+    return plan_restarts(context) if chooses_seed(context.model) else context
 
 
 def _note_shortages(context: Context) -> Context:
@@ -165,6 +176,8 @@ def _forget(context: Context) -> Context:
 
 def _launch(context: Context, found: Restartable) -> Context:
     """Record a new task of the member, and launch it."""
+    if written_off(context.model, found.member) and not found.member.data_gone:
+        context = note_turned_up(context)  # it was declared dead, and its machine is back
     context = _make_room(context, found.place)
     model, place = context.model, found.place
     settings = _settings_for(model, found)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator
 
 from attrs import frozen
@@ -10,9 +11,11 @@ from etcdmesos.cluster.placement.places import own_place
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
 from etcdmesos.cluster.queries.members import all_ended, silent_for
 from etcdmesos.cluster.queries.memo import memoised
+from etcdmesos.cluster.queries.missing_data import look_of
 from etcdmesos.cluster.queries.own_data import (
     has_data,
-    has_usable_data,
+    left_data,
+    may_turn_up,
     quorum_missing,
     restarts_in_place,
 )
@@ -27,6 +30,7 @@ from etcdmesos.cluster.state.commands import ReadMasterState
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.mesos.offers import Offer
 
@@ -36,12 +40,15 @@ def to_restart(model: Model, now: float) -> tuple[Member, ...]:
     """Return the members to restart with their data as soon as their agents have capacity.
 
     Without a quorum this includes every member that left data, because an agent may be away for
-    days.
+    days.  It also includes data that was written off, because a disk may be mounted late.
     """
     if (seed := seed_of(model.record)) is not None:
         watched = model.phase in ("reseeding", "restoring")
         data_left = has_data(model, seed) or _replaced(model, seed, now)
         return (seed,) if watched and data_left and artifacts_without_quorum(model, seed) else ()
+    if chooses_seed(model):
+        unfound = (m for m in model.record.members if m.data_gone and may_turn_up(model, m))
+        return tuple(member for member in unfound if _programs(model, member, now) is not None)
     if not _may_restart(model, now):
         return ()
     missing = quorum_missing(model, now)
@@ -49,12 +56,19 @@ def to_restart(model: Model, now: float) -> tuple[Member, ...]:
         member
         for member in model.record.members
         if (
-            has_data(model, member) or _replaced(model, member, now)
+            has_data(model, member) or may_turn_up(model, member) or _replaced(model, member, now)
             if missing
             else restarts_in_place(model, member, now)
         )
         and _programs(model, member, now) is not None
     )
+
+
+def chooses_seed(model: Model) -> bool:
+    """Return whether a reseed is comparing the survivors, so that another copy can still count."""
+    reseed = model.record.reseed
+    holding = reseed is not None and reseed.stage is ReseedStage.HOLDING
+    return holding and model.phase == "reseeding" and not all_ended(model)
 
 
 def _may_restart(model: Model, now: float) -> bool:
@@ -87,7 +101,7 @@ def _replaced(model: Model, member: Member, now: float) -> bool:
     unreported = model.mesos.unaccounted
     unseen = [t for t in member.tasks if t.id in model.out_of_reach or t.id in unreported]
     silent = silent_for(model, member, now) > model.settings.probe_patience
-    return bool(unseen) and silent and has_usable_data(model, member)
+    return bool(unseen) and silent and left_data(model, member)
 
 
 def _programs(model: Model, member: Member, now: float) -> Artifacts | None:
@@ -101,10 +115,15 @@ def _programs(model: Model, member: Member, now: float) -> Artifacts | None:
 
 def due(model: Model, now: float) -> Iterator[Member]:
     """Yield the members to restart whose delay after the last attempt is over."""
-    for member in to_restart(model, now):
-        restart = model.restarts.get(member.name)
-        if restart is None or now >= restart.again_at:
-            yield member
+    return (member for member in to_restart(model, now) if now >= restart_at(model, member))
+
+
+def restart_at(model: Model, member: Member) -> float:
+    """Return the earliest time for the next restart of `member`."""
+    if member.data_gone:
+        return look_of(model, member).due_at
+    restart = model.restarts.get(member.name)
+    return -math.inf if restart is None else restart.again_at
 
 
 @frozen

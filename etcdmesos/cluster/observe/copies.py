@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from attrs import evolve
 
+from etcdmesos.cluster.observe.missing_data import note_missed
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.recovery_attempt import reports_state, seed_of
 from etcdmesos.cluster.state.commands import SendMessage
@@ -105,7 +106,7 @@ def with_down(context: Context, task_id: str, said: str) -> Context:
         down is Down.DATA_GONE or (down is Down.REMOVED and not member.corrupt)
     ):
         return context
-    return context.update_member(evolve(member, data_gone=True))
+    return note_missed(context, member).update_member(evolve(member, data_gone=True))
 
 
 def _running(model: Model, by_task: Mapping[str, T]) -> dict[str, T]:

@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from attrs import evolve
 
+from etcdmesos.cluster.observe.missing_data import note_agent_changed
+from etcdmesos.cluster.placement.places import of_its_machine
 from etcdmesos.cluster.queries.new_cluster import is_new, reads_copies
 from etcdmesos.cluster.queries.stale_record import is_newer
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, without
+from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.volumes import note_volumes
+from etcdmesos.mesos.offers import Offer
+from etcdmesos.mesos.resources import port_ranges
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 
@@ -155,8 +162,16 @@ def take_offers(context: Context) -> Context:
     model, new = context.model, event_of(context, e.OffersReceived).offers
     if model.store.loaded:
         context = note_volumes(context, new)
+    context = note_agent_changed(context, lambda member: _has_new_agent(member, new))
     held = {offer.id: HeldOffer(offer=offer, since=context.now) for offer in new}
     return context.update(offers={**model.offers, **held})
+
+
+def _has_new_agent(member: Member, offers: Iterable[Offer]) -> bool:
+    """Return whether the member's machine offers its peer port under another agent ID."""
+    new = (offer for offer in of_its_machine(offers, member) if offer.agent_id != member.agent_id)
+    ranges = port_ranges(resource for offer in new for resource in offer.resources)
+    return any(ports.begin <= member.peer_port <= ports.end for ports in ranges)
 
 
 def drop_offer(context: Context) -> Context:
@@ -181,4 +196,5 @@ def drop_offers_of_agent(context: Context) -> Context:
     mesos = model.mesos
     if untold:
         mesos = mesos.asking_for(untold, context.now)
+    context = note_agent_changed(context, lambda member: member.agent_id == agent_id)
     return context.update(offers=offers, ask_for_gone_at=context.now, mesos=mesos)

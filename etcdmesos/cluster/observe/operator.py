@@ -16,6 +16,7 @@ from etcdmesos.cluster.membership import departure, relaunch
 from etcdmesos.cluster.membership.expiry import allow_interruption, certificate_blocker
 from etcdmesos.cluster.migration.failures import forget_failures, stopped
 from etcdmesos.cluster.migration.members import halved
+from etcdmesos.cluster.observe.missing_data import stop_waiting
 from etcdmesos.cluster.observe.tasks import take_end
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import assess
@@ -118,7 +119,7 @@ def take_declare_dead(context: Context) -> Context:
     ends = [s for s in departure.ends_of(model.record, names) if not model.known_dead(s.task_id)]
     for status in ends:
         context = take_end(context, status)
-    return accepted(context, f"declared {', '.join(names)} dead")
+    return accepted(stop_waiting(context, names), f"declared {', '.join(names)} dead")
 
 
 def take_pause(context: Context) -> Context:

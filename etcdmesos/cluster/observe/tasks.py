@@ -16,6 +16,7 @@ from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.health.probes import missed_anew
 from etcdmesos.cluster.observe.copies import take_description, with_down
 from etcdmesos.cluster.observe.expiry import take_expiry
+from etcdmesos.cluster.observe.missing_data import note_missed, note_turned_up
 from etcdmesos.cluster.queries.busy_members import may_load_data
 from etcdmesos.cluster.queries.health import assess, serves_others
 from etcdmesos.cluster.queries.launch_config import MACHINE
@@ -206,6 +207,12 @@ def _take_member_status(context: Context, member: Member, status: TaskStatus) ->
     if status.state not in (TaskState.STARTING, TaskState.RUNNING):
         return context
     context, member = _only_one_runs(context, member, status)
+    if member.data_gone and status.task_id not in context.model.down:
+        # An executor reports nothing before it has taken over the data.
+        context = note_turned_up(context) if status.uuid else context
+        member = evolve(member, data_gone=False)
+    if context.model.record.deferred_restore is not None:
+        context = context.update_record(deferred_restore=None)
     said = said_with(status.data)
     # Mesos repeats our own KILL without its kill policy to an agent that was away.
     drained = DRAINING in said and status.task_id not in context.model.kills
@@ -255,8 +262,11 @@ def _note_data(context: Context, member: Member, status: TaskStatus) -> Context:
     said = said_with(status.data)
     gone = said.get("ended") == "for good" and _machine(member, status) == member.hostname
     sandbox = with_work_dir(member.sandbox, said.get("sandbox", ""))
-    noted = evolve(member, sandbox=sandbox, data_gone=member.data_gone or gone)
-    return context if noted == member else context.update_member(noted)
+    if gone:
+        context = note_missed(context, member)
+    elif status.state is TaskState.KILLED or status.task_id != member.tasks[-1].id:
+        gone = member.data_gone  # this is not the result of another look
+    return context.update_member(evolve(member, sandbox=sandbox, data_gone=gone))
 
 
 def _machine(member: Member, status: TaskStatus) -> str:

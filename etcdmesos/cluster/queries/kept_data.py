@@ -53,3 +53,9 @@ def _agents_of_members(model: Model) -> set[str]:
     """Return the agents that cannot take a new member because they already run a member."""
     single = model.settings.single_instance_per_agent
     return {member.agent_id for member in model.record.members if single}
+
+
+def returned_data(model: Model, now: float) -> tuple[str, ...]:
+    """Return the lost members whose volumes are offered again, and leave a restore no room."""
+    intact = {member.name for member in model.record.lost_members if not member.data_gone}
+    return tuple(name for name in blocking_placement(model, now) if name in intact)

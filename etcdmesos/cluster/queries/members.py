@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import TAKES_ORDERS, Model
@@ -68,15 +68,15 @@ def dead_names(model: Model) -> frozenset[str]:
     return frozenset(m.name for m in model.record.members if model.ended(m))
 
 
-def all_ended(model: Model) -> bool:
-    """Return whether every member that was started has exited."""
+def all_ended(model: Model, ignored: Collection[str] = ()) -> bool:
+    """Return whether every member that was started has exited, except those named `ignored`."""
     # Skip members without data: those being added, and external members that have not started.
     members = [
         m
         for m in model.record.members
         if m.step is not Step.ADDING and (m.outside is None or m.client_url or m.tasks)
     ]
-    return all(model.ended(member) for member in members)
+    return all(model.ended(member) or member.name in ignored for member in members)
 
 
 def reachable_members(model: Model) -> tuple[Member, ...]:

@@ -42,17 +42,32 @@ def has_data(model: Model, member: Member) -> bool:
 
 def has_usable_data(model: Model, member: Member) -> bool:
     """Return whether a new task could use the member's data after the current task has exited."""
+    return left_data(model, member) and not written_off(model, member)
+
+
+def left_data(model: Model, member: Member) -> bool:
+    """Return whether etcd may still list `member`, and the location of its data is known."""
     change = model.record.change
     # Its removal may never have been carried out; if it was, the restarted etcd exits at once.
     listed = member.step in (Step.JOINING, Step.VOTER) or (
         member.step is Step.REMOVING and change is not None and change.member == member.name
     )
-    if not listed or not (member.sandbox or member.volume) or member.data_gone:
-        return False
+    return listed and bool(member.sandbox or member.volume)
+
+
+def written_off(model: Model, member: Member) -> bool:
+    """Return whether the member's data was not found, or the operator has declared it dead."""
     last = model.tasks.get(member.tasks[-1].id)
-    # If the operator says that the agent is gone for good, so is its disk.
-    gone = last is not None and last.state is TaskState.GONE_BY_OPERATOR
-    return not gone
+    return member.data_gone or (last is not None and last.state is TaskState.GONE_BY_OPERATOR)
+
+
+def may_turn_up(model: Model, member: Member) -> bool:
+    """Return whether the member's data is written off, and a new task could look for it."""
+    return (
+        left_data(model, member)
+        and written_off(model, member)
+        and model.known_dead(member.tasks[-1].id)
+    )
 
 
 def restarts_in_place(model: Model, member: Member, now: float) -> bool:
@@ -81,6 +96,8 @@ def awaited_until(model: Model, member: Member, now: float) -> float:
 
     The result is 0.0 if the member is not expected to return.
     """
+    if member.data_gone:
+        return 0.0  # otherwise each look for the data would extend the wait
     settings, restart = model.settings, model.restarts.get(member.name)
     if model.quorum_watch is None and assess(model, now).serving:
         since = model.apart_since.get(member.name, now)

@@ -14,12 +14,14 @@ from attrs import evolve
 
 from etcdmesos.cluster.cutover import raises_revisions
 from etcdmesos.cluster.decisions import Decision, NotYet, decide, refused_in
+from etcdmesos.cluster.observe.missing_data import look_if_required
 from etcdmesos.cluster.queries.members import (
     STOPPED,
     all_ended,
     only_learners_reason,
     reachable_members,
 )
+from etcdmesos.cluster.queries.missing_data import is_looking
 from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.quorum_loss import majority_reachable, quorum_gone
 from etcdmesos.cluster.queries.recovery_attempt import (
@@ -83,7 +85,7 @@ def plan_reseed(context: Context) -> Context:
     elif reseed.stage is ReseedStage.COPYING and reseed.point is not None:
         context = lend(context, reseed.point, _ends_at(context.model, copy_limit(context.model)))
     if reseed.stage is ReseedStage.HOLDING:
-        context = check_backup(search_log(context))
+        context = check_backup(search_log(look_if_required(context, due.blocker)))
     if reseed.stage is ReseedStage.EXTENDING:
         context = publish_changes(context)
     return send_orders(_verify_the_seed(context))
@@ -144,7 +146,9 @@ def _due(context: Context, reseed: Reseed) -> Decision | NotYet:
     if reseed.stage not in (ReseedStage.SEEDING, ReseedStage.RELEASING):
         if not reseed.living and not quorum_gone(model, context.now):
             return d.QuorumReturned(why="the cluster has regained quorum")
-        if not reseed.by_operator and _majority_returned(model):
+        # The operator's request cannot have covered data that turned up afterwards.
+        turned_up = model.turned_up_at >= model.reseeding.since
+        if (turned_up or not reseed.by_operator) and _majority_returned(model):
             return d.QuorumReturned(why="enough members have returned to form a quorum")
         if model.settings.artifacts.restorer is None:
             return d.GivenUp(why="this scheduler cannot restore snapshots")
@@ -196,12 +200,14 @@ def _holding(context: Context, reseed: Reseed) -> Decision | NotYet:
         return due
     if due.until is None and is_reading(model):
         return NotYet()  # a download has its own timeout
+    if due.until is None and any(is_looking(model, member) for member in model.record.members):
+        return NotYet()  # the agent ends a task that does not start
     # A living cluster is out of service for this: then there is nothing to wait for.
     patience = 0.0 if reseed.living else reseed_timeout(model)
     ends_at = due.until or _ends_at(model, limit + patience)
     # Another attempt tries the newer copy again.
     if context.now < ends_at and due.reason.code not in (Code.COPY_NEWER, Code.COPY_JUST_LOST):
-        return NotYet(ends_at)
+        return NotYet(ends_at, due.reason)
     return d.GivenUp(why=f"no seed member could start: {due.reason}")
 
 

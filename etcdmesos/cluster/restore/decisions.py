@@ -84,6 +84,16 @@ class DataReturned(Decision):
 
 
 @frozen(kw_only=True)
+class Cancelled(Decision):
+    """The operator has cancelled the restore."""
+
+
+@frozen(kw_only=True)
+class LookNeeded(Decision):
+    """The restore needs the room of volumes on which the last look found no data."""
+
+
+@frozen(kw_only=True)
 class PlaceFound(Decision):
     """There is a place for the member."""
 
@@ -205,6 +215,7 @@ def record_restore(context: Context) -> Context:
     )
     return context.update_record(
         restore=restore,
+        deferred_restore=None,
         starts_from=Origin.EMPTY,
         lost_members=_with_their_ends(model),
         members=(),
@@ -244,6 +255,11 @@ def go_back(context: Context) -> Context:
     )
     tasks = {**ended_on_record(context.model.record), **context.model.tasks}
     return context.update(tasks=tasks, restoring=RestoreView())
+
+
+def defer(context: Context) -> Context:
+    """Save the restore, so that it begins again after a look for the missing data."""
+    return context.update_record(deferred_restore=_restore(context))
 
 
 def launch_member(context: Context) -> Context:
@@ -321,6 +337,7 @@ RESTORE: Machine[Context] = Machine(
             choose_backup,
             refuse_backup,
             go_back,
+            defer,
             launch_member,
             take_over,
             end_member,

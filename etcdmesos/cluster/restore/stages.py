@@ -15,10 +15,13 @@ from etcdmesos.backups.source import SNAPSHOT_ALONE, Source
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.membership.bootstrap import nobody_vouched_for
 from etcdmesos.cluster.membership.restartable import next_restart
+from etcdmesos.cluster.observe.missing_data import look_if_required
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.placement.offered import places_for, usable
+from etcdmesos.cluster.queries.kept_data import blocking_placement, returned_data
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
-from etcdmesos.cluster.queries.members import reachable_members
+from etcdmesos.cluster.queries.members import all_ended, reachable_members
+from etcdmesos.cluster.queries.missing_data import just_missed
 from etcdmesos.cluster.queries.new_cluster import awaits, new_cluster_blocker
 from etcdmesos.cluster.queries.recovery_attempt import command_failure, report_of, seed_started
 from etcdmesos.cluster.reseed import newer
@@ -153,7 +156,7 @@ def _choosing(context: Context, _: Restore) -> Decision | NotYet:
     return NotYet() if busy or context.now >= again_at else NotYet(again_at)
 
 
-def _launching(context: Context, _: Restore) -> Decision | NotYet:
+def _launching(context: Context, restore: Restore) -> Decision | NotYet:
     """Launch one member without data, as soon as there is room for it."""
     model, now = context.model, context.now
     # Mesos gives no sign when it has reported all tasks, and one may be newer than the record.
@@ -161,7 +164,21 @@ def _launching(context: Context, _: Restore) -> Decision | NotYet:
     if now < (at := max(model.restoring.again_at, reported)):
         return NotYet(at)
     places = () if new_cluster_blocker(model) else places_for(model, usable(model, now), 1, now)
-    return d.PlaceFound(places=places) if places else NotYet()
+    return d.PlaceFound(places=places) if places else _without_room(model, restore, now)
+
+
+def _without_room(model: Model, restore: Restore, now: float) -> Decision | NotYet:
+    """Go back to the lost members if their volumes take the room, because these may have data."""
+    blocking = blocking_placement(model, now)
+    if not any(member.name in blocking for member in model.record.lost_members):
+        return NotYet()
+    # By then Mesos has offered again what was declined before.
+    full_at = max(model.restoring.since, model.restoring.again_at) + 2 * model.settings.refuse
+    if now < full_at:
+        return NotYet(full_at)
+    if returned_data(model, now):
+        return NotYet() if restore.by_operator else d.DataReturned()
+    return d.LookNeeded()
 
 
 def _fetching(context: Context, restore: Restore) -> Decision | NotYet:
@@ -232,8 +249,6 @@ def _carry_out(context: Context, restore: Restore) -> Context:
     """Send the commands and orders of the present stage."""
     if restore.stage is RestoreStage.CHOOSING:
         return _check_backup(context, restore)
-    if restore.stage is RestoreStage.LAUNCHING:
-        return _make_room(context)
     if restore.stage not in (RestoreStage.FETCHING, RestoreStage.SEEDING):
         return context
     member, ends_at = context.model.record.members[0], _ends_at(context.model, restore)
@@ -245,22 +260,6 @@ def _carry_out(context: Context, restore: Restore) -> Context:
         assert restore.point is not None
         context = lend(context, restore.point, ends_at)
     return send_order(context, member, restore, ends_at)
-
-
-def _make_room(context: Context) -> Context:
-    """Where no agent has room for the member, volumes of members that have lost their data are
-    given up."""
-    model, lost = context.model, context.model.record.lost_members
-    if not any(member.volume and member.data_gone for member in lost):
-        return context
-    # By then Mesos has offered again what was declined before.
-    full_at = max(model.restoring.since, model.restoring.again_at) + 2 * model.settings.refuse
-    if context.now < full_at:
-        return context.wake_by(full_at)
-    empty = [member for member in lost if member.data_gone]
-    return leave_volumes(context, empty, disposable=True).update_record(
-        lost_members=tuple(evolve(one, volume=0.0) if one.data_gone else one for one in lost)
-    )
 
 
 def _check_backup(context: Context, restore: Restore) -> Context:
@@ -337,9 +336,26 @@ def restore_if_lost(context: Context) -> Context:
     """Restore a lost cluster from its newest backup, if -restore-policy and the gate allow that."""
     verdict = gate.permit(context.model, RestoreLost(), context.now)
     if isinstance(verdict, Wait):
+        context = look_if_required(context, verdict.reason)
         return context if verdict.until is None else context.wake_by(verdict.until)
+    if (deferred := context.model.record.deferred_restore) is not None:
+        return _resume(context, deferred)
     older = context.model.settings.restore.older
     return begin(context, Source(), "-restore-policy=auto is set", older=older)
+
+
+def _resume(context: Context, restore: Restore) -> Context:
+    """Begin a deferred restore.  If it lacked room, give up the volumes that are still empty."""
+    context = begin(
+        context, restore.source, restore.why, older=restore.older, by_operator=restore.by_operator
+    )
+    if restore.stage is not RestoreStage.LAUNCHING:
+        return context
+    lost = context.model.record.lost_members
+    empty = [m for m in lost if m.volume and just_missed(context.model, m, context.now)]
+    return leave_volumes(context, empty, disposable=True).update_record(
+        lost_members=tuple(evolve(m, volume=0.0, sandbox="") if m in empty else m for m in lost)
+    )
 
 
 # Takes in answers about the backup to restore, and the operator's request for a restore.
@@ -440,6 +456,9 @@ def take_restore_asked(context: Context) -> Context:
     if isinstance(source, str):
         return refused(context, source)
     begun = begin(context, source, "the operator requested it", older=older, by_operator=True)
+    if context.model.phase == "lost" and not all_ended(context.model):
+        # A task is looking for missing data, and starts etcd if it finds any.
+        begun = context.update_record(restore=None, deferred_restore=begun.model.record.restore)
     return accepted(begun, f"restoring from {source}: see etcd-mesos-ctl status for progress")
 
 

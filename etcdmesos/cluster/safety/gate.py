@@ -49,6 +49,10 @@ When is a copy discarded?
   that.  It is released if it has nothing that the cluster lacks.  Once the backup target has its
   snapshot, it is released a day after its return, or when a new member needs the room.
 - A volume that the record does not know becomes a leftover, so it is read first.
+- Data that was not found is looked for again before a seed is chosen, a backup is restored
+  automatically, or a restore takes the room of its volume (`missing_data.py`).  After a reseed or
+  restore, it is looked for as a leftover for a day.  If one member's data turns up, an automatic
+  reseed waits -reseed-timeout for the others.
 - The data of a member that was removed as corrupt is kept for a day.
 - `etcd-mesos-ctl release` accepts the loss of a leftover or of a former member's volume.
 - What reseeds set aside in a sandbox is deleted after the cluster has been healthy for a day.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.kept_data import blocking_placement, out_of_capacity
+from etcdmesos.cluster.queries.missing_data import just_missed
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Model
@@ -28,7 +29,8 @@ def may_evict(model: Model, act: EvictLeftover, now: float) -> Verdict:
 def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
     """Grant dropping a leftover if no write is lost with it, or the operator accepts the loss."""
     leftover, unix_now = act.leftover, model.unix_time(now)
-    gone = leftover.member.data_gone and not leftover.backup
+    last_look = unix_now >= leftover.until or leftover.removed_as_corrupt
+    gone = last_look and just_missed(model, leftover.member, now) and not leftover.backup
     if act.by_operator or gone or 0 < leftover.revision <= leftover.base:
         return Granted()
     kept = Reason(Code.LEFTOVER_KEPT, member=leftover.name)

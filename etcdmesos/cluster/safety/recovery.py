@@ -49,6 +49,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.acts import DiscardSeed, Granted, Verdict, Wait
 from etcdmesos.cluster.safety.budget import budget
+from etcdmesos.cluster.safety.missing_data import wait_for_look, wait_for_more_data
 from etcdmesos.cluster.safety.operations import Operation, operation_blocker
 from etcdmesos.cluster.safety.seed_choice import (
     backups_unreadable,
@@ -127,7 +128,9 @@ def may_reseed(model: Model, now: float) -> Verdict:
     verdict = _waited_long_enough(model, watch.waiting_since, now)
     if isinstance(verdict, Wait):
         return verdict
-    if wait := wait_for_unread_backups(model, watch.waiting_since, now):
+    if wait := wait_for_more_data(model, now) or wait_for_unread_backups(
+        model, watch.waiting_since, now
+    ):
         return wait
     # Each copy is waited for, and members that have just returned get time to elect a leader.
     deadlines = [model.lost_at[m.name] + reseed_timeout(model) for m in recently_lost(model, now)]
@@ -315,6 +318,8 @@ def _first_revision(model: Model) -> int:
 def may_restore_lost(model: Model, now: float) -> Verdict:
     """Decide whether to restore a lost cluster automatically."""
     settings, record = model.settings, model.record
+    if record.deferred_restore is not None and record.deferred_restore.by_operator:
+        return wait_for_look(model, now, by_operator=True) or Granted()
     if not settings.restore.automatic:
         return Wait(Reason(Code.RESTORE_NOT_AUTOMATIC))
     if record.restore is not None:
@@ -333,7 +338,8 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.COPY_JUST_LOST, members=tuple(m.name for m in lost)), until)
     if reason is not None:
         return Wait(reason)
-    return wait_for_unread_backups(model, model.phase_since, now) or Granted()
+    unread = wait_for_unread_backups(model, model.phase_since, now)
+    return unread or wait_for_look(model, now) or Granted()
 
 
 def may_restore_over_living(model: Model, now: float) -> Verdict:

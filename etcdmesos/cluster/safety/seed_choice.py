@@ -18,6 +18,7 @@ from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.acts import ChooseSeed, Granted, Verdict, Wait
+from etcdmesos.cluster.safety.missing_data import wait_for_look, wait_for_more_data
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import Reseed
@@ -55,7 +56,14 @@ def may_choose_seed(model: Model, act: ChooseSeed, now: float) -> Verdict:
         doubt = Reason(code, backup=backup.name, revision=promised)
         if backup_revision:
             return Wait(unreadable_copy(model, None) or doubt)
-    return Granted() if doubt is None else by_policy(model, doubt, model.reseeding.since, now)
+    verdict = Granted() if doubt is None else by_policy(model, doubt, model.reseeding.since, now)
+    return verdict if isinstance(verdict, Wait) else _wait_for_missing_data(model, now) or verdict
+
+
+def _wait_for_missing_data(model: Model, now: float) -> Wait | None:
+    if _reseed(model).by_operator:
+        return wait_for_look(model, now, by_operator=True)
+    return wait_for_more_data(model, now) or wait_for_look(model, now)
 
 
 def _possibly_newer_copy(model: Model, act: ChooseSeed) -> Reason | None:

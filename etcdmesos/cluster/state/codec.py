@@ -47,6 +47,7 @@ _OPTIONAL_FIELDS: Mapping[type, tuple[str, ...]] = {
         "starts_from",
         "unended_backups",
         "leftovers",
+        "deferred_restore",
         "corrupt_removed",
         "suspect_logs",
         "closure",

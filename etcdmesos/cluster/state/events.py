@@ -537,6 +537,11 @@ class DeclareDeadAsked(OperatorAsked):
 
 
 @frozen(kw_only=True)
+class CancelRestoreAsked(OperatorAsked):
+    """The operator cancels the restore of a lost cluster."""
+
+
+@frozen(kw_only=True)
 class ReleaseAsked(OperatorAsked):
     """Delete the data that is kept of these former members."""
 

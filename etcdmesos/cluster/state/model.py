@@ -6,6 +6,7 @@ scheduler observes it anew.  Mappings are never changed in place.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
 from typing import Any, Self, TypeVar
 
@@ -221,6 +222,18 @@ class RestartView:
 
 
 @frozen(kw_only=True)
+class Look:
+    """The search for a member's data after an executor did not find it."""
+
+    since: float
+    """When this scheduler learned that the data is missing."""
+    missed_at: float = -math.inf
+    """When an executor last reported that."""
+    due_at: float
+    """When to look again."""
+
+
+@frozen(kw_only=True)
 class MembershipView:
     """What is known about etcd's member list, and about the change under way."""
 
@@ -401,6 +414,10 @@ class Model(Stateful):
     attempts: Attempts = field(factory=Attempts)
     restarts: Mapping[str, RestartView] = {}
     """By member name: restarts on a member's own data."""
+    looks: Mapping[str, Look] = {}
+    """By the name of a member or former member whose data is missing."""
+    turned_up_at: float = -math.inf
+    """When a member last returned after its data was missing, or it was declared dead."""
     kills: Mapping[str, KillAsked] = {}
     """By task id: tasks that are being killed, and are not known to be dead."""
     copies: Mapping[str, CopyReport] = {}

@@ -135,7 +135,7 @@ class Member:
     """The sandbox's path on the agent, or below the agent's work directory if the executor never
     reported it; "" while nothing is there."""
     data_gone: bool = False
-    """It can't be restarted on its data: that is gone, or etcd has removed the member."""
+    """The last look did not find its data, or etcd has removed the member."""
     corrupt: bool = False
     """Its data differs from that of a majority."""
     leaving: str = ""
@@ -385,6 +385,8 @@ class Record:
     restore: Restore | None = None
     """The restore under way, or the one that was given up.  While there is one, no empty cluster is
     started."""
+    deferred_restore: Restore | None = None
+    """A restore that begins after a look for the members' missing data, unless a member starts."""
     lost_members: tuple[Member, ...] = ()
     """During a restore: the members of the lost cluster, all of them dead."""
     restores: tuple[Restored, ...] = ()

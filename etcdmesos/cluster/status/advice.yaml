@@ -106,6 +106,11 @@ reasons:
     and [declare them dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of)
   moved_out: Stop all schedulers, then [delete the record](guide/migrating.md#move-a-running-cluster-out)
   reseeding: No action is needed.  See [reseeding](reference/reseeding.md) for the stages
+  data_gone, looking_for_data, data_may_turn_up, leftover_not_found: >-
+    If the agent started before its disk was mounted, mount the disk and restart the agent.  The scheduler [looks
+    again](reference/members.md#data-that-turns-up-again)
+  data_is_back: >-
+    [Cancel the restore](guide/restoring.md#cancel-a-restore), unless you want the backup instead of the members' data
   all_members_gone: See [all members are dead](guide/runbooks.md#all-members-are-dead)
   restoring: No action is needed, unless the status also shows `waiting_for_room`
   restore_given_up: The backup could not be restored.  Choose [another backup](guide/restoring.md)

@@ -8,7 +8,7 @@ from typing import Any
 from etcdmesos.cluster.cutover import BUMP
 from etcdmesos.cluster.leftovers.release import objection_to_release
 from etcdmesos.cluster.queries.copies import backup_of
-from etcdmesos.cluster.queries.kept_data import blocking_placement, kept_data_hosts
+from etcdmesos.cluster.queries.kept_data import blocking_placement, kept_data_hosts, returned_data
 from etcdmesos.cluster.queries.leftovers import is_running, snapshot_of, view_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.leftovers import expires
@@ -66,6 +66,8 @@ def _reason(model: Model, leftover: Leftover) -> Reason:
     about = {"member": member.name, "hostname": member.hostname, "until": _until(leftover)}
     if leftover.removed_as_corrupt:
         return Reason(Code.CORRUPT_DATA_KEPT, path=member.sandbox, **about)
+    if member.data_gone and not leftover.backup:
+        return Reason(Code.LEFTOVER_NOT_FOUND, **{**about, "until": iso(leftover.until)})
     if leftover.revision:
         about["said"] = _upload_failure(model, leftover)
         if (writes := _writes(leftover)) is None:
@@ -81,7 +83,8 @@ def _reason(model: Model, leftover: Leftover) -> Reason:
 def lost_writes(model: Model) -> Iterator[tuple[str, Reason]]:
     """The former members that the operator should look at, each with the reason."""
     for one in model.record.leftovers:
-        if (one.revision > one.base or one.failure) and not one.removed_as_corrupt:
+        missing = one.member.data_gone and not one.backup
+        if (one.revision > one.base or one.failure) and not (one.removed_as_corrupt or missing):
             yield one.name, _reason(model, one)
 
 
@@ -96,7 +99,7 @@ def leftover_news(before: Record, after: Model) -> Iterator[HistoryEntry]:
             yield _entry(f"{name} is no longer kept{_why_dropped(after, was)}")
             continue
         changed = (one.revision, one.failure) != (was.revision, was.failure)
-        if changed or (is_running(after, one) and not was.returned):
+        if changed or (is_running(after, one) and one.returned and not was.returned):
             reason = _reason(after, one)
             yield _entry(str(reason), str(reason.code), warning=one.revision > one.base)
         if one.backup != was.backup:
@@ -121,6 +124,8 @@ def _entry(text: str, reason: str = "", *, warning: bool = False) -> HistoryEntr
 
 def of_the_room(model: Model, now: float) -> Iterator[Reason]:
     """That kept data leaves no room for a new member."""
+    if back := returned_data(model, now):
+        yield Reason(Code.DATA_IS_BACK, members=back)
     names = tuple(name for name in blocking_placement(model, now) if not _leaves_soon(model, name))
     if names:
         kept = tuple(_kept(model, name, now) for name in names)
@@ -130,7 +135,12 @@ def of_the_room(model: Model, now: float) -> Iterator[Reason]:
 def _leaves_soon(model: Model, name: str) -> bool:
     """Whether its snapshot is on its way to the backup target, after which it makes room."""
     one = model.record.leftover(name)
-    if one is None or one.removed_as_corrupt or model.backups.catalogue is None:
+    if (
+        one is None
+        or one.removed_as_corrupt
+        or one.member.data_gone
+        or model.backups.catalogue is None
+    ):
         return False
     has_task = is_running(model, one) or (one.launches > 0 and not one.task.ended)
     uploads = bool(backup_of(model, one)) or (has_task and model.phase != "restoring")
@@ -147,7 +157,7 @@ def _kept(model: Model, name: str, now: float) -> str:
 def kept_until(model: Model, name: str, now: float) -> str:
     """Until when the data of that former member is kept: a time, or a condition."""
     kept = model.record.leftover(name)
-    if kept is not None and not expires(kept):
+    if kept is not None and not (expires(kept) or kept.member.data_gone):
         return "you release it"
     left = kept or next((one for one in model.record.volumes_left if one.member == name), None)
     if left is None:

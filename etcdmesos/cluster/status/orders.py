@@ -212,6 +212,8 @@ def _restored(order: Order, _before: Model, after: Model, now: float) -> End | N
     record, living = after.record, after.rollback
     if in_progress(after, Operation.RESTORE, now) or after.restore_prepared() is not None:
         return None
+    if record.deferred_restore is not None:
+        return None
     if record.restores and record.restores[-1].at >= order.at - ROUNDED:
         return of_a_restore(record.restores[-1]), False
     over_living = "over_living" in order.told

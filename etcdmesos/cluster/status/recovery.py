@@ -14,7 +14,7 @@ from etcdmesos.cluster.health.availability import unseen
 from etcdmesos.cluster.placement.offered import excluded
 from etcdmesos.cluster.queries.health import writes_stopped_at
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
-from etcdmesos.cluster.queries.members import last_report, silent_for, statuses
+from etcdmesos.cluster.queries.members import last_report, reachable_members, silent_for, statuses
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.recovery_attempt import awaiting_snapshot, not_held, not_released
@@ -411,7 +411,8 @@ def to_copy(members: tuple[Member, ...]) -> tuple[Reason, ...]:
 
 def restore_stats(model: Model) -> dict[str, Any]:
     """The part of /stats about restoring."""
-    record, restore = model.record, model.record.restore
+    record = model.record
+    restore = record.restore or record.deferred_restore
     return {
         "restore": _rollback(model)
         if restore is None
@@ -523,6 +524,9 @@ def _restore_steps(before: Model, after: Model) -> Iterator[str]:
     if before.record is after.record:
         return
     was, now = before.record.restore, after.record.restore
+    deferred = before.record.deferred_restore
+    if deferred and not (now or after.record.deferred_restore) and reachable_members(after):
+        yield f"the cluster was not restored from {deferred.source}: a member's data is back"
     if now is not None and (was is None or was.stage is not now.stage):
         why = f": {now.failure}" if now.stage in (RestoreStage.ENDING, RestoreStage.FAILED) else ""
         what = f"{now.source}"

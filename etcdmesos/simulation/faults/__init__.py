@@ -18,6 +18,7 @@ from etcdmesos.simulation.faults import (  # noqa: F401 - their faults register 
     outages,
     records,
     recoveries,
+    returning_data,
     schedulers,
 )
 from etcdmesos.simulation.faults.base import Fault, registered

@@ -69,6 +69,9 @@ class DataBooks:
 
     def accept(self, fact: f.LossAccepted) -> None:
         """Take in an operator's request."""
+        if fact.request == "restore -cancel":
+            self.accepted = tuple(x for x in self.accepted if x.fact.request != "restore")
+            return
         announced = self.position(self.announced.cluster) if self.announced else -1
         self.accepted += (Consent(fact, len(self.clusters), announced),)
 

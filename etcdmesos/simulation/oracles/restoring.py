@@ -66,7 +66,8 @@ def restores_are_wanted(books: Books, fact: Stored) -> Iterator[str]:
         return
     settings = books.settings.restore
     if restore.by_operator:
-        if fact.process not in books.restores.asked:
+        deferred = before.deferred_restore if before is not None else None
+        if fact.process not in books.restores.asked and not (deferred and deferred.by_operator):
             yield "a manual restore starts, but the operator did not request it"
         return
     if before is not None and before.restore is not None:

@@ -127,7 +127,8 @@ def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
         )
     if model.phase == "restoring" and not model.record.served:
         return "has reserved" in why(model, fact.now)
-    return not fact.operator and Code.DATA_TAKES_ROOM in _codes(fact, model)
+    waits = model.phase != "restoring" and not fact.operator
+    return waits and Code.DATA_TAKES_ROOM in _codes(fact, model)
 
 
 def _blocked_by_a_split(fact: Settled, model: Model) -> bool:

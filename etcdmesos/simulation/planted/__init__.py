@@ -17,6 +17,7 @@ from etcdmesos.simulation.planted import (  # noqa: F401 - their bugs register t
     replacements,
     reseeds,
     restores,
+    returning_data,
 )
 from etcdmesos.simulation.planted.registry import PlantedBug, registered
 

@@ -275,6 +275,12 @@ def test_members_are_declared_dead_by_name(
         ctl.run(["declare-dead", "etcd-1"], {**environment, "ETCD_MESOS_TOKEN": TOKEN})
 
 
+def test_cancelling_needs_a_restore_in_progress(leader: Scheduler) -> None:
+    environment = {"ETCD_MESOS_ADMIN": leader.address, "ETCD_MESOS_TOKEN": TOKEN}
+    with pytest.raises(Refused, match=r"not now: waiting for the Mesos|no restore of a lost"):
+        ctl.run(["restore", "-cancel"], environment)
+
+
 def test_nobody_answers() -> None:
     """One line that names every address asked; people write a space after a comma."""
     with pytest.raises(NoAnswer, match=r"127.0.0.1:1 .*; 127.0.0.1:2 "):
@@ -293,6 +299,8 @@ def test_nobody_answers() -> None:
         (["-admin=x:0", "status"], "'x:0' is not host:port"),
         (["-admin=x y:1", "status"], "'x y:1' is not host:port"),
         (["uninstall"], "NAME"),
+        (["restore", "-cancel", "-dry-run"], "-cancel cannot be used with -dry-run"),
+        (["restore", "-cancel", "latest"], "-cancel takes no SOURCE"),
         (["declare-dead", "-dry-run"], "NAME"),
         (["uninstall", "a", "b"], "b"),
         (["status", "-token-file=/nonexistent/token"], "a token from the schedulers'"),

@@ -81,6 +81,7 @@ export function remedies({ status, acts }, redraw) {
     status.phase === "paused" && button("resume", redraw),
     status.phase === "closed" && button("reopen", redraw),
     status.phase === "lost" && button("restore", redraw),
+    status.reasons.some(({ reason }) => reason === "data_is_back") && button("cancel-restore", redraw),
     stuck && button("reseed", redraw),
     stuck && button("declare-dead", redraw),
   ].filter(Boolean);

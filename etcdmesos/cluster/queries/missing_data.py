@@ -1,0 +1,36 @@
+"""These queries say when to look again for data that an executor did not find.
+
+"Not found" holds for one look, because an agent may start before its disk is mounted.  To look, the
+scheduler launches a task on the data.  That task exits at once if the data is still missing.
+"""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.state.model import Look, Model
+from etcdmesos.cluster.state.record import Member
+from etcdmesos.mesos.tasks import TaskState
+
+VALID_SECONDS = 10.0
+"""An irreversible step may rely on a look for this long."""
+FIRST_PAUSE_SECONDS = 30.0
+"""Routine looks are at least this far apart, because each fills a sandbox with programs."""
+
+
+def look_of(model: Model, member: Member) -> Look:
+    """Return this scheduler's last look for the data of `member`, and when the next is due."""
+    since = model.mesos.since
+    return model.looks.get(member.name) or Look(since=since, due_at=since + FIRST_PAUSE_SECONDS)
+
+
+def is_looking(model: Model, member: Member) -> bool:
+    """Return whether a task was launched on the member's missing data, and has yet to report."""
+    if not (member.data_gone and member.tasks) or member.tasks[-1].ended:
+        return False
+    status = model.tasks.get(member.tasks[-1].id)
+    return status is None or status.state is TaskState.STAGING
+
+
+def just_missed(model: Model, member: Member, now: float) -> bool:
+    """Return whether the member's last task has just exited because it found no data."""
+    recent = now < look_of(model, member).missed_at + VALID_SECONDS
+    return member.data_gone and recent and bool(member.tasks[-1].ended)

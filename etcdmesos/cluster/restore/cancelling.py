@@ -1,0 +1,40 @@
+"""The operator can cancel the restore of a lost cluster until its new member is launched."""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.decisions import decide
+from etcdmesos.cluster.observe.operator import accepted, not_now, refused
+from etcdmesos.cluster.queries.recovery_attempt import active_restore
+from etcdmesos.cluster.restore.decisions import RESTORE, Cancelled
+from etcdmesos.cluster.state.model import Context, Model
+
+
+def take_cancel_restore(context: Context) -> Context:
+    """Put the lost members back, so that they restart with any data that their agents have."""
+    if blocker := not_now(context) or _cancel_blocker(context.model):
+        return refused(context, blocker)
+    if active_restore(context.model) is not None:
+        context = decide(RESTORE, context, Cancelled())
+    answer = "cancelled the restore: the members restart as soon as their agents offer their data"
+    if context.model.settings.restore.automatic:
+        answer += "; otherwise -restore-policy=auto starts another restore"
+    return accepted(context.update_record(deferred_restore=None), answer)
+
+
+def _cancel_blocker(model: Model) -> str:
+    """Return why no restore can be cancelled, or "" if one can."""
+    record = model.record
+    if record.uninstalling:
+        return "the cluster is being uninstalled"
+    if record.deferred_restore is not None:
+        return ""
+    if active_restore(model) is None:
+        return "no restore of a lost cluster is in progress"
+    if not record.lost_members:
+        return "this restore creates a new cluster, so there are no members to go back to"
+    if record.members:
+        return (
+            f"{record.members[0].name} is already restoring the backup: when it has finished, run "
+            "etcd-mesos-ctl lost-writes to recover newer writes"
+        )
+    return ""

@@ -1,0 +1,55 @@
+"""These rules of the gate cover data that was written off.  `gate.py` states them in prose."""
+
+from __future__ import annotations
+
+import math
+
+from etcdmesos.cluster.queries.missing_data import is_looking, just_missed, look_of
+from etcdmesos.cluster.queries.own_data import may_turn_up
+from etcdmesos.cluster.queries.protections import reseed_timeout
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety.acts import Wait
+from etcdmesos.cluster.state.model import Model
+
+
+def wait_for_look(model: Model, now: float, *, by_operator: bool = False) -> Wait | None:
+    """Wait until executors have just looked for all missing data of members.
+
+    An agent that makes no offer is unreachable, so -reseed-timeout applies.  After an operator's
+    request, it only gets the time that an offer takes.
+    """
+    members = model.record.members
+    if looking := tuple(member.name for member in members if is_looking(model, member)):
+        return Wait(Reason(Code.LOOKING_FOR_DATA, members=looking))
+    timeout = model.settings.elsewhere if by_operator else reseed_timeout(model)
+    deadlines = {
+        member.name: _deadline(model, min(now, look_of(model, member).due_at), timeout)
+        for member in members
+        if member.data_gone and may_turn_up(model, member) and not just_missed(model, member, now)
+    }
+    names = tuple(name for name, deadline in deadlines.items() if now < deadline)
+    if not names:
+        return None
+    return Wait(Reason(Code.LOOKING_FOR_DATA, members=names), max(deadlines.values()))
+
+
+def _deadline(model: Model, due_at: float, timeout: float) -> float:
+    if due_at == -math.inf:
+        return due_at  # the member was declared dead
+    # A look may be overdue only because a pause, a restore or an earlier stage did not allow it.
+    allowed_since = max(model.phase_since, model.reseeding.since)
+    return max(due_at + timeout, allowed_since + model.settings.elsewhere)
+
+
+def wait_for_more_data(model: Model, now: float) -> Wait | None:
+    """Wait for the other members after the data of one has turned up.
+
+    An operator mounts the disks one by one.  A reseed from the first would replace an intact
+    cluster.
+    """
+    until = model.turned_up_at + reseed_timeout(model)
+    members = model.record.members
+    names = tuple(m.name for m in members if may_turn_up(model, m) or is_looking(model, m))
+    if now >= until or not names:
+        return None
+    return Wait(Reason(Code.DATA_MAY_TURN_UP, members=names, left=until - now), until)

@@ -1,0 +1,71 @@
+"""In these faults, data that the scheduler has written off turns up again."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+
+from etcdmesos.simulation.faults.base import Fault
+from etcdmesos.simulation.faults.majorities import hosts, long_enough
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+BOOT_SECONDS = 5.0
+
+
+@frozen(kw_only=True)
+class DisksMountedLate(Fault):
+    """After a power cut, the agents of all members, or of all but one, start without their data.
+    The disks are mounted one by one, with or without a restart of the agent."""
+
+    group = "disasters"
+
+    def available(self, world: World) -> bool:
+        return bool(hosts(world))
+
+    def inject(self, world: World) -> None:
+        late = long_enough(world, self.pick, self.seconds)
+        for number, host in enumerate(_victims(world, self.pick)):
+            boot_without_disk(world, host)
+            restart = self.pick // 2 % 2 == 0
+            world.undo_after(late + number * self.seconds, partial(mount, world, host, restart))
+
+
+@frozen(kw_only=True)
+class DeclaredDeadReturn(Fault):
+    """The machines of all members, or of all but one, lose power.  The operator declares those
+    members dead, and then the machines return one by one."""
+
+    group = "disasters"
+
+    def available(self, world: World) -> bool:
+        return bool(hosts(world))
+
+    def inject(self, world: World) -> None:
+        noticed = 6 * world.options.ping_timeout + 15.0
+        for number, host in enumerate(_victims(world, self.pick), 1):
+            world.mesos.power_off(host)
+            back = noticed + BOOT_SECONDS + number * self.seconds
+            world.undo_after(back, partial(world.mesos.power_on, host))
+        world.clock.call_after(noticed, world.operator.declare_dead)
+
+
+def _victims(world: World, pick: int) -> list[str]:
+    return hosts(world)[pick % 2 :] or hosts(world)
+
+
+def boot_without_disk(world: World, host: str) -> None:
+    """Reboot a machine, and hide its data."""
+    world.mesos.power_off(host)
+    world.hosts[host].disk.unmount()
+    world.undo_after(BOOT_SECONDS, partial(world.mesos.power_on, host))
+
+
+def mount(world: World, host: str, restart_agent: bool = False) -> None:
+    """Make the hidden data of a machine visible again."""
+    world.observer.copies.mounted(world.hosts[host].disk.mount())
+    if restart_agent:
+        world.mesos.restart_agent(host)

@@ -1,0 +1,34 @@
+"""Planted bugs that ignore data which turns up again."""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.queries import own_data
+from etcdmesos.cluster.safety import acts, leftovers
+from etcdmesos.cluster.safety.acts import Granted, Verdict
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.planted.registry import gate_with, planted, replacing, scheduler_with
+
+
+@planted("it_ends_well")
+def looks_only_once() -> Cores:
+    """Data that one executor did not find is gone for ever, although its disk is mounted later."""
+    return replacing(scheduler_with(), own_data, may_turn_up=lambda *_: False)
+
+
+@planted("lost_writes_stay_recoverable")
+def releases_the_declared_dead() -> Cores:
+    """The volume of a member that was declared dead is destroyed unread when it returns."""
+
+    def drop(model: Model, act: acts.DropLeftover, now: float) -> Verdict:
+        declared = act.leftover.task.ended == TaskState.GONE_BY_OPERATOR.value
+        return Granted() if declared else leftovers.may_drop(model, act, now)
+
+    return gate_with({acts.DropLeftover: drop})
+
+
+@planted("it_ends_well")
+def cannot_cancel_a_restore() -> Cores:
+    """A requested restore waits for ever for the room that the returned members' volumes take."""
+    return scheduler_with(actions={"take_cancel_restore": lambda context: context})

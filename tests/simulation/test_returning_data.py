@@ -1,0 +1,99 @@
+"""Data that was not found, or whose member was declared dead, counts again when it turns up."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from etcdmesos.simulation.faults.returning_data import mount
+from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.world import World
+from tests.simulation import returning_data as scenarios
+from tests.simulation.returning_data import FULL_AGENTS, VOLUMES, mount_all, without_disks
+from tests.simulation.worst_moments import durable, phase, reach
+
+
+def assert_restarted(world: World) -> None:
+    """Assert that the original cluster becomes healthy.  The oracles check its writes."""
+    settle(world, 200.0)
+    record = durable(world)
+    assert (phase(world), record.recoveries, record.deferred_restore) == ("healthy", [], None)
+
+
+def assert_writes_recoverable(world: World) -> None:
+    reach(world, lambda: any(kept.revision > kept.base for kept in durable(world).leftovers))
+
+
+@pytest.mark.parametrize("options", [{}, {"size": 1}, {"size": 5, **VOLUMES}], ids=str)
+def test_members_restart_when_their_disks_are_mounted(options: dict[str, Any]) -> None:
+    assert_restarted(scenarios.disks_are_mounted_late(**options))
+
+
+def test_the_next_scheduler_keeps_looking_and_the_phase_stays_lost() -> None:
+    world = without_disks()
+    world.scheduler.kill()
+    reach(world, lambda: phase(world) == "lost")
+    world.clock.run_while(lambda: phase(world) == "lost", world.clock.now + 80.0)
+    assert (phase(world), durable(world).members[0].tasks[-1].id) == ("lost", "etcd-1-4")
+    assert_restarted(mount_all(world))
+
+
+def test_members_that_were_declared_dead_restart_one_by_one() -> None:
+    world = scenarios.declared_dead()
+    for host in world.mesos.agents:
+        world.mesos.power_on(host)
+        world.run(25.0)
+    assert_restarted(world)
+
+
+@pytest.mark.parametrize("mounted", [True, False])
+def test_a_reseed_looks_again_before_it_chooses_a_seed(mounted: bool) -> None:
+    world, late = scenarios.a_majority_is_not_found(auto_reseed=False)
+    world.run(12.0)
+    for host in late if mounted else ():
+        mount(world, host)
+    world.operator.reseed()
+    world.run(15.0)
+    if mounted:
+        assert_restarted(world)
+    else:
+        assert [kept.task.id[-2:] for kept in durable(world).leftovers] == ["-3", "-3"]
+
+
+@pytest.mark.parametrize("options", [{}, VOLUMES], ids=str)
+def test_data_that_turns_up_after_a_restore_is_read(options: dict[str, Any]) -> None:
+    world = without_disks(size=1, backup_interval=1800.0, restore_automatic=True, **options)
+    reach(world, lambda: phase(world) == "healthy")
+    world.run(130.0)  # more looks than the three launches that an unreadable leftover gets
+    assert_writes_recoverable(mount_all(world))
+
+
+def test_a_member_that_was_declared_dead_is_read_after_a_restore() -> None:
+    assert_writes_recoverable(scenarios.the_declared_dead_return_after_a_restore())
+
+
+@pytest.mark.parametrize("mounted", [True, False])
+def test_a_restore_looks_again_before_it_destroys_empty_volumes(mounted: bool) -> None:
+    world = without_disks(**FULL_AGENTS)
+    world.operator.restore()
+    reach(world, lambda: phase(world) == "restoring")
+    if mounted:
+        reach(mount_all(world), lambda: phase(world) == "healthy")
+        assert_restarted(world)
+        return
+    reach(world, lambda: durable(world).deferred_restore is not None)
+    world.scheduler.kill()
+    reach(world, lambda: bool(durable(world).restores))
+
+
+def test_a_restore_that_is_requested_during_a_look_follows_it() -> None:
+    world = without_disks(size=1, backup_interval=1800.0)
+    reach(world, lambda: durable(world).members[0].tasks[-1].id == "etcd-1-3")
+    world.operator.restore()
+    reach(world, lambda: durable(world).deferred_restore is not None)
+    reach(world, lambda: bool(durable(world).restores))
+
+
+def test_the_operator_cancels_a_restore_when_the_data_is_back() -> None:
+    assert_restarted(scenarios.volumes_return_during_a_restore())
