@@ -246,8 +246,7 @@ def _prepare(given: str) -> Path:
 def _earlier_runs(values: Mapping[str, Any]) -> tuple[str, ...]:
     """The value of -start-empty that gives up the clusters of earlier runs, which ended with their
     Mesos.  Raises BadUsage."""
-    starts_empty = not (values["mesos_only"] or values["restore_from"] or values["adopt"])
-    if not starts_empty or (access := target_access(f.to_config(TargetConfig, values))) is None:
+    if values["mesos_only"] or (access := target_access(f.to_config(TargetConfig, values))) is None:
         return ()
     cluster = values["cluster_name"]
     owner = framework_name(cluster, values["framework_name"])
@@ -255,8 +254,10 @@ def _earlier_runs(values: Mapping[str, Any]) -> tuple[str, ...]:
         catalogue = BackupRepository(opener(access, cluster)(), cluster, time.time).catalogue()  # noqa: TID251
     except TargetFailed:
         return ()  # the scheduler reports it
-    timelines = never_ended(catalogue, owner)
-    if names := tuple(timeline.backups[0].name for timeline in timelines):
+    newest = [timeline.backups[0] for timeline in never_ended(catalogue, owner)]
+    if values["restore_from"] or values["adopt"]:
+        return tuple(last.name for last in newest if last.origin_flags or last.restored_from)
+    if names := tuple(last.name for last in newest):
         say(f"starting empty; the earlier cluster's backups are kept, up to {','.join(names)}")
     return names
 

@@ -25,7 +25,7 @@ events:
   backup_refused: The backup is permanently damaged.
   backup_missing: There is no backup.
   check_failed: The backup could not be checked.
-  data_returned: A lost member's agent has returned with the member's data.
+  data_returned: A lost member's agent has returned with the member's data, or the backup target shows that -restore-from was used before.
   cancelled: The operator has cancelled the restore.
   look_needed: The restore needs the room of volumes on which the last look found no data.
   place_found: An agent has offered enough resources for the member.
@@ -44,7 +44,7 @@ transitions:
   - {trigger: check_failed, source: choosing, conditions: attempts_left, before: [count_attempt, choose_anew], why: the backup target may respond later}
   - {trigger: check_failed, source: choosing, dest: failed, before: [count_attempt, give_up], why: the retry limit was reached}
 
-  - {trigger: data_returned, source: [choosing, launching], dest: none, before: go_back, why: the member's data contains every acknowledged write}
+  - {trigger: data_returned, source: [choosing, launching], dest: none, before: go_back, why: that data is newer than the backup}
   - {trigger: cancelled, source: [choosing, launching], dest: none, before: go_back, why: no new member exists yet}
   - {trigger: look_needed, source: launching, dest: none, before: [defer, go_back], why: a disk may have been mounted since the last look}
   - {trigger: place_found, source: launching, dest: fetching, before: launch_member, why: the member starts without data}

@@ -12,6 +12,7 @@ import json
 import re
 from collections.abc import Iterable, Mapping
 from functools import lru_cache, partial
+from typing import Any
 
 import cattrs
 from attrs import evolve, field, frozen, validators
@@ -101,6 +102,8 @@ ENCRYPTED_FORMAT = 2
 backup."""
 NEEDS_KEY = "is encrypted and needs a private key"
 """In every error about a missing or wrong key."""
+MISSING = "is missing at the backup target, which may not be mounted"
+"""In every error about a backup that is known to exist."""
 
 
 class NoKey(EtcdMesosError):
@@ -188,6 +191,10 @@ class Manifest:
     """What a majority of the members reported just before; None if they were not compared."""
     users: Users | None = None
     """The users just before, as the follower of the change log saw them; None if it did not."""
+    protections: Mapping[str, Any] = field(default={}, hash=False)
+    """The cluster's protections as JSON; empty in manifests of earlier versions."""
+    origin_flags: tuple[str, ...] = ()
+    """Each -restore-from or -adopt that this cluster, or one that it continues, was run with."""
 
     @property
     def public_keys(self) -> tuple[str, ...]:
@@ -238,6 +245,19 @@ class Catalogue:
     """The origins of the frameworks that an operator has removed or given up."""
     read_at: float
     """Unix time, by the clock that stamped the names."""
+
+    def lacks(self, name: str) -> bool:
+        """Return whether the backup `name` has left no file, and no later backup replaces it.
+
+        A bare mount point, a wrong bucket and an outdated replica all list without an error.
+        """
+        if not name or name in self.broken or name in dict(self.unfinished):
+            return False
+        return not any(
+            backup.name == name or (not backup.survivor and is_newer(backup.name, name))
+            for backup in self.backups
+            if origin_in(backup.name) == origin_in(name)
+        )
 
 
 # Which of several backups is the newest: the one that has most.  Dates are those of the hosts'

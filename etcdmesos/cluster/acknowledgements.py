@@ -8,8 +8,10 @@ from etcdmesos.cluster.data_loss import unacknowledged
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.queries.protections import missing_flags, weakened
 from etcdmesos.cluster.state.events import AcknowledgeAsked
-from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.protections import Protections
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.target_notes import notes_of, with_notes, without_notes
 from etcdmesos.statemachine.context import event_of
 
 
@@ -45,7 +47,18 @@ def _accept_protections(context: Context) -> Context:
     model = context.model
     if not (flags := missing_flags(model)):
         return accepted(context, "this scheduler has all of the cluster's protections")
-    context = context.update_record(protections=Protections.of(model.settings))
+    context = context.update(record=_with_own_protections(model, context.now))
     # The check requests a new backup if the keys have changed.
     context = context.update(checks=evolve(model.checks, due_at=context.now, outdated=True))
     return accepted(context, f"acknowledged that the cluster no longer has {' '.join(flags)}")
+
+
+def _with_own_protections(model: Model, now: float) -> Record:
+    """Return the record with only this scheduler's protections, which outrank all stored ones."""
+    own, former = Protections.of(model.settings), model.record.protections
+    record = evolve(model.record, protections=own)
+    # The last acknowledgement may be from a clock that was ahead.
+    at = max(model.unix_time(now), notes_of(record).protections_acknowledged_at + 1.0)
+    if (own.target, own.s3_endpoint) != (former.target, former.s3_endpoint):
+        record = without_notes(record)
+    return with_notes(record, protections_acknowledged_at=at) if own.target else record

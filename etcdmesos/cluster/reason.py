@@ -83,12 +83,17 @@ class Code(enum.Enum):
         "was never uninstalled: restart the schedulers with[ {flag} and] -restore-from=latest to "
         "restore it, or with -start-empty={backups} to give it up"
     )
+    ORIGIN_FLAG_USED = (
+        "not using {flag} again, because the cluster that used it has newer backups and was never "
+        "uninstalled: run etcd-mesos-ctl restore to restore that cluster, or restart the "
+        "schedulers with -start-empty={backups} to give it up and use the flag again"
+    )
     CHECKING_FOR_BACKUPS = (
         "it is unknown whether an earlier cluster has backups: waiting up to {seconds:g} s for the "
-        "backup target before starting an empty cluster[ ({said})]"
+        "backup target before starting a new cluster[ ({said})]"
     )
     TARGET_NOT_CHECKED = (
-        "starting an empty cluster without knowing whether an earlier cluster has backups, because "
+        "starting a new cluster without knowing whether an earlier cluster has backups, because "
         "the backup target cannot be read[: {said}]"
     )
     BESIDE_EARLIER_CLUSTER = (
@@ -753,7 +758,11 @@ class Code(enum.Enum):
         "in {target}"
     )
     NO_BACKUP = "there is no backup in {target}"
-    BACKUPS_NOT_READ = "the list of backups has not been read yet"
+    BACKUPS_NOT_READ = "the list of backups has not been read yet[ ({said})]"
+    BACKUPS_MISSING = (
+        "{said}: repair the target, or name another backup with etcd-mesos-ctl restore BACKUP "
+        "-at=end"
+    )
     RESTORING = "restoring from {source}, because {said}"
     RESTORE_BACKOFF = "retrying the restore in {left:.0f} s (attempt {attempt})"
     CHECKING_BACKUP = "locating and verifying the backup"

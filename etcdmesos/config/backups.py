@@ -138,6 +138,7 @@ def _restore_settings(config: SchedulerConfig, target: str) -> RestoreSettings:
         raise BadUsage(f"-restore-from={shown(text)}: {error}") from None
     restore = RestoreSettings(
         source=source,
+        typed_at=config.restore_at if source else "",
         automatic=config.restore_policy == "auto",
         older=config.restore_older,
         **s3,

@@ -283,7 +283,7 @@ class Operator:
         size = world.settings.cluster_size
         if waits & REBUILD_WAITED_FOR and model.settings.run_mode is not RunMode.REBUILD:
             world.restart_schedulers(run_mode=RunMode.REBUILD)
-        elif Code.EARLIER_CLUSTER_HAS_BACKUPS in waits:
+        elif waits & {Code.EARLIER_CLUSTER_HAS_BACKUPS, Code.ORIGIN_FLAG_USED}:
             self.restore(older=True)
         elif Code.UNREAD_COPIES_NEED_CONSENT in waits and world.healed:
             world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)

@@ -166,6 +166,6 @@ class ReachWatch:
     def _target_works(self) -> bool:
         world, storage = self._world, self._world.storage
         assert storage is not None
-        if storage.refusing or storage.stalled or storage.cutting:
+        if storage.refusing or storage.stalled or storage.cutting or storage.bare:
             return False
         return not world.network.is_cut(world.scheduler.host.name, BACKUPS)

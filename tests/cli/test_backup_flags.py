@@ -141,6 +141,7 @@ def test_the_moment_of_a_new_cluster() -> None:
     assert restoring(*given, "-restore-at=7").source == Source(at=Moment(revision=7))
     assert restoring(*given, "-restore-at=").source == Source()
     assert "10m before now is" in restoring(*given, "-restore-at", "-10m").meaning
+    assert restoring(*given, "-restore-at=-10m").typed_at == "-10m"
     assert restoring("-restore-at=-10m") == RestoreSettings()
 
 

@@ -14,11 +14,14 @@ from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.checking import Checker
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import TargetFailed
+from etcdmesos.adapters.restore.changes import found_at_target
+from etcdmesos.adapters.restore.checking import checked
 from etcdmesos.backups import manifest as manifests
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
+from etcdmesos.backups.source import Source
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -294,7 +297,32 @@ def test_a_closed_cluster_is_stored_again(site, new_url):
     if new_url:
         site.restart()
     site.run(65)
-    assert site.repairs("there is no backup" if new_url else "is missing").closed
+    assert site.repairs("is missing").closed
+
+
+def test_new_protections_lead_to_one_backup(site):
+    site.begin()
+    site.settings = evolve(site.settings, auto_reseed=False)
+    site.restart()
+    site.run(5)
+    site.play("backed-up")
+    site.run(65)
+    assert site.repository.catalogue().backups[0].protections["manual_reseed"]
+    assert (site.stats["count"], site.stats["under_way"], site.warnings) == (2, None, [])
+
+
+@both_listings
+def test_a_recovery_fails_to_read_a_target_without_its_backups(site):
+    site.begin()
+    name = site.stats["newest"]["name"]
+    for path in site.files("*"):
+        path.unlink()
+    check = c.CheckBackup(source=Source(), origin="", refused=(), seconds=1.0, expected=name)
+    with pytest.raises(TargetFailed, match="may not be mounted"):
+        checked(check, site.repository)
+    search = c.FindStoredChanges(cluster_id="c1", after=1, expected=name)
+    with pytest.raises(TargetFailed, match="may not be mounted"):
+        found_at_target(search, site.repository, None)
 
 
 def test_backups_that_do_not_help_are_not_repeated(site):

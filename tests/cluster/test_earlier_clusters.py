@@ -128,3 +128,51 @@ def test_a_manifest_names_its_owner_and_the_restored_backup(source, name):
     assert manifest.branch == Branch(
         backup=name, revision=9, first_revision=9 + restored.bump, at=restored.at
     )
+    assert manifest.origin_flags == ("-restore-from=latest",)
+
+
+EAST = "restore-from=s3://east/c/latest"
+USED = "origin_flag_used"
+
+
+def uses_flag(stage: Stage) -> bool:
+    stage.play("tick 1")
+    return any(isinstance(asked, (c.CheckBackup, c.FindOutsiders)) for asked in stage.asked)
+
+
+@pytest.mark.parametrize("flag", [EAST, "restore-from=latest", "adopt=http://old:2379"])
+def test_a_flag_is_used_once(flag):
+    stage = staged(f"given looking backups=yes {flag}")
+    assert not uses_flag(stage)
+    show(stage, origin_flags=(f"-{flag}",))
+    assert f"finding earlier_cluster: {USED}" in stage.play("tick 1000\nfindings")
+    assert f"why: {USED}" in stage.play(f"start\n{RECONNECT}\ncatalogue\ntick 1000")  # unmounted
+    assert not uses_flag(stage)
+    assert "answer accepted" in stage.play("restore\ntick 1")
+
+
+def test_a_failed_restore_does_not_fall_back_to_the_used_flag():
+    stage = show(staged(f"given looking backups=yes {EAST}"), origin_flags=(f"-{EAST}",))
+    assert USED in stage.play("restore\ntick 1\ndamaged\ntick 100")
+    assert stage.stored.restore.by_operator
+
+
+@pytest.mark.parametrize("flags", [f"restore-from={NAME}", f"{EAST} 'start_empty=[\"{NAME}\"]'"])
+def test_another_request_or_start_empty_ends_the_wait(flags):
+    stage = show(staged(f"given looking backups=yes {EAST}"), origin_flags=(f"-{EAST}",))
+    stage.play(f"start backups=yes {flags}\n{RECONNECT}")
+    assert uses_flag(show(stage, origin_flags=(f"-{EAST}",)))
+
+
+@pytest.mark.parametrize("source", ["", backed_up.name_at(900, "0a0b0c0d")])
+def test_a_manifest_of_an_earlier_version_shows_a_restore_from_elsewhere(source):
+    stage = show(staged(f"given looking backups=yes {EAST}"), restored_from=source)
+    assert uses_flag(stage) == (not source)
+
+
+def test_a_target_that_answers_late_withdraws_the_restore():
+    stage = staged("given looking backups=yes restore-from=latest\noutcome failed backed\ntick 61")
+    assert "backups_not_read" in stage.play("checked 100\ntick 1")
+    assert not launches(stage)
+    assert f"why: {USED}" in show(stage, origin_flags=("-restore-from=latest",)).play("tick 1")
+    assert not launches(stage)

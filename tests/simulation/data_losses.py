@@ -14,6 +14,7 @@ from etcdmesos.simulation.faults.base import at_order
 from etcdmesos.simulation.faults.masters import MasterAway
 from etcdmesos.simulation.faults.outages import MINUTES, ORDER_ARRIVES, SurvivorOlderThanBackup
 from etcdmesos.simulation.faults.records import FlagForgotten, RecordLost, RecordRolledBack
+from etcdmesos.simulation.faults.targets import BareMountPoint
 from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
@@ -68,9 +69,9 @@ def the_power_fails_after_a_rebuild(cores: Cores | None = None) -> World:
     return world
 
 
-def the_site_is_lost(cores: Cores | None = None) -> World:
+def the_site_is_lost(cores: Cores | None = None, **options: Any) -> World:
     """Only the backups are left, and the scheduler starts with its usual flags."""
-    world = _written_to(cores, agents=3, backup_interval=1800.0)
+    world = _written_to(cores, agents=3, backup_interval=1800.0, **options)
     lose_data(world, 3)
     reach(world, lambda: phase(world) == "lost")
     world.run(20.0)
@@ -79,6 +80,31 @@ def the_site_is_lost(cores: Cores | None = None) -> World:
     world.run(400.0)
     assert not durable(world).members
     world.operator.rebuild_when_asked()
+    return world
+
+
+def a_restored_site_is_lost(cores: Cores | None = None) -> World:
+    """The usual flags still have -restore-from."""
+    return the_site_is_lost(cores, restore_from=True)
+
+
+def the_scheduler_boots_without_its_target(cores: Cores | None = None) -> World:
+    """The only survivor is older than the backup, which is mounted within -reseed-timeout."""
+    world = healthy(cores, 3, cluster_size=3, reseed_timeout=300.0, backup_interval=1800.0)
+    world.run(20.0)
+    survivor, *others = sorted(world.executors.running, key=lambda e: bool(e.etcd.raft.leadership))
+    for other in others:
+        world.network.cut(survivor.container.host.name, other.container.host.name)
+    world.run(15.0)
+    world.operator.back_up()
+    world.run(15.0)
+    world.inject(BareMountPoint(pick=1, seconds=0.0))
+    for other in others:
+        other.container.host.disk.delete(other.etcd.options.data_directory)
+        other.kill()
+    world.network.heal_all()
+    world.run(MINUTES + 60.0)
+    assert durable(world).reseeds[-1].backup
     return world
 
 
@@ -225,6 +251,8 @@ ALL = (
     the_master_is_away_while_a_seed_serves,
     the_power_fails_after_a_rebuild,
     the_site_is_lost,
+    a_restored_site_is_lost,
+    the_scheduler_boots_without_its_target,
     the_survivor_is_older_than_the_backup,
     empty_volumes_fill_the_agents,
 )

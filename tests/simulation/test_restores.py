@@ -12,7 +12,9 @@ from etcdmesos.simulation.backups.storage import PARTY
 from etcdmesos.simulation.faults.recoveries import BackupRots, EverybodyKilled, at_stage
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
+from tests.simulation.worst_moments import durable, healthy, phase, reach
 
 WITHIN = 120.0
 FETCHING = 2
@@ -114,3 +116,18 @@ def test_a_new_cluster_waits_for_its_backup_and_never_begins_empty() -> None:
     phase, restores, waits = ended(world)
     assert (phase, restores) == ("bootstrapping", 0)
     assert Code.RESTORE_GIVEN_UP in waits
+
+
+def test_a_used_flag_restores_nothing_if_the_target_returns_late() -> None:
+    world = healthy(None, 3, cluster_size=3, backup_interval=1800.0, restore_from=True)
+    world.run(20.0)
+    lose_data(world, 3)
+    world.run(60.0)
+    world.storage.refusing = True
+    world.records.restore(None)
+    world.restart_schedulers()
+    reach(world, lambda: phase(world) == "restoring")
+    world.storage.refusing = False
+    world.run(100.0)
+    assert durable(world).unended_backups
+    assert not durable(world).members

@@ -77,9 +77,12 @@ class BackupRepository:
                 return name
             seconds += 1.0
 
-    def catalogue(self) -> Catalogue:
-        """What the target has.  Raises TargetFailed."""
-        return self._reader.read(self._wall_clock())
+    def catalogue(self, expected: str = "") -> Catalogue:
+        """List the backups.  Raises TargetFailed, also if the backup `expected` is missing."""
+        catalogue = self._reader.read(self._wall_clock())
+        if catalogue.lacks(expected):
+            raise TargetFailed(f"{expected} {names.MISSING}")
+        return catalogue
 
     def save_index(self) -> None:
         """Update the index from the last catalogue, if that is due and the target allows it.  Only

@@ -37,7 +37,7 @@ def found_at_target(
     command: FindStoredChanges, repository: BackupRepository, recent: Segment | None
 ) -> ChangesFound:
     """Reads every segment that is needed.  Raises TargetFailed and NoKey."""
-    log, after = _log(command, repository, recent), command.after
+    log, after = _log(command, repository, recent, command.expected), command.after
     end, last, size, damage = max(after, log.end().revision), after, 0, ""
     try:
         for revision in log.revisions(after, end):
@@ -80,8 +80,10 @@ def _log(
     command: FindStoredChanges | PublishChanges,
     repository: BackupRepository,
     recent: Segment | None,
+    expected: str = "",
 ) -> Log:
-    view = RepositoryView(repository.catalogue(), repository.log, recent, command.suspect_logs)
+    catalogue = repository.catalogue(expected)
+    view = RepositoryView(catalogue, repository.log, recent, command.suspect_logs)
     return view.log_of_cluster(command.cluster_id)
 
 

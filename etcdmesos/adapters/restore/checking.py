@@ -68,7 +68,8 @@ def _sound(
     recent: Segment | None,
 ) -> RestorePoint:
     """Raises Unsound, NoSuchBackup and TargetFailed."""
-    view = RepositoryView(repository.catalogue(), repository.log, recent, command.suspect_logs)
+    catalogue = repository.catalogue(command.expected)
+    view = RepositoryView(catalogue, repository.log, recent, command.suspect_logs)
     request = command.request
     if built is None:
         request = evolve(request, source=evolve(request.source, at=None), with_log=False)

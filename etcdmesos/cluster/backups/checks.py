@@ -6,8 +6,8 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import Catalogue, is_newer, origin_of
-from etcdmesos.backups.purpose import AFTER_FAILED_CHECK
+from etcdmesos.backups.manifest import MISSING, Catalogue, is_newer, origin_of
+from etcdmesos.backups.purpose import AFTER_FAILED_CHECK, FOR_PROTECTIONS
 from etcdmesos.backups.restorable import Fault, in_turn, lacks
 from etcdmesos.backups.source import NO_WHOLE
 from etcdmesos.change_log.model import OpenLog
@@ -15,8 +15,9 @@ from etcdmesos.cluster.backups.listed import with_catalogue
 from etcdmesos.cluster.backups.schedule import ask_for_backup, chosen, size_of
 from etcdmesos.cluster.queries.copies import base_backups, installation
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.known_backups import missing_backups
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
-from etcdmesos.cluster.queries.protections import in_force, with_protections
+from etcdmesos.cluster.queries.protections import in_force, target_has_protections, with_protections
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.commands import (
     CheckRestorable,
@@ -27,6 +28,7 @@ from etcdmesos.cluster.state.commands import (
 )
 from etcdmesos.cluster.state.events import RestorableChecked
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.target_notes import notes_of
 from etcdmesos.statemachine.context import event_of
 
 EVERY, RETRY = 60.0, 15.0
@@ -78,7 +80,11 @@ def take_restorable(context: Context) -> Context:
     if context.model.checks.lost:
         return context
     fault = event.fault or _unfit(context.model, context.now)
-    return _report(context, fault) if fault else _note(context, fault="", repairs=0)
+    if fault:
+        return _report(context, fault)
+    if not target_has_protections(context.model):
+        context = ask_for_backup(context, FOR_PROTECTIONS)
+    return _note(context, fault="", repairs=0)
 
 
 def _with_logs(context: Context, check: CheckRestorable, event: RestorableChecked) -> Context:
@@ -95,14 +101,24 @@ def note_catalogue(context: Context, catalogue: Catalogue) -> Context:
     """Use a list that was read from the target, and report if it lacks the newest backup."""
     newest = next(base_backups(context.model), None)
     expected = context.model.checks.lost or (newest.name if newest else "")
+    if catalogue.lacks(known := notes_of(context.model.record).newest_backup):
+        expected = known
     context = with_catalogue(context, catalogue)
     context = context.update(record=with_protections(context.model.record, context.model))
+    if missing_backups(context.model):
+        context = look_again_soon(context)
     found = next(base_backups(context.model), None)
     superseded = found is not None and is_newer(found.name, expected)
     if not expected or superseded or expected in installation(context.model).by_name:
-        return _note(context, lost="")
-    what = NO_WHOLE if expected in catalogue.broken else "is missing at the backup target"
+        return _note(context, lost="", fault="") if context.model.checks.lost else context
+    what = NO_WHOLE if expected in catalogue.broken else MISSING
     return _report(_note(context, lost=expected), Fault(f"{expected} {what}"))
+
+
+def look_again_soon(context: Context) -> Context:
+    """Read the list again soon, because the target may be mounted by then."""
+    view = context.model.backups
+    return context.update(backups=evolve(view, look_at=min(view.look_at, context.now + RETRY)))
 
 
 def _unfit(model: Model, now: float) -> Fault | None:

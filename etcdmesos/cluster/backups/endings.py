@@ -12,7 +12,12 @@ from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.backups.timelines import never_ended
 from etcdmesos.cluster.backups.schedule import plan_look
 from etcdmesos.cluster.queries.new_cluster import awaits
-from etcdmesos.cluster.safety.origin import is_abandoned, unended_backups, wait_for_target
+from etcdmesos.cluster.safety.origin import (
+    awaits_flag,
+    is_abandoned,
+    unended_backups,
+    wait_for_target,
+)
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import Command, MarkUninstalled
 from etcdmesos.cluster.state.model import Context
@@ -47,9 +52,11 @@ def take_mark_outcome(context: Context, command: Command) -> Context:
 
 
 def look_for_timelines(context: Context) -> Context:
-    """Read the backup target before an empty cluster is bootstrapped."""
+    """Read the backup target before a new cluster is bootstrapped, restored or adopted."""
     model, now, view = context.model, context.now, context.model.backups
-    if model.settings.backups is None or not awaits(model.record, Origin.EMPTY):
+    if model.settings.backups is None or not (
+        awaits(model.record, Origin.EMPTY) or awaits_flag(model)
+    ):
         return context
     if model.endings.looking_since is None:
         context = _update(context, looking_since=now)

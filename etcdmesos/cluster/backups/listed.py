@@ -5,7 +5,10 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, Manifest, newest_first
+from etcdmesos.cluster.queries.known_backups import missing_backups, newest_with_quorum
+from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.state.target_notes import notes_of, with_notes
 
 
 def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
@@ -28,8 +31,24 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
     )
 
 
+def note_target(context: Context) -> Context:
+    """Save the protections and the newest backup that the target lists."""
+    model = context.model
+    if model.backups.catalogue is None or not model.in_charge:
+        return context
+    record, newest = with_protections(model.record, model), newest_with_quorum(model)
+    if newest not in ("", notes_of(record).newest_backup) and not missing_backups(model):
+        record = with_notes(record, newest_backup=newest, backups_unknown=False)
+    return context if record is model.record else context.update(record=record)
+
+
 def with_backup(context: Context, manifest: Manifest) -> Context:
     """Add a backup that was just verified."""
+    if context.model.in_charge and not manifest.survivor:
+        # It replaces a missing backup even if the clock gave it an earlier name.
+        record = context.model.record
+        record = with_notes(record, newest_backup=manifest.name, backups_unknown=False)
+        context = context.update(record=record)
     return _replace(context, manifest.name, manifest)
 
 

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from etcdmesos.backups import purpose
-from etcdmesos.backups.manifest import SNAPSHOT, Branch, Manifest, is_name, origin_in, origin_of
+from etcdmesos.backups.manifest import Branch, Manifest
 from etcdmesos.cluster.backups.undo import earlier_restore
+from etcdmesos.cluster.queries.known_backups import ancestor, lineage_backups, restored_backup
+from etcdmesos.cluster.queries.protections import in_force
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.protections import to_manifest
 from etcdmesos.cluster.state.record import Member, Record
-from etcdmesos.cluster.state.reseed import Reseeded
-from etcdmesos.cluster.state.restore import Restored, RestorePoint
+from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.settings import BackupSettings
+from etcdmesos.cluster.state.target_notes import notes_of
 from etcdmesos.cluster.state.views import BackupRun
 
 
@@ -42,6 +45,8 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
         unchanged_from=0 if run.survivor else _unchanged_from(record, report.revision),
         data_hash=run.data_hash,
         users=run.users,
+        protections=to_manifest(in_force(model), notes_of(record).protections_acknowledged_at),
+        origin_flags=_origin_flags(model),
     )
 
 
@@ -78,7 +83,7 @@ def _branch(record: Record, generation: int) -> Branch | None:
     for recovery in record.recoveries:
         if recovery.generation == generation:
             return Branch(
-                backup=_backup_of(recovery),
+                backup=restored_backup(recovery),
                 revision=recovery.revision,
                 first_revision=recovery.revision + recovery.bump,
                 at=recovery.at,
@@ -86,15 +91,8 @@ def _branch(record: Record, generation: int) -> Branch | None:
     return None
 
 
-def ancestor(record: Record) -> str:
-    """The backup of another framework that this cluster was restored from; "" for none."""
-    own = origin_of(record.framework_id)
-    names = map(_backup_of, reversed(record.restores))
-    return next((name for name in names if name and origin_in(name) != own), "")
-
-
-def _backup_of(recovery: Reseeded | Restored) -> str:
-    """The name of the backup that it restored, without folder and suffix; "" for other data."""
-    source = recovery.source if isinstance(recovery, Restored) else recovery.backup
-    name = source.rpartition("/")[2].removesuffix(SNAPSHOT)
-    return name if is_name(name) else ""
+def _origin_flags(model: Model) -> tuple[str, ...]:
+    """Return the flags that must not start another cluster in place of this one."""
+    flags = {flag for backup in lineage_backups(model) for flag in backup.origin_flags}
+    flags |= {notes_of(model.record).origin_flag, model.settings.origin_flag}
+    return tuple(sorted(flags - {""}))

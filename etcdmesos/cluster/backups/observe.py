@@ -6,16 +6,19 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, origin_of
 from etcdmesos.backups.purpose import MANUAL
-from etcdmesos.cluster.backups.checks import note_catalogue, note_new_backup
+from etcdmesos.cluster.backups.checks import look_again_soon, note_catalogue, note_new_backup
 from etcdmesos.cluster.backups.listed import with_backup, without_backup
 from etcdmesos.cluster.backups.schedule import awaits_undo, fail, with_run
 from etcdmesos.cluster.leftovers.upload import note_upload
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.queries.copies import base_backups
+from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.known_backups import missing_backups
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.settings import BackupSettings
+from etcdmesos.cluster.state.target_notes import notes_of
 from etcdmesos.cluster.state.views import BackupRun, BackupStage
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import BackupReport, BadMessage, Sending
@@ -31,12 +34,26 @@ def take_catalogue(context: Context) -> Context:
     if settings is None:
         return context
     catalogue, view = event_of(context, e.CatalogueRead).catalogue, context.model.backups
+    if _hides_needed_backups(context, catalogue):
+        return look_again_soon(context)
     context, due_at = note_catalogue(context, catalogue), view.due_at
     if not view.failures and view.run is None and not context.model.checks.lost:
         due_at = _next(context, settings, catalogue)
         if view.catalogue is not None:
             due_at = min(due_at, view.due_at)  # a backup dated in the future delays nothing
     return context.update(backups=evolve(context.model.backups, due_at=due_at))
+
+
+def _hides_needed_backups(context: Context, catalogue: Catalogue) -> bool:
+    """Return whether the newest backup has vanished while no quorum can replace it.
+
+    As after a failed read, the earlier list then stays: it may prove that a backup is newer than
+    every survivor.
+    """
+    model = context.model
+    listed_before = model.backups.catalogue is not None and not missing_backups(model)
+    vanished = listed_before and catalogue.lacks(notes_of(model.record).newest_backup)
+    return vanished and not assess(model, context.now).serving
 
 
 def _next(context: Context, settings: BackupSettings, catalogue: Catalogue) -> float:

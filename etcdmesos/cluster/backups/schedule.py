@@ -12,6 +12,7 @@ from attrs import evolve
 
 from etcdmesos.backups import purpose
 from etcdmesos.backups.manifest import origin_of
+from etcdmesos.cluster.backups.listed import note_target
 from etcdmesos.cluster.backups.manifest import manifest_of
 from etcdmesos.cluster.corruption.comparing import agreed_since, suspected, wait_for_comparison
 from etcdmesos.cluster.cutover import published, revision_of
@@ -129,6 +130,7 @@ def look_at_backups(context: Context) -> Context:
 
 def plan_look(context: Context) -> Context:
     """Read the list of backups when that is due."""
+    context = note_target(context)
     view, settings = context.model.backups, context.model.settings.backups
     if settings is None or context.model.under_way(ReadCatalogue):
         return context

@@ -17,9 +17,11 @@ from etcdmesos.cluster.migration.losses import PEERS, losses, tolerated
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import etcd_options
 from etcdmesos.cluster.queries.mixed_versions import mixing_blocker
-from etcdmesos.cluster.queries.new_cluster import awaits, new_cluster_blocker
+from etcdmesos.cluster.queries.new_cluster import awaits
 from etcdmesos.cluster.queries.versions import running_versions
 from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import UseOriginFlag
 from etcdmesos.cluster.state.commands import Command, FindOutsiders
 from etcdmesos.cluster.state.events import OutsidersFound
 from etcdmesos.cluster.state.model import Context, Model
@@ -57,7 +59,7 @@ def adopts(model: Model) -> bool:
 def adopt_if_new(context: Context) -> Context:
     """Look at the cluster that -adopt names, and take it in once nothing stands in the way."""
     model, view = context.model, context.model.adoption
-    if not adopts(model) or new_cluster_blocker(model) is not None:
+    if not adopts(model) or not gate.allows(model, UseOriginFlag(), context.now):
         return context
     fresh = view.found is not None and view.found_at == context.now
     if view.found is not None and fresh and not any(objections(model, view.found, context.now)):

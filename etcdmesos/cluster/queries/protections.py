@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import reduce
+from itertools import groupby
 
 from attrs import evolve
 
+from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.queries.copies import backups
+from etcdmesos.cluster.queries.known_backups import lineage_backups
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.protections import Protections
+from etcdmesos.cluster.state.protections import UNPROTECTED, Protections, from_manifest, portable
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Settings
+from etcdmesos.cluster.state.target_notes import notes_of, with_notes
 from etcdmesos.units import exact_duration
 
 
@@ -32,15 +37,47 @@ def reseed_timeout(model: Model) -> float:
 
 
 def with_protections(record: Record, model: Model) -> Record:
-    """Return `record` with the protections that the flags and the newest backup add."""
+    """Return `record` with the protections that the flags and the backups add."""
     merged = _merged(record.protections, model.settings)
-    if record.served and merged.target and not record.protections.target:
+    existed = record.served or model.store.rebuilding
+    if existed and merged.target and not record.protections.target:
         merged = evolve(merged, keys_unknown=True)
+        record = with_notes(record, backups_unknown=model.store.rebuilding)
+    model = model if record is model.record else evolve(model, record=record)
     if merged.keys_unknown and model.backups.catalogue is not None:
         merged = evolve(merged, keys_unknown=False)
-        for newest in backups(evolve(model, record=record))[:1]:
+        for newest in backups(model)[:1]:
             merged = merged.merged(Protections(public_keys=newest.public_keys))
+    stored, acknowledged_at = _at_target(lineage_backups(model))
+    notes = notes_of(record)
+    if merged.public_keys and notes.newest_backup:
+        # Otherwise write access to the target would be enough to read all later backups.
+        stored = evolve(stored, public_keys=())
+    if acknowledged_at >= notes.protections_acknowledged_at:
+        merged = merged.merged(stored)
+    if acknowledged_at > notes.protections_acknowledged_at:
+        record = with_notes(record, protections_acknowledged_at=acknowledged_at)
     return record if merged == record.protections else evolve(record, protections=merged)
+
+
+@memoised
+def _at_target(manifests: tuple[Manifest, ...]) -> tuple[Protections, float]:
+    """Return the strongest protections since the last acknowledgement, and its time.
+
+    The newest manifest is not enough: its scheduler may have seen neither the record nor the older
+    backups.
+    """
+    copies = [from_manifest(stored) for stored, _ in groupby(m.protections for m in manifests)]
+    last = max((at for _, at in copies), default=0.0)
+    current = (protections for protections, at in copies if at == last)
+    return reduce(Protections.merged, current, UNPROTECTED), last
+
+
+def target_has_protections(model: Model) -> bool:
+    """Return whether a rebuilt record would get the protections that are in force."""
+    stored, acknowledged_at = _at_target(lineage_backups(model))
+    current = acknowledged_at >= notes_of(model.record).protections_acknowledged_at
+    return current and stored.merged(portable(in_force(model))) == stored
 
 
 def missing_flags(model: Model) -> tuple[str, ...]:

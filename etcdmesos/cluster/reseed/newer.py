@@ -28,6 +28,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.state.target_notes import notes_of
 from etcdmesos.cluster.state.views import LogSearch, UnreadBackup
 from etcdmesos.statemachine.context import event_of
 
@@ -80,8 +81,11 @@ def search_log(context: Context) -> Context:
 
 def _search_target(context: Context, after: int) -> Context:
     cluster_id, suspect = context.model.record.cluster_id, context.model.record.suspect_logs
+    known = notes_of(context.model.record).newest_backup
     return context.ask(
-        c.FindStoredChanges(cluster_id=cluster_id, after=after, suspect_logs=suspect)
+        c.FindStoredChanges(
+            cluster_id=cluster_id, after=after, suspect_logs=suspect, expected=known
+        )
     )
 
 
@@ -165,6 +169,7 @@ def _check(context: Context, source: Source) -> Context:
     check = c.CheckBackup(
         source=source,
         origin="",
+        expected=source.name,
         suspect_logs=model.record.suspect_logs,
         refused=change_log.damaged_segments(model),
         seconds=settings.check_limit,

@@ -206,7 +206,8 @@ def _holding(context: Context, reseed: Reseed) -> Decision | NotYet:
     patience = 0.0 if reseed.living else reseed_timeout(model)
     ends_at = due.until or _ends_at(model, limit + patience)
     # Another attempt tries the newer copy again.
-    if context.now < ends_at and due.reason.code not in (Code.COPY_NEWER, Code.COPY_JUST_LOST):
+    final = (Code.COPY_NEWER, Code.COPY_JUST_LOST, Code.AUTO_RESEED_DISABLED)
+    if context.now < ends_at and due.reason.code not in final:
         return NotYet(ends_at, due.reason)
     return d.GivenUp(why=f"no seed member could start: {due.reason}")
 

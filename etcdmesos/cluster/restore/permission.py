@@ -27,6 +27,7 @@ from etcdmesos.cluster.state.events import BackupDamaged, RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
 from etcdmesos.cluster.state.restore import RestorePoint
+from etcdmesos.cluster.state.target_notes import notes_of
 from etcdmesos.errors import BadUsage
 
 OLDER = "; to restore an older one, name it, or run etcd-mesos-ctl restore -older"
@@ -78,6 +79,11 @@ def origin_wanted(model: Model, source: Source) -> str:
     other clusters of the same name may share the target; for a new cluster, ""."""
     own = model.record.served and source.own
     return origin_of(model.record.framework_id) if own else ""
+
+
+def expected_backup(model: Model, source: Source) -> str:
+    """Return the backup that the target must list before `source` is looked up there, or ""."""
+    return notes_of(model.record).newest_backup if source.own else ""
 
 
 def known_backup(model: Model, source: Source, *, living: bool = False) -> Manifest | None:

@@ -23,7 +23,13 @@ from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
-from etcdmesos.cluster.restore.permission import awaits_answer, failure_of, origin_wanted, room
+from etcdmesos.cluster.restore.permission import (
+    awaits_answer,
+    expected_backup,
+    failure_of,
+    origin_wanted,
+    room,
+)
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreOverLiving
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
@@ -128,6 +134,7 @@ def backup_check(model: Model, source: Source, refused: tuple[str, ...] = ()) ->
     return CheckBackup(
         source=source,
         origin=origin_wanted(model, source),
+        expected=expected_backup(model, source),
         owner=model.record.framework_name,
         refused=refused,
         suspect_logs=model.record.suspect_logs,

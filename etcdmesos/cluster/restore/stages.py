@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import NEEDS_KEY
+from etcdmesos.backups.manifest import MISSING, NEEDS_KEY
 from etcdmesos.backups.source import SNAPSHOT_ALONE, Source
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.membership.bootstrap import nobody_vouched_for
@@ -22,8 +22,9 @@ from etcdmesos.cluster.queries.kept_data import blocking_placement, returned_dat
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import all_ended, reachable_members
 from etcdmesos.cluster.queries.missing_data import just_missed
-from etcdmesos.cluster.queries.new_cluster import awaits, new_cluster_blocker
+from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.queries.recovery_attempt import command_failure, report_of, seed_started
+from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import newer
 from etcdmesos.cluster.reseed.orders import fetching
 from etcdmesos.cluster.reseed.seed import Failed, judge, plan_verification
@@ -34,6 +35,7 @@ from etcdmesos.cluster.restore.decisions import RESTORE, Begun
 from etcdmesos.cluster.restore.permission import (
     awaits_answer,
     end_loan,
+    expected_backup,
     failure_of,
     lend,
     objection_to_restore,
@@ -45,7 +47,8 @@ from etcdmesos.cluster.restore.permission import (
 )
 from etcdmesos.cluster.restore.rollback import rollback_blocker
 from etcdmesos.cluster.safety import gate
-from etcdmesos.cluster.safety.acts import RestoreLost, Wait
+from etcdmesos.cluster.safety.acts import RestoreLost, UseOriginFlag, Wait
+from etcdmesos.cluster.safety.origin import awaits_flag, blocking_timelines, unchecked_flag_blocker
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
@@ -109,6 +112,10 @@ def plan_restore(context: Context) -> Context:
         return context
     if restore.stage in _BEFORE_THE_MEMBER and restore_blocker(context.model):
         return context  # another scheduler may be able to
+    if restore.stage in _BEFORE_THE_MEMBER and blocking_timelines(context.model):
+        # The target has answered late, and shows that -restore-from was used before.
+        context = decide(RESTORE, context, d.DataReturned())
+        return context.update_record(starts_from=Origin.BACKUP).check_again()
     due = d.DataReturned() if _data_returned(context) else _DUE[restore.stage](context, restore)
     if isinstance(due, NotYet):
         context = context if due.until is None else context.wake_by(due.until)
@@ -163,7 +170,8 @@ def _launching(context: Context, restore: Restore) -> Decision | NotYet:
     reported = model.mesos.since + model.settings.reconcile_first if model.record.served else 0.0
     if now < (at := max(model.restoring.again_at, reported)):
         return NotYet(at)
-    places = () if new_cluster_blocker(model) else places_for(model, usable(model, now), 1, now)
+    blocker = new_cluster_blocker(model) or unchecked_flag_blocker(model)
+    places = () if blocker else places_for(model, usable(model, now), 1, now)
     return d.PlaceFound(places=places) if places else _without_room(model, restore, now)
 
 
@@ -271,6 +279,7 @@ def _check_backup(context: Context, restore: Restore) -> Context:
         CheckBackup(
             source=restore.source,
             origin=origin_wanted(context.model, restore.source),
+            expected=expected_backup(context.model, restore.source),
             owner=context.model.record.framework_name,
             refused=tuple(restore.refused),
             suspect_logs=context.model.record.suspect_logs,
@@ -320,11 +329,11 @@ def begin(
 
 def restore_if_new(context: Context) -> Context:
     """Restore a new cluster that was started with -restore-from; it is tried only once."""
-    settings, record = context.model.settings.restore, context.model.record
-    if settings.source is None or not awaits(record, Origin.BACKUP):
+    settings = context.model.settings.restore
+    if settings.source is None or not awaits_flag(context.model):
         return context
-    if record.restore is not None and record.restore.source == settings.source:
-        return context  # given up, which status shows
+    if not gate.allows(context.model, UseOriginFlag(), context.now):
+        return context
     why = "-restore-from is set" + (f", and {settings.meaning}" if settings.meaning else "")
     context = begin(context, settings.source, why, older=settings.older)
     if settings.refusal:
@@ -438,6 +447,9 @@ def take_restore_outcome(context: Context, command: c.Command) -> Context:
         if choosing.by_operator and NEEDS_KEY in reason:
             # The operator waits for an answer.  No backup is refused, so no older one is tried.
             return decide(RESTORE, context, d.BackupMissing(why=reason))
+        if choosing.by_operator and MISSING in reason:
+            why = str(Reason(Code.BACKUPS_MISSING, said=reason))
+            return decide(RESTORE, context, d.BackupMissing(why=why))
         return again(context, choosing, reason)
     if isinstance(command, c.CheckBackup):
         return newer.take_check_failure(context, command.source, reason)

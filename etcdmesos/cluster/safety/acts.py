@@ -50,6 +50,11 @@ class BootstrapEmpty(Act):
 
 
 @frozen
+class UseOriginFlag(Act):
+    """Start a new cluster with the data that -restore-from or -adopt names."""
+
+
+@frozen
 class StopTask(Act):
     """Kill a task.  Mesos then deletes its sandbox: within a minute if the disk is full."""
 

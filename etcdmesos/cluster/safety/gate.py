@@ -58,6 +58,7 @@ When is a copy discarded?
 - What reseeds set aside in a sandbox is deleted after the cluster has been healthy for a day.
 - A backup is deleted only if -backup-keep does not keep it, and no reseed or restore is in
   progress.  The last one before each reseed or restore stays, and the last one that passed a drill.
+- A target that lacks the newest known backup counts as unreadable, and nothing is deleted there.
 
 When are writes stopped?
 
@@ -67,7 +68,7 @@ When are writes stopped?
 - When etcd raises CORRUPT.  That is disarmed only after a corrupt member has been removed, and all
   voters agree.
 
-`origin.py` says when an empty cluster may be bootstrapped.
+`origin.py` says when a new cluster may be bootstrapped, restored or adopted.
 """
 
 from __future__ import annotations
@@ -85,6 +86,7 @@ from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.known_backups import missing_backups
 from etcdmesos.cluster.queries.launch_config import READS_ONLY, current_launch_config, differences
 from etcdmesos.cluster.queries.leftovers import ignores_hold
 from etcdmesos.cluster.queries.members import down_reason, statuses
@@ -338,7 +340,7 @@ def _may_delete_backup(model: Model, act: acts.DeleteOldBackup, now: float) -> V
 def expired_backups(model: Model) -> tuple[str, ...]:
     """Return the backups that are past their retention and no longer needed, oldest first."""
     settings, catalogue = model.settings.backups, model.backups.catalogue
-    if settings is None or catalogue is None:
+    if settings is None or catalogue is None or missing_backups(model):
         return ()
     needed = {restored.before for restored in model.record.restores}
     needed |= {leftover.backup for leftover in model.record.leftovers}
@@ -374,6 +376,7 @@ def _expired(
 
 _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
     acts.BootstrapEmpty: lambda model, _, now: origin.may_bootstrap_empty(model, now),
+    acts.UseOriginFlag: lambda model, _, now: origin.may_use_origin_flag(model, now),
     acts.StopTask: _may_stop_task,
     acts.RemoveFromCluster: _may_remove,
     acts.DefragmentMember: _may_defragment,

@@ -12,14 +12,16 @@
    operator has abandoned.  The record lists them, so a scheduler that cannot see them waits too.
    A target that cannot be read delays the bootstrap only for a limited time.
 
-The third condition also applies to a new cluster that is restored or adopted.
+The third condition also applies to a new cluster that is restored or adopted.  So does the fourth,
+for the timelines that have used the same flag: a flag that stays in the configuration must not
+replace a cluster with the data that it once began with.
 """
 
 from __future__ import annotations
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import origin_in
+from etcdmesos.backups.manifest import Manifest, origin_in
 from etcdmesos.cluster.queries.new_cluster import (
     awaits,
     empty_bootstrap_blocker,
@@ -31,7 +33,9 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin, Record
+from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import RunMode, Settings
+from etcdmesos.cluster.state.target_notes import notes_of, with_notes
 
 FAILING_TARGET, SLOW_TARGET = 60.0, 300.0
 """A bootstrap waits this many seconds for the list of backups.
@@ -52,26 +56,86 @@ def may_bootstrap_empty(model: Model, now: float) -> Verdict:
     return wait_for_target(model, now) or Granted()
 
 
+def may_use_origin_flag(model: Model, now: float) -> Verdict:
+    """Grant `UseOriginFlag` if the last two conditions of this module hold."""
+    if (reason := new_cluster_blocker(model) or blocking_timelines(model)) is not None:
+        return Wait(reason)
+    return wait_for_target(model, now) or Granted()
+
+
+def awaits_flag(model: Model) -> bool:
+    """Return whether this scheduler has yet to act on its -restore-from or -adopt."""
+    record, source = model.record, model.settings.restore.source
+    if model.settings.adopt:
+        return awaits(record, Origin.ADOPTED)
+    if source is None or not awaits(record, Origin.BACKUP):
+        return False
+    restore = record.restore
+    return restore is None or (restore.stage is RestoreStage.FAILED and restore.source != source)
+
+
+def _restores_by_flag(record: Record) -> bool:
+    """Return whether -restore-from has begun a restore that has no member yet."""
+    restore = record.restore
+    if restore is None or restore.by_operator:
+        return False
+    return is_new(record) and restore.stage is not RestoreStage.FAILED
+
+
+def unchecked_flag_blocker(model: Model) -> Reason | None:
+    """Return a blocker if -restore-from reads this cluster's target, and that is not listed yet.
+
+    The restore began after the time limit.  The target may answer it before the next listing.
+    """
+    restore = model.record.restore
+    if restore is None or restore.source.path or restore.source.folder:
+        return None
+    unlisted = model.settings.backups is not None and model.backups.catalogue is None
+    return Reason(Code.BACKUPS_NOT_READ) if unlisted and _restores_by_flag(model.record) else None
+
+
 def blocking_timelines(model: Model) -> Reason | None:
-    """Return a blocker if an earlier cluster's backups forbid the bootstrap, or None."""
+    """Return a blocker if an earlier cluster's backups forbid a new cluster, or None."""
     if not (names := unended_backups(model)):
         return None
+    if model.record.origin is not Origin.EMPTY:
+        flag = notes_of(model.record).origin_flag
+        return Reason(Code.ORIGIN_FLAG_USED, backups=",".join(names), flag=flag)
     missing = "-backup-url" if model.settings.backups is None else ""
     return Reason(Code.EARLIER_CLUSTER_HAS_BACKUPS, backups=",".join(names), flag=missing)
 
 
 def unended_backups(model: Model) -> tuple[str, ...]:
-    """Return the newest backup of each timeline that blocks the bootstrap.
+    """Return the newest backup of each timeline that blocks a new cluster.
 
     A timeline that has vanished still blocks it, because its folder may not be mounted.
     """
-    if not awaits(model.record, Origin.EMPTY):
+    record = model.record
+    undecided = is_new(record) and (record.restore is None or _restores_by_flag(record))
+    if record.origin is Origin.ESTABLISHED or not (undecided or awaits_flag(model)):
         return ()
     catalogue = model.backups.catalogue
     listed = {origin_in(backup.name) for backup in catalogue.backups} if catalogue else set()
-    names = {name for name in model.record.unended_backups if origin_in(name) not in listed}
-    names.update(backup.name for backup in model.endings.unended)
+    names = {name for name in record.unended_backups if origin_in(name) not in listed}
+    names.update(
+        backup.name
+        for backup in model.endings.unended
+        if record.origin is Origin.EMPTY or _used_the_flag(model, backup, listed)
+    )
     return tuple(sorted(name for name in names if not is_abandoned(model, name)))
+
+
+def _used_the_flag(model: Model, backup: Manifest, listed_origins: set[str]) -> bool:
+    """Return whether the cluster of `backup` has used the flag that the new record waits for."""
+    if backup.origin_flags:
+        return notes_of(model.record).origin_flag in backup.origin_flags
+    # Earlier versions stored only the name of the backup that was restored.
+    source = model.settings.restore.source
+    if source is None or source.at is not None or not backup.restored_from:
+        return False
+    if source.newest:
+        return not source.own and origin_in(backup.restored_from) not in listed_origins
+    return source.there.name == backup.restored_from
 
 
 def is_abandoned(model: Model, backup: str) -> bool:
@@ -92,6 +156,10 @@ def wait_for_target(model: Model, now: float) -> Wait | None:
 
 def with_origin(record: Record, settings: Settings) -> Record:
     """Return `record` with the origin that the flags select.  Only a new record is changed."""
+    if is_new(record) and settings.origin_flag not in ("", notes_of(record).origin_flag):
+        # What blocked the former request does not block this one.
+        flag = settings.origin_flag if settings.backups else ""
+        record = with_notes(evolve(record, unended_backups=()), origin_flag=flag)
     if not is_new(record) or record.restore is not None:
         return record
     if settings.run_mode is RunMode.REBUILD:

@@ -8,6 +8,7 @@ from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.busy_members import is_loading
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, writes_stopped_at
+from etcdmesos.cluster.queries.known_backups import missing_backups
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import (
     STOPPED,
@@ -60,6 +61,7 @@ from etcdmesos.cluster.safety.seed_choice import (
 )
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.target_notes import notes_of
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.protocol.orders import Seed
 from etcdmesos.statemachine.asking import doubling
@@ -112,7 +114,10 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(newer)
     may_be_newer = search or (backups_unreadable(model) and not change_log.followed(model))
     if may_be_newer and in_force(model).proven_reseed:
-        return Wait(Reason(Code.BACKUPS_UNREADABLE, said=search.failure if search else ""))
+        cause = search.failure if search else missing_backups(model)
+        return Wait(Reason(Code.BACKUPS_UNREADABLE, said=cause))
+    if (unknown := _policy_unknown(model)) is not None:
+        return Wait(unknown)
     last_failure = model.record.reseed_setback
     if learners := only_learners(model):
         names = tuple(m.name for m in learners)
@@ -138,6 +143,16 @@ def may_reseed(model: Model, now: float) -> Verdict:
         deadlines.append(watch.majority_since + min(ELECTION_SECONDS, reseed_timeout(model)))
     until = max(deadlines, default=now)
     return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until) if now < until else verdict
+
+
+def _policy_unknown(model: Model) -> Reason | None:
+    """Return a blocker until a rebuilt record has the reseed policy from the target, or None."""
+    view = model.backups
+    if model.settings.backups is None or not notes_of(model.record).backups_unknown:
+        return None
+    if backups_unreadable(model):
+        return Reason(Code.BACKUPS_UNREADABLE, said=missing_backups(model) or view.failure)
+    return Reason(Code.BACKUPS_NOT_READ) if view.catalogue is None else None
 
 
 def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
@@ -235,14 +250,19 @@ def may_stop_old_cluster(model: Model) -> Verdict:
     """
     reseed = model.record.reseed
     assert reseed is not None
-    if not (reseed.by_operator or reseed.living) and (intact := _majority_to_restart(model)):
+    automatic = not (reseed.by_operator or reseed.living)
+    # If the record was rolled back, the target may have shown a stricter policy since the start.
+    policy = in_force(model)
+    if automatic and policy.manual_reseed:
+        return Wait(Reason(Code.AUTO_RESEED_DISABLED))
+    if automatic and (intact := _majority_to_restart(model)):
         return Wait(Reason(Code.MAJORITY_INTACT, members=intact))
     possible, ended, stopped = configurations(model.record), dead_names(model), held_names(model)
     running = tuple(name for name in reseed.failed_seeds if not _stopped(model, name))
     others = tuple(dict.fromkeys([*may_still_serve(possible, ended, stopped), *running]))
     if quorum_impossible(possible, ended, stopped) and not running:
         return Granted(Reason(Code.NO_SECOND_CLUSTER))
-    if not reseed.unproven:
+    if not reseed.unproven or (automatic and policy.proven_reseed):
         return Wait(Reason(Code.MEMBERS_MAY_SERVE, members=others))
     if in_contact := _not_declared_unreachable(model, others):
         return Wait(Reason(Code.WAITING_FOR_END, members=in_contact))
@@ -336,6 +356,8 @@ def may_restore_lost(model: Model, now: float) -> Verdict:
     if reason is None and (lost := recently_lost(model, now)):
         until = max(model.lost_at[member.name] for member in lost) + reseed_timeout(model)
         return Wait(Reason(Code.COPY_JUST_LOST, members=tuple(m.name for m in lost)), until)
+    if reason is None and (missing := missing_backups(model)):
+        reason = Reason(Code.BACKUPS_MISSING, said=missing)
     if reason is not None:
         return Wait(reason)
     unread = wait_for_unread_backups(model, model.phase_since, now)

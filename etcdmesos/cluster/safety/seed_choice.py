@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.queries import copies
+from etcdmesos.cluster.queries.known_backups import missing_backups
 from etcdmesos.cluster.queries.members import STOPPED, last_report, reachable_members
 from etcdmesos.cluster.queries.own_data import has_data
 from etcdmesos.cluster.queries.protections import in_force, reseed_timeout, unread_backups
@@ -70,7 +71,8 @@ def _possibly_newer_copy(model: Model, act: ChooseSeed) -> Reason | None:
     """Return a blocker if a copy may be newer and the operator has not waived it, or None."""
     requested = _reseed(model).by_operator
     if _backups_unknown(model, act.snapshot.committed):
-        return None if requested and backups_unreadable(model) else Reason(Code.BACKUPS_NOT_READ)
+        doubt = Reason(Code.BACKUPS_NOT_READ, said=missing_backups(model))
+        return None if requested and backups_unreadable(model) else doubt
     ahead = tuple(
         other.member.name for other in _candidates_ahead(model, act) if other.snapshot is None
     )
@@ -125,7 +127,7 @@ def unreadable_copy(model: Model, search: LogSearch | None) -> Reason | None:
 def _backups_unknown(model: Model, revision: int) -> bool:
     """Return whether the backup target may have an unlisted backup above `revision`."""
     unlisted = model.settings.backups is not None and model.backups.catalogue is None
-    return unlisted and not (
+    return (unlisted or backups_unreadable(model)) and not (
         change_log.followed(model) and revision >= change_log.last_revision(model)
     )
 
@@ -222,7 +224,8 @@ def wait_for_unread_backups(model: Model, since: float, now: float) -> Wait | No
 def backups_unreadable(model: Model) -> bool:
     """Return whether the target, which may have the newest copy, failed to list its backups."""
     view = model.backups
-    return model.settings.backups is not None and view.catalogue is None and view.failures > 0
+    failed = model.settings.backups is not None and view.catalogue is None and view.failures > 0
+    return failed or bool(missing_backups(model))
 
 
 def recently_lost(model: Model, now: float) -> list[Member]:

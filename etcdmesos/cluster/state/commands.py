@@ -493,6 +493,8 @@ class CheckBackup(Paced):
     """Whether it is to replace a cluster that serves; see `backups.plan.Request`."""
     suspect_logs: tuple[SuspectLog, ...] = field(default=(), eq=False, repr=False)
     """Parts of the stored change log that are skipped, although they have no marks yet."""
+    expected: str = field(default="", eq=False, repr=False)
+    """The command fails if the target lacks this backup, which is known to exist."""
 
     @property
     def request(self) -> Request:
@@ -537,6 +539,8 @@ class FindStoredChanges(Command):
     cluster_id: str
     after: int
     suspect_logs: tuple[SuspectLog, ...] = field(default=(), eq=False, repr=False)
+    expected: str = field(default="", eq=False, repr=False)
+    """As in CheckBackup."""
 
 
 @frozen(kw_only=True)

@@ -1,9 +1,13 @@
 """The settings that protect a cluster's data.  The record holds them, so that a scheduler with
-other flags cannot weaken them unnoticed."""
+other flags cannot weaken them unnoticed.  Each manifest has a copy, which outlives the record."""
 
 from __future__ import annotations
 
-from attrs import frozen
+from collections.abc import Mapping
+from typing import Any
+
+import cattrs
+from attrs import evolve, frozen
 
 from etcdmesos.backups.retention import Retention
 from etcdmesos.cluster.state.settings import RESEED_TIMEOUT, ReseedPolicy, Settings
@@ -66,3 +70,24 @@ class Protections:
 
 
 UNPROTECTED = Protections()
+
+
+_converter = cattrs.Converter(omit_if_default=True, unstruct_collection_overrides={tuple: list})
+
+
+def portable(protections: Protections) -> Protections:
+    """Return the part that a manifest holds.  It lacks the target, because backups can be moved."""
+    return evolve(protections, target="", s3_endpoint="", keys_unknown=False)
+
+
+def to_manifest(protections: Protections, acknowledged_at: float) -> Mapping[str, Any]:
+    """Return the value of `Manifest.protections`."""
+    return {**_converter.unstructure(portable(protections)), "acknowledged_at": acknowledged_at}
+
+
+def from_manifest(stored: Mapping[str, Any]) -> tuple[Protections, float]:
+    """Return the arguments of `to_manifest`.  An empty or damaged value protects nothing."""
+    try:
+        return portable(_converter.structure(stored, Protections)), float(stored["acknowledged_at"])
+    except (cattrs.BaseValidationError, KeyError, TypeError, ValueError):
+        return UNPROTECTED, 0.0

@@ -8,10 +8,10 @@ from __future__ import annotations
 import enum
 import math
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from etcdmesos.backups.retention import Keep, Retention
-from etcdmesos.backups.source import Source
+from etcdmesos.backups.source import Source, shown
 from etcdmesos.cluster.state.constraints import Constraint
 from etcdmesos.protocol.orders import Tool
 
@@ -80,6 +80,8 @@ class RestoreSettings:
 
     source: Source | None = None
     """The backup to make a new cluster from; None: it starts empty."""
+    typed_at: str = ""
+    """-restore-at as it was typed.  A relative time means another moment after each start."""
     meaning: str = ""
     """How the time of `source` was understood, for the operator; "" if it has none."""
     refusal: str = ""
@@ -407,3 +409,13 @@ class Settings:
     def change_log(self) -> float:
         """Within how many seconds a write is in the change log; 0 if there is none."""
         return self.backups.change_log_interval if self.backups is not None else 0.0
+
+    @property
+    def origin_flag(self) -> str:
+        """The -adopt or -restore-from that gives a new cluster its data; "" if there is none."""
+        if self.adopt:
+            return f"-adopt={','.join(sorted(map(shown, self.adopt)))}"
+        if (source := self.restore.source) is None:
+            return ""
+        at = f" -restore-at={self.restore.typed_at or source.at}" if source.at else ""
+        return f"-restore-from={evolve(source, at=None)}{at}"

@@ -34,7 +34,7 @@ reasons:
   cluster_existed, origin_flag_missing: >-
     The scheduler [never starts an empty cluster](reference/reseeding.md#the-newest-copy-is-kept) when it expects existing
     data.  The message lists your options
-  earlier_cluster_has_backups, beside_earlier_cluster: >-
+  earlier_cluster_has_backups, origin_flag_used, beside_earlier_cluster: >-
     [Restore that cluster, or give it up](guide/runbooks.md#an-earlier-cluster-has-backups).  Neither deletes its backups
   checking_for_backups, target_not_checked: >-
     Repair the backup target.  If you expect existing data, restart the schedulers with `-restore-from=latest`

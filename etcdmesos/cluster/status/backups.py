@@ -14,6 +14,7 @@ from etcdmesos.cluster.backups.checks import check_trouble
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.backups.schedule import trouble
 from etcdmesos.cluster.queries.copies import drills, installation
+from etcdmesos.cluster.queries.known_backups import missing_backups
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.commands import DeleteBackup
 from etcdmesos.cluster.state.model import Model
@@ -28,6 +29,8 @@ def remedy(model: Model) -> Reason | None:
         return None
     if made is None and model.backups.catalogue is None:
         return Reason(Code.BACKUPS_NOT_READ)
+    if missing := missing_backups(model):
+        return Reason(Code.BACKUPS_MISSING, said=missing)
     if made is None:
         return Reason(Code.NO_BACKUP, target=settings.target)
     code = Code.NEWEST_BACKUP_OF_SURVIVOR if made.survivor else Code.NEWEST_BACKUP

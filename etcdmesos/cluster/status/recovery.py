@@ -30,6 +30,7 @@ from etcdmesos.cluster.safety.acts import (
     StopOldCluster,
     Wait,
 )
+from etcdmesos.cluster.safety.origin import unchecked_flag_blocker
 from etcdmesos.cluster.state.constraints import tally
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record
@@ -327,6 +328,7 @@ def _launching(model: Model, restore: Restore, now: float) -> Iterator[Reason]:
     yield (
         restore_blocker(model)
         or new_cluster_blocker(model)
+        or unchecked_flag_blocker(model)
         or Reason(Code.WAITING_FOR_ROOM, excluded=agents)
     )
 

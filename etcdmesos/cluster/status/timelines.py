@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import origin_in, origin_of
-from etcdmesos.cluster.backups.manifest import ancestor
+from etcdmesos.cluster.queries.known_backups import ancestor
 from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.safety.origin import blocking_timelines, is_abandoned
+from etcdmesos.cluster.safety.origin import awaits_flag, blocking_timelines, is_abandoned
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 
@@ -19,11 +19,12 @@ def earlier_clusters(model: Model) -> Iterator[Reason]:
         yield from filter(None, [blocking_timelines(model)])
         return
     own = origin_of(record.framework_id)
+    bootstrapped = model.endings.looking_since is not None and not model.settings.origin_flag
     for backup in model.endings.unended:
         origins = (origin_in(backup.name), origin_in(backup.restored_from))
         related = own in origins or origins[0] == origin_in(ancestor(record))
         # Earlier versions wrote neither owners nor endings, so an upgrade would raise false alarms.
-        relevant = backup.framework or model.endings.looking_since is not None
+        relevant = backup.framework or bootstrapped
         if relevant and not related and not is_abandoned(model, backup.name):
             yield Reason(Code.BESIDE_EARLIER_CLUSTER, backup=backup.name)
 
@@ -45,5 +46,6 @@ def _warnings(before: Model, after: Model) -> Iterator[Reason]:
     known = tuple(earlier_clusters(before))
     yield from (reason for reason in earlier_clusters(after) if reason not in known)
     launched = after.phase == "bootstrapping" and after.record.members and not before.record.members
-    if launched and after.endings.looking_since is not None and after.backups.catalogue is None:
+    begun = launched or (awaits_flag(before) and not awaits_flag(after))
+    if begun and after.endings.looking_since is not None and after.backups.catalogue is None:
         yield Reason(Code.TARGET_NOT_CHECKED, said=after.backups.failure)

@@ -21,13 +21,13 @@ from etcdmesos.cluster.placement import offered
 from etcdmesos.cluster.queries.expiry import locked_out
 from etcdmesos.cluster.queries.health import Assessment, assess, health_unknown
 from etcdmesos.cluster.queries.members import external_members, refuses_status, silent_for, statuses
-from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.queries.own_data import restart_blocker
 from etcdmesos.cluster.queries.quorum import has_quorum, learner, voters
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.reason import Code, Reason, sentence
 from etcdmesos.cluster.safety import gate
-from etcdmesos.cluster.safety.acts import BootstrapEmpty, RestoreLost
+from etcdmesos.cluster.safety.acts import BootstrapEmpty, RestoreLost, UseOriginFlag
+from etcdmesos.cluster.safety.origin import awaits_flag
 from etcdmesos.cluster.state.constraints import tally
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
@@ -91,7 +91,9 @@ def _recovering(model: Model, now: float) -> Iterator[Reason]:
 
 def _bootstrapping(model: Model, now: float) -> Iterator[Reason]:
     members = model.record.members
-    if adopts(model) and new_cluster_blocker(model) is None:
+    if awaits_flag(model) and (blocker := gate.blocker(model, UseOriginFlag(), now)):
+        yield from filter(None, (of_the_failure(model), blocker))
+    elif adopts(model):
         yield from of_the_adoption(model)
     elif (failed := of_the_failure(model)) is not None:
         yield failed
@@ -314,7 +316,9 @@ def _lost(model: Model, now: float) -> Iterator[Reason]:
         yield lacking
     else:
         yield Reason(Code.ALL_MEMBERS_GONE)
-        yield gate.blocker(model, RestoreLost(), now) or Reason(Code.RESTORING_SOON)
+        blocker = gate.blocker(model, RestoreLost(), now) or Reason(Code.RESTORING_SOON)
+        if blocker != remedy(model):
+            yield blocker
         yield from _of_rooms(model)
     yield from strays_kept(model, now)
     yield from to_copy(model.record.members)

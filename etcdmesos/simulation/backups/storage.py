@@ -121,6 +121,8 @@ class Storage:
     refusing: bool = False
     stalled: bool = False
     """It takes connections, and says nothing."""
+    bare: bool = False
+    """Its file system is not mounted.  The mount point is empty, and only root may write to it."""
     full: bool = False
     cutting: bool = False
     """Connections over which a snapshot is sent break."""
@@ -147,7 +149,7 @@ class Storage:
 
     def heal(self) -> None:
         """It behaves from now on."""
-        self.refusing = self.stalled = self.full = False
+        self.refusing = self.stalled = self.full = self.bare = False
         self.cutting = self.truncating = self.mute = False
 
     def note(self, taken: Taken) -> None:
@@ -235,11 +237,17 @@ class Storage:
     # Files.  What follows raises TargetFailed; what was done before that stays done.
 
     def reach(self, party: str) -> None:
-        """Talk to the server."""
+        """Talk to the server about a file."""
+        if not self.lists_for(party):
+            raise NotThere("no such file or directory")
+
+    def lists_for(self, party: str) -> bool:
+        """Ask the server for a listing, and return whether that shows the files."""
         if not self.network.connected(party, PARTY):
             raise TargetFailed("no connection")
         if self.refusing:
             raise TargetFailed("refused with 503")
+        return not self.bare
 
     def answer(self) -> None:
         """Hear from the server that it is done."""
@@ -328,12 +336,12 @@ class TargetFrom:
         self.storage.remove(file, abandoned=True)
 
     def files(self) -> tuple[str, ...]:
-        self.storage.reach(self.party)
-        return self.storage.names()
+        listed = self.storage.names()
+        return listed if self.storage.lists_for(self.party) else ()
 
     def folders(self) -> tuple[str, ...]:
-        self.storage.reach(self.party)
-        return tuple(self.storage.segments.files)
+        listed = tuple(self.storage.segments.files)
+        return listed if self.storage.lists_for(self.party) else ()
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:
@@ -366,8 +374,8 @@ class FolderFrom(TargetFrom):
     folder: str
 
     def files(self) -> tuple[str, ...]:
-        self.storage.reach(self.party)
-        return tuple(self.storage.segments.files.get(self.folder, ()))
+        listed = tuple(self.storage.segments.files.get(self.folder, ()))
+        return listed if self.storage.lists_for(self.party) else ()
 
     @contextlib.contextmanager
     def read(self, file: str, *, seconds: float) -> Iterator[Iterator[bytes]]:

@@ -188,6 +188,8 @@ class UploadPort:
             return "it took too long altogether"
         if sending.idle >= command.idle_seconds:
             return "the target takes no more"
+        if storage.bare:
+            return "no such file or directory"
         if storage.refusing:
             return "the target refuses it with 503"
         if storage.cutting and sending.left < _SECONDS[1] / 2:

@@ -20,6 +20,7 @@ from etcdmesos.simulation.faults import (  # noqa: F401 - their faults register 
     recoveries,
     returning_data,
     schedulers,
+    targets,
 )
 from etcdmesos.simulation.faults.base import Fault, registered
 

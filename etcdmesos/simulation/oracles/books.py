@@ -13,6 +13,7 @@ from attrs import define, field, frozen
 
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.commands import ReadCatalogue
 from etcdmesos.cluster.state.record import Record, Role
 from etcdmesos.cluster.state.reseed import Reseed, Reseeded, ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
@@ -188,6 +189,9 @@ class Books:
                 self.restores.heard(fact.process, fact, self._acknowledged())
             if isinstance(fact.event, e.OffersReceived):
                 self.agents |= {offer.agent_id: offer for offer in fact.event.offers}
+            if any(isinstance(command, ReadCatalogue) for command in fact.step.commands):
+                told = self.to(fact.process)
+                told.listing_asked_at = min(told.listing_asked_at, fact.now)
             if fact.step.model.phase != fact.before.phase:
                 phase = fact.step.model.phase
                 self.phases[phase] = self.phases.get(phase, 0) + 1

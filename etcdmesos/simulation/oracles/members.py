@@ -282,20 +282,43 @@ def looks_around_before_a_bootstrap(books: Books, fact: Stepped) -> Iterator[str
             yield f"a bootstrap starts although framework {framework.id} has tasks"
 
 
+TARGET_AWAITED = 60.0
+"""A new cluster waits at least this many seconds for a target that gives no list."""
+
+
 @oracle(Invariant.BOOTSTRAP, Stepped)
 def no_bootstrap_beside_backups(books: Books, fact: Stepped) -> Iterator[str]:
-    """No empty cluster is launched after the target has shown a backup of this framework name,
-    unless its cluster was uninstalled, restored from, or given up by the operator."""
-    record, catalogue = fact.step.model.record, books.to(fact.process).catalogue
-    if catalogue is None or record.served or record.restore or fact.before.record.members:
+    """No cluster starts empty, or from -restore-from for a second time, beside a backup of this
+    framework name whose cluster was not uninstalled, restored from, or given up by the operator."""
+    if not (start := _new_cluster(books, fact)):
         return
-    if not _launches_without_data(fact):
+    told, owner = books.to(fact.process), fact.before.settings.framework_name
+    if told.catalogue is not None:
+        backups, ended = told.catalogue.backups, set(told.catalogue.uninstalled)
+    elif fact.now < told.listing_asked_at + TARGET_AWAITED:
+        backups, ended = tuple(books.restores.counting.values()), set()
+    else:
         return
-    ours = [backup for backup in catalogue.backups if backup.framework == record.framework_name]
+    ours = [backup for backup in backups if backup.framework == owner]
     named = (*fact.before.settings.start_empty, *(backup.restored_from for backup in ours))
+    ended.update(map(origin_in, named))
     for backup in ours:
-        if origin_in(backup.name) not in {*catalogue.uninstalled, *map(origin_in, named)}:
-            yield f"an empty cluster is bootstrapped beside backup {backup.name}"
+        if origin_in(backup.name) not in ended:
+            yield f"{start} beside backup {backup.name}"
+
+
+def _new_cluster(books: Books, fact: Stepped) -> str:
+    """Describe the cluster that this step starts without a new request, or return ""."""
+    before, record = fact.before.record, fact.step.model.record
+    if record.served or before.members:
+        return ""
+    if (restore := record.restore) is None:
+        return "an empty cluster is bootstrapped" if _launches_without_data(fact) else ""
+    continued = before.restore is not None and before.restore.began == restore.began
+    if continued or restore.by_operator or not fact.before.store.loaded:
+        return ""
+    # The world's first cluster began with the flags in `books.settings`.
+    return "-restore-from is used again" if restore.source == books.settings.restore.source else ""
 
 
 @oracle(Invariant.BOOTSTRAP, Stepped)

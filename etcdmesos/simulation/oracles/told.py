@@ -62,6 +62,8 @@ class Told:
     """That another scheduler of its framework has subscribed."""
     catalogue: Catalogue | None = None
     """The last list of backups."""
+    listing_asked_at: float = float("inf")
+    """When it first asked for that list."""
     words: dict[str, Seen] = field(factory=dict)
     """The last answer of each member whose last probe was answered."""
     refuse: set[str] = field(factory=set)

@@ -18,6 +18,7 @@ from etcdmesos.simulation.planted import (  # noqa: F401 - their bugs register t
     reseeds,
     restores,
     returning_data,
+    targets,
 )
 from etcdmesos.simulation.planted.registry import PlantedBug, registered
 

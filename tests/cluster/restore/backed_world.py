@@ -134,6 +134,8 @@ class Scene(World):
                 return self._send(command)
             case c.CheckBackup() | c.PublishSnapshot():
                 return [self._of_the_backup(command)]
+            case c.ReadCatalogue() if not self.lost:
+                return [e.CatalogueRead(catalogue=backed_up.catalogue())]
             case c.UnpublishSnapshot():
                 self.urls = set()
             case c.ProbeMember() | c.ProbeProgress() | c.ListMembers():

@@ -154,7 +154,7 @@ def test_an_unclear_time_restores_no_new_cluster() -> None:
     assert stage.model is not None
     unclear = RestoreSettings(source=Source(at=Moment(time=TAKEN)), refusal="it occurs twice")
     stage.model = evolve(stage.model, settings=evolve(stage.model.settings, restore=unclear))
-    stage.play("record none\nsubscribed fw-1\nstate\noffers a b c\ntick 2")
+    stage.play("record none\nsubscribed fw-1\nstate\ncatalogue\noffers a b c\ntick 2")
     told = status(stage)
     assert (told["restore"]["stage"], told["restore"]["failure"]) == ("failed", "it occurs twice")
     assert not told["members"]

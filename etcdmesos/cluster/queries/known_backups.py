@@ -1,0 +1,69 @@
+"""These queries compare the target's list with the backups that the cluster is known to have."""
+
+from __future__ import annotations
+
+from etcdmesos.backups.manifest import (
+    MISSING,
+    SNAPSHOT,
+    Catalogue,
+    Manifest,
+    is_name,
+    origin_in,
+    origin_of,
+)
+from etcdmesos.cluster.queries.copies import backups
+from etcdmesos.cluster.queries.memo import memoised
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.reseed import Reseeded
+from etcdmesos.cluster.state.restore import Restored
+from etcdmesos.cluster.state.target_notes import notes_of
+
+
+def missing_backups(model: Model) -> str:
+    """Describe the known backups that the last list lacks, or return "" if it lacks none.
+
+    Such a target is unreadable, not empty.  That ends when the backups return, or when a quorum
+    gives a new backup, which has all of their writes.
+    """
+    catalogue = model.backups.catalogue
+    if catalogue is None:
+        return ""
+    notes = notes_of(model.record)
+    if notes.backups_unknown and not newest_with_quorum(model):
+        return f"every backup of this cluster {MISSING}"
+    return f"{notes.newest_backup} {MISSING}" if catalogue.lacks(notes.newest_backup) else ""
+
+
+def newest_with_quorum(model: Model) -> str:
+    """Return the name of the newest listed backup that is not a survivor's snapshot, or ""."""
+    return next((backup.name for backup in backups(model) if not backup.survivor), "")
+
+
+def lineage_backups(model: Model) -> tuple[Manifest, ...]:
+    """Return this framework's backups, and those of the namesake that it was restored from."""
+    catalogue, record = model.backups.catalogue, model.record
+    if catalogue is None:
+        return ()
+    origins = origin_of(record.framework_id), origin_in(ancestor(record))
+    return _owned(catalogue, record.framework_name, origins)
+
+
+@memoised
+def _owned(catalogue: Catalogue, owner: str, origins: tuple[str, ...]) -> tuple[Manifest, ...]:
+    owned = (backup for backup in catalogue.backups if backup.framework == owner)
+    return tuple(backup for backup in owned if origin_in(backup.name) in origins)
+
+
+def ancestor(record: Record) -> str:
+    """The backup of another framework that this cluster was restored from; "" for none."""
+    own = origin_of(record.framework_id)
+    names = map(restored_backup, reversed(record.restores))
+    return next((name for name in names if name and origin_in(name) != own), "")
+
+
+def restored_backup(recovery: Reseeded | Restored) -> str:
+    """The name of the backup that it restored, without folder and suffix; "" for other data."""
+    source = recovery.source if isinstance(recovery, Restored) else recovery.backup
+    name = source.rpartition("/")[2].removesuffix(SNAPSHOT)
+    return name if is_name(name) else ""

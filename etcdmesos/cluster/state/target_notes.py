@@ -1,0 +1,48 @@
+"""The record keeps these facts in order to judge what the backup target lists.
+
+They are stored in `extensions`, so a standby of an earlier release can still take over.  It leaves
+them outdated, which does no harm.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from attrs import asdict, evolve, fields_dict, frozen
+
+from etcdmesos.cluster.state.record import Record
+
+
+@frozen(kw_only=True)
+class TargetNotes:
+    """Each field is stored under its own name, unless it has its default."""
+
+    newest_backup: str = ""
+    """The target is known to have this backup, which was taken with a quorum."""
+    backups_unknown: bool = False
+    """The record was rebuilt, and the target has not yet shown a backup of this cluster."""
+    protections_acknowledged_at: float = 0.0
+    """An operator last accepted weaker protections at this Unix time."""
+    origin_flag: str = ""
+    """The cluster begins, or began, with this -restore-from or -adopt."""
+
+
+_NAMES = frozenset(fields_dict(TargetNotes))
+
+
+def notes_of(record: Record) -> TargetNotes:
+    """Return the notes in `record`."""
+    return TargetNotes(**{name: record.extensions[name] for name in _NAMES & {*record.extensions}})
+
+
+def with_notes(record: Record, **changes: Any) -> Record:
+    """Return `record` with these fields of its notes changed."""
+    notes = asdict(evolve(notes_of(record), **changes), filter=lambda _, value: bool(value))
+    extensions = {**without_notes(record).extensions, **notes}
+    return record if extensions == record.extensions else evolve(record, extensions=extensions)
+
+
+def without_notes(record: Record) -> Record:
+    """Return `record` as if its cluster had never had a backup target."""
+    others = {name: value for name, value in record.extensions.items() if name not in _NAMES}
+    return evolve(record, extensions=others)

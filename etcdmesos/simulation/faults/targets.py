@@ -1,0 +1,33 @@
+"""A backup target that answers, but does not show its backups."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+
+from etcdmesos.simulation.faults.base import Fault
+from etcdmesos.simulation.faults.outages import MINUTES
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+
+@frozen(kw_only=True)
+class BareMountPoint(Fault):
+    """The backup target is not mounted for minutes.  Half of the time the schedulers restart too,
+    as after a boot."""
+
+    group = "disasters"
+
+    def available(self, world: World) -> bool:
+        record, storage = world.books.durable, world.storage
+        return storage is not None and not storage.bare and record is not None and record.served
+
+    def inject(self, world: World) -> None:
+        storage = world.storage
+        assert storage is not None
+        storage.bare = True
+        world.undo_after(MINUTES + self.seconds, lambda: setattr(storage, "bare", False))
+        if self.pick % 2:
+            world.restart_schedulers()

@@ -1,0 +1,28 @@
+"""Planted bugs about what the backup target is asked, and how its answer is read."""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.safety import origin
+from etcdmesos.cluster.safety.acts import Granted, UseOriginFlag
+from etcdmesos.cluster.state import target_notes
+from etcdmesos.simulation.options import Cores
+from etcdmesos.simulation.planted.registry import gate_with, planted, replacing, scheduler_with
+
+
+@planted("no_bootstrap_beside_backups")
+def bootstraps_without_reading_the_target() -> Cores:
+    """A scheduler without a record never asks for the list of backups."""
+    cores = scheduler_with(actions={"look_for_timelines": lambda context: context})
+    return replacing(cores, origin, wait_for_target=lambda *_: None)
+
+
+@planted("no_bootstrap_beside_backups")
+def uses_its_restore_flag_again() -> Cores:
+    """Every new record obeys -restore-from, although the cluster has moved on since."""
+    return gate_with({UseOriginFlag: lambda *_: Granted()})
+
+
+@planted("acknowledged_writes_are_kept")
+def takes_a_bare_mount_point_for_empty() -> Cores:
+    """The record does not name the newest backup, so an empty folder passes for the target."""
+    return replacing(scheduler_with(), target_notes, with_notes=lambda record, **_: record)

@@ -1,0 +1,160 @@
+"""A target must show the backups that are known to exist, and it returns their protections."""
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.backups.retention import Keep, Retention
+from etcdmesos.cluster.queries.protections import in_force, missing_flags
+from etcdmesos.cluster.safety.gate import expired_backups
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state.events import CatalogueRead
+from etcdmesos.cluster.state.protections import UNPROTECTED, Protections, to_manifest
+from etcdmesos.cluster.state.settings import ReseedPolicy
+from tests.cluster import backed_up
+from tests.cluster.test_earlier_clusters import EARLIER, OURS, staged
+from tests.cluster.test_scripts import opening
+
+RESTART = "start\nrecord stored\nsubscribed fw-1\nrunning etcd-1 etcd-2 etcd-3 reconciled\nstate"
+LOSE_QUORUM = "etcd etcd-3 leader=none progress=lost\nfailed etcd-1 etcd-2\ntick 3"
+HOLD = (
+    "report etcd-3 unheld snapshot=10\ntick 0.01\n"
+    "report etcd-3 held commit=10 snapshot=10\ntick 0.01"
+)
+STRICT = Protections(
+    public_keys=("age1key",),
+    retentions=(Retention(Keep.parse("30d"), 1800.0),),
+    change_log_interval=10.0,
+    manual_reseed=True,
+    proven_reseed=True,
+    reseed_timeout=3600.0,
+)
+
+
+def restarted(flags="", **settings):
+    """The former scheduler knew a backup with revision 150.  The members have 100."""
+    stage = staged(f"given healthy backups=yes {flags}\ncatalogue 60@150")
+    stage.settings = evolve(stage.settings, **settings)
+    stage.play(RESTART)
+    return stage
+
+
+@pytest.mark.parametrize("listed", ["", "7200"])
+def test_a_proven_reseed_waits_until_the_backup_is_back(listed):
+    stage = restarted(reseed_policy=ReseedPolicy.PROVEN)
+    assert "backups_unreadable" in stage.play(f"{LOSE_QUORUM}\ncatalogue {listed}\ntick 600")
+    assert "backup_newer" in stage.play(f"catalogue 60@150\ntick 3\n{HOLD}")
+
+
+def test_the_operator_can_reseed_without_the_backups():
+    stage = restarted(reseed_policy=ReseedPolicy.PROVEN)
+    assert "backups_unreadable" in stage.play(f"catalogue\n{LOSE_QUORUM}")
+    assert "waiting_for_seed" in stage.play(f"reseed\ntick 3\n{HOLD}")
+
+
+def test_the_default_policy_waits_for_its_timeout():
+    stage = restarted()
+    assert "backups_not_read" in stage.play(f"catalogue\n{LOSE_QUORUM}\n{HOLD}\ntick 230")
+    assert "waiting_for_seed" in stage.play("tick 11")
+
+
+def test_a_backup_that_vanishes_during_an_outage_is_still_known_to_be_newer():
+    stage = restarted()
+    assert "backup_newer" in stage.play(f"catalogue 60@150\n{LOSE_QUORUM}\ncatalogue\n{HOLD}")
+    assert stage.model.under_way(c.CheckBackup).expected == backed_up.name_at(60)
+
+
+def test_a_backup_on_the_bare_mount_point_is_missed_when_the_mount_hides_it():
+    stage = restarted(reseed_policy=ReseedPolicy.PROVEN)
+    assert "may not be mounted" in stage.play("tick 1\ncatalogue\nfindings")
+    stage.play("tick 1\nbackup opened\nbackup sent revision=200\nbackup counted")
+    assert "backups_unreadable" in stage.play(f"{RESTART}\ncatalogue 60@150\n{LOSE_QUORUM}")
+
+
+def test_an_automatic_restore_takes_no_older_backup():
+    stage = restarted("restore-policy=auto older=yes")
+    assert "backups_missing" in stage.play("catalogue 7200\nfailed etcd-1 etcd-2 etcd-3\ntick 600")
+    assert stage.stored.restore is None
+    stage.play("catalogue 60@150\ntick 1")
+    assert stage.model.under_way(c.CheckBackup).expected == backed_up.name_at(60)
+
+
+def test_the_operator_can_name_an_older_backup():
+    stage = restarted()
+    stage.play(f"catalogue 7200\nfailed etcd-1 etcd-2 etcd-3\nrestore {backed_up.name_at(7200)}")
+    stage.play("tick 1")
+    assert not stage.model.under_way(c.CheckBackup).expected
+
+
+def list_backups(stage, *protections, origin=backed_up.ORIGIN, owner=OURS):
+    """The target has a backup for each (protections, time of acknowledgement), newest first."""
+    backups = tuple(
+        evolve(
+            backed_up.manifest(backed_up.name_at(3000 * number, origin), 3000 * number),
+            framework=owner,
+            protections=to_manifest(*stored),
+        )
+        for number, stored in enumerate(protections)
+    )
+    stage.feed(CatalogueRead(catalogue=evolve(backed_up.catalogue(), backups=backups)))
+
+
+def rebuilt():
+    script = opening("rebuild_wiped", 99).replace("=rebuild", "=rebuild backups=yes keep=1")
+    stage = staged(script)
+    assert stage.model.phase == "healthy"
+    return stage
+
+
+def test_a_rebuilt_record_gets_every_protection_until_that_is_acknowledged():
+    stage = rebuilt()
+    history = [(UNPROTECTED, 0.0), *[(STRICT, 0.0)] * 5]
+    list_backups(stage, *history)
+    assert evolve(stage.stored.protections, target="") == STRICT
+    assert not expired_backups(stage.model)
+    stage.play("acknowledge protection")
+    list_backups(stage, *history)
+    assert not missing_flags(stage.model)
+    assert expired_backups(stage.model)
+
+
+def test_an_acknowledgement_outlives_the_record():
+    stage = rebuilt()
+    list_backups(stage, (UNPROTECTED, 5.0), (STRICT, 0.0))
+    assert not missing_flags(stage.model)
+
+
+@pytest.mark.parametrize("answer", ["tick 1", "catalogue", "outcome failed backed"])
+def test_a_rebuilt_record_does_not_reseed_before_it_has_the_policy(answer):
+    stage = rebuilt()
+    assert "reseeding" not in stage.play(f"{answer}\n{LOSE_QUORUM}\ntick 300")
+    list_backups(stage, (UNPROTECTED, 0.0))
+    assert stage.stored.reseed is not None
+
+
+def test_a_rolled_back_record_abandons_a_reseed_that_the_target_forbids():
+    stage = restarted()
+    stage.play(f"{LOSE_QUORUM}\n{HOLD}")
+    list_backups(stage, (Protections(manual_reseed=True), 0.0))
+    assert "order 2.2 seed" not in stage.play("tick 1")
+    assert stage.stored.reseed.stage.value == "releasing"
+
+
+def test_the_target_adds_no_key_to_an_encrypted_cluster():
+    stage = restarted()
+    list_backups(stage, (STRICT, 0.0))
+    list_backups(stage, (Protections(public_keys=("age1other",)), 0.0))
+    assert in_force(stage.model).public_keys == STRICT.public_keys
+
+
+@pytest.mark.parametrize("owner", [OURS, "production"])
+def test_a_restored_cluster_inherits_only_from_its_namesake(owner):
+    stage = staged("given connected backups=yes restore-from=latest\ntick 1\nchecked 100")
+    list_backups(stage, (STRICT, 0.0), origin=EARLIER, owner=owner)
+    record = stage.model.record
+    point = evolve(record.restore.point, name=backed_up.name_at(0, EARLIER))
+    record = evolve(record, restore=evolve(record.restore, point=point))
+    stage.model = evolve(stage.model, record=record)
+    stage.play("tick 0.1\noffers a\nstarting etcd-1 healthy=false\nlent\nfetched etcd-1\ntick 0.1")
+    stage.play("running etcd-1\nrestored etcd-1\nreport etcd-1 seeded\ntick 2")
+    [upload] = (asked for asked in stage.asked if isinstance(asked, c.PrepareUpload))
+    assert upload.public_keys == (STRICT.public_keys if owner == OURS else ())
