@@ -40,7 +40,7 @@ def take_certificate_request(context: Context) -> Context:
     contents = of_member(
         framework=model.record.framework_name,
         member=member.name,
-        places=(member.host, member.hostname),
+        places=(member.address, member.hostname),
         now=model.unix_time(context.now),
         lifetime=tls.lifetime,
         domain=tls.domain,

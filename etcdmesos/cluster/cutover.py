@@ -42,6 +42,9 @@ def succeed(context: Context, seed: Member, generation: int, **recorded: Any) ->
         id=view.latest.member_id,
         etcd_version=view.latest.version,
         corrupt=False,
+        # The new cluster lists the seed at its current address.
+        host=seed.address,
+        tasks=tuple(evolve(task, new_address="") for task in seed.tasks),
     )
     return context.update_record(
         generation=generation,

@@ -675,6 +675,10 @@ class Code(enum.Enum):
         "waiting for resources on {hosts} to restart {members} with the existing data ({left:.0f} "
         "s left)"
     )
+    WAITING_FOR_RESTARTED = (
+        "restarted {members} with the existing data, and waiting for a quorum ({left:.0f} s left)"
+    )
+    ADDRESS_CHANGED = "{member} cannot rejoin, because its address changed from {old} to {new}"
     TOO_LITTLE_OFFERED = "{hostname} does not offer what {member} needs: {lacking}"
     OUTSIDERS_VOTE = (
         "the scheduler cannot stop external members, and {members} may still be serving: either "
@@ -708,6 +712,7 @@ class Code(enum.Enum):
     )
     RESEEDING_SOON = "about to start a new cluster from the best survivor"
     TOO_MANY_DEAD = "too many members are dead to form a quorum"
+    TOO_MANY_READDRESSED = "no quorum is possible after the address of {members} changed"
     RESEED_TIMEOUT_OVER = "quorum was lost for {seconds:g} s"
     RESEEDING = "reseeding (generation {generation}), because {said}"
     RESEED_ABANDONED = "abandoning the reseed, because {said}"

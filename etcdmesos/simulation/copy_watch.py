@@ -28,6 +28,7 @@ from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.etcd.data_directory import DataDirectory, Snapshot
 from etcdmesos.simulation.etcd.members import hexadecimal
 from etcdmesos.simulation.hosts import Host, OnDisk
+from etcdmesos.simulation.network import address_of
 from etcdmesos.simulation.oracles.books import sandbox_of
 from etcdmesos.simulation.reach_watch import ReachWatch
 from etcdmesos.statemachine.step import Command, Event
@@ -54,6 +55,12 @@ class _Stored:
 
 def _has_wrong_values(data: DataDirectory) -> bool:
     return bool(data.log.base.damage(data.cluster_id))
+
+
+def _readdressed(stored: _Stored) -> bool:
+    """Return whether the member list in this data has an outdated address for its machine."""
+    listed = stored.data.state().members.get(stored.data.member_id)
+    return listed is not None and address_of(listed.peer_urls[0])[0] != stored.host.address
 
 
 class CopyWatch:
@@ -412,7 +419,11 @@ class CopyWatch:
             self._members.voters(cluster),
             self._of_cluster(cluster, tuple(self._destroyed)),
         )
-        own_lists = {one: set(stored[one].data.state().voters) for one in voters & stored.keys()}
+        own_lists = {
+            one: set(stored[one].data.state().voters)
+            for one in voters & stored.keys()
+            if not _readdressed(stored[one])
+        }
         for size in range(quorum(len(voters)), len(own_lists) + 1):
             for group in itertools.combinations(sorted(own_lists), size):
                 hosts = tuple(sorted(stored[one].host.name for one in group))

@@ -156,7 +156,7 @@ class _EtcdPort:
         if makes_new and isinstance(found, DataDirectory) and not found.empty:
             reason = f"the data directory {command.data_directory} is not empty"
             self._post(CommandFailed(command=command, reason=reason))
-        elif taken or command.host != self._host.name:
+        elif taken or command.host != self._host.address:
             reason = f"cannot listen on {command.host}:{taken or command.ports}"
             self._post(CommandFailed(command=command, reason=reason))
         elif own is None:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, Generic, Protocol, TypeVar
 
-from attrs import define, field
+from attrs import Factory, define, field
 
 from etcdmesos.simulation.clock import Clock, ProcessClock
 from etcdmesos.simulation.core_host import CoreHost
@@ -141,6 +141,8 @@ class Host:
     up: bool = True
     processes: list[Process] = field(factory=list, repr=False)
     """What was started here and has not ended; in order of start."""
+    address: str = Factory(lambda self: self.name, takes_self=True)
+    """An etcd on this machine can listen only at this address."""
 
     def power_off(self) -> None:
         """Everything that runs here ends at once; the disk keeps what was made durable."""

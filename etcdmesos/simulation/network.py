@@ -117,6 +117,7 @@ class Network:
         self._slow: dict[tuple[str, str], float] = {}
         self._held: dict[tuple[str, str], list[tuple[float, Callable[..., object], Any]]] = {}
         self._listeners: dict[tuple[str, int], Listener] = {}
+        self._owners: dict[str, str] = {}
 
     # Parties
 
@@ -130,6 +131,16 @@ class Network:
     def parties(self) -> tuple[str, ...]:
         """All names, in the order in which they were added."""
         return tuple(self._down)
+
+    def new_address(self, party: str) -> str:
+        """Return an unused address that leads to `party`.  Its first address is its name."""
+        address = f"{party}.net-{len(self._owners) + 1}"
+        self._owners[address] = party
+        return address
+
+    def party_at(self, address: str) -> str:
+        """Return the party that `address` leads to."""
+        return self._owners.get(address, address)
 
     def set_down(self, party: str, down: bool) -> None:
         """A party without power sends and receives nothing, not even a refusal."""
@@ -273,7 +284,7 @@ class Network:
         done: Callable[[Any], None],
     ) -> Exchange:
         """Send `request` to whoever listens at `address`; `done(answer or CallFailure)` once."""
-        party, port = address
+        party = self.party_at(address[0])
         deadline = self.clock.now + timeout
         exchange = Exchange(self, source, party, timeout, deadline, done)
         exchange._timer = self.clock.call_at(deadline, exchange._time_out)
@@ -281,12 +292,12 @@ class Network:
             # The connection comes about, so from now on silence means less.
             exchange._silence = CallFailure.NO_ANSWER
             self.deliver(
-                source, party, self._receive, request, exchange, port, message=Message.REQUEST
+                source, party, self._receive, request, exchange, address, message=Message.REQUEST
             )
         return exchange
 
-    def _receive(self, request: Any, exchange: Exchange, port: int) -> None:
-        listener = self._listeners.get((exchange.target, port))
+    def _receive(self, request: Any, exchange: Exchange, address: tuple[str, int]) -> None:
+        listener = self._listeners.get(address)
         if listener is None:
             exchange.reply(CallFailure.REFUSED)
         else:

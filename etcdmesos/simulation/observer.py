@@ -430,7 +430,7 @@ class Observer:
             if member.sandbox
             and member.tasks
             and find_data(
-                self._world.hosts[member.host].disk,
+                self._world.hosts[self._world.network.party_at(member.host)].disk,
                 OwnData(sandbox=member.sandbox, member_id=member.id),
                 f"data/{member.name}",
             )

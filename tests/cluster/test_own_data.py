@@ -68,10 +68,6 @@ def test_who_keeps_an_etcd_keeps_its_options() -> None:
         ("a:ports=31001-31009", "port 31000 is unavailable"),
         ("b", ""),
         ("a:mem=1000 b", "mem < 2048"),
-        (
-            "b:name=host-a",
-            "the address changed to 10.0.0.98, but peers expect 10.0.0.97",
-        ),
     ],
 )
 def test_people_are_told_what_a_restart_lacks(offered: str, lacking: str) -> None:
@@ -156,9 +152,8 @@ def test_all_members_of_one_machine_go_on_when_it_was_given_another_name() -> No
 def test_a_machine_that_has_only_the_address_proves_nothing() -> None:
     """The one with the data may return to it: what the other one lacks is not gone."""
     stage = after_a_power_cut()
-    before = len(stage.asked)
-    stage.play("offers a:id=a2:name=host-b")
-    assert not any(isinstance(c, Launch) for c in stage.asked[before:])
+    stage.play("offers a:id=b2:name=host-b")
+    assert [task.id for task in launched_last(stage, 2)] == ["etcd-3-1", "etcd-2-2"]
     stage.play("offers a:id=a2:name=host-z")
     assert [task.id for task in launched_last(stage, 1)] == ["etcd-1-2"]
     gone = base64.b64encode(b'{"ended": "for good"}').decode()
@@ -324,7 +319,21 @@ def test_cloned_machines_of_one_name_are_told_apart_by_their_address() -> None:
     stage.model = evolve(stage.model, record=evolve(record, members=clones))
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers b:name=debian:mem=1000")
     assert "lacking=mem < 2048" in stage.lines[-1]
-    assert "the address changed" not in stage.lines[-1]
+    stage.play("offers d:name=debian")
+    assert [task.id for task in launched_last(stage, 1)] == ["etcd-3-1"]
+
+
+def test_a_machine_that_has_only_the_name_proves_nothing() -> None:
+    """No etcd starts at the new address, and the machine with the data may still return."""
+    stage = after_a_power_cut()
+    stage.play("offers d:name=host-a")
+    spec = MemberSpec.from_json(launched_last(stage, 1)[0].data)
+    assert (spec.name, spec.host, spec.restores) == ("etcd-1", "10.0.0.100", True)
+    gone = base64.b64encode(b'{"ended": "for good"}').decode()
+    stage.feed(TaskUpdated(status=make.status("etcd-1-2", TaskState.FAILED, uuid="u", data=gone)))
+    stage.play("tick 60\noffers a")
+    spec = MemberSpec.from_json(launched_last(stage, 1)[0].data)
+    assert (spec.name, spec.host, spec.restores) == ("etcd-1", "10.0.0.97", False)
 
 
 def test_the_next_scheduler_knows_that_a_machine_has_only_the_address() -> None:

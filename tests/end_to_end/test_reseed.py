@@ -124,8 +124,8 @@ def make_room(client_url: str) -> None:
 
 @pytest.mark.long
 def test_the_best_survivors_disk_is_bad(tmp_path: Path) -> None:
-    """Nothing can be written to it any more: the next one is the seed, and what only the best one
-    had is missing and told."""
+    """Nothing can be written to it any more: an older member becomes the seed only when the
+    operator names it.  The writes that only the best one had are reported as missing."""
     with cluster(tmp_path, QUICK_RESEED, size=5) as here:
         (here.sandbox("etcd-4") / "reseed").write_text("where a folder has to be")
         with here.writing("etcd-1", "etcd-2", "etcd-3", "etcd-4") as writer:
@@ -135,7 +135,10 @@ def test_the_best_survivors_disk_is_bad(tmp_path: Path) -> None:
                 until(lambda: here.stats()["highest_revision"] > least, "etcd-5 is behind")
                 here.destroy("etcd-1", "etcd-2", "etcd-3")
                 writer.stop()
-                told = reseeded(here)
+                until(lambda: "etcd-4 has revision" in here.stats()["why"], "the gate refuses")
+        assert here.stats()["cluster_reseeds"] == 0
+        here.ctl("reseed", "-member=etcd-5", "-yes")
+        told = reseeded(here)
         assert told["member"] == "etcd-5"
         assert "etcd-4 could not be copied" in here.ctl("events")
         assert kept_what_it_promised(here, told)

@@ -96,7 +96,7 @@ def put_elsewhere(
 
 
 def test_an_executor_that_does_not_confirm_the_hold(tmp_path: Path) -> None:
-    """It is ended by SHUTDOWN and is no candidate, though it has the newest data."""
+    """It is ended by SHUTDOWN.  It has the newest data, so it is restarted and becomes the seed."""
     with cluster(tmp_path, QUICK_RESEED, size=5) as here:
         with here.writing("etcd-1", "etcd-2", "etcd-3", "etcd-5") as writer:
             deaf = [here.executor("etcd-5"), here.etcd("etcd-5")]
@@ -107,11 +107,14 @@ def test_an_executor_that_does_not_confirm_the_hold(tmp_path: Path) -> None:
                     here.destroy("etcd-1", "etcd-2", "etcd-3")
                     writer.stop()
                     until(lambda: "etcd-5" in here.about("waiting_for_hold"), "it is waited for")
-                    told = reseeded(here)
                     until(lambda: not any(map(running, deaf)), "it is ended by force")
-        assert told["member"] == "etcd-4"
-        assert kept_what_it_promised(here, told)
-        assert "etcd-5" not in here.members()
+        # The first attempt is abandoned, because etcd-4 is older.
+        until(lambda: "reseed_backoff" in here.scheduler.reasons(), "etcd-5 is restarted")
+        until(lambda: reseed_stage(here) or here.stats()["cluster_reseeds"], "the next attempt")
+        told = reseeded(here)
+        assert told["member"] == "etcd-5"
+        assert kept_what_it_promised(here, told) == []
+        assert "etcd-4" not in here.members()
 
 
 def test_a_scheduler_that_is_cut_off_from_four_of_five(tmp_path: Path) -> None:

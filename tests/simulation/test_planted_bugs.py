@@ -21,6 +21,7 @@ from etcdmesos.simulation.planted.registry import replacing
 from etcdmesos.simulation.schedule import Outcome, settle
 from etcdmesos.simulation.world import World
 from tests.simulation import corruption_moments, data_losses, log_moments, plain_moments
+from tests.simulation.address_moments import the_newest_copies_are_readdressed
 from tests.simulation.disk_moments import all_disks_are_full, etcds_crash_in_turn
 from tests.simulation.leftover_moments import a_partition_heals
 from tests.simulation.lost_record_moments import (
@@ -190,6 +191,7 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "certifies_the_healthy_alone": a_member_with_a_certificate_is_lost,
     "clears_away_what_was_set_aside": a_seed_finds_no_room,
     "discards_a_seed_that_serves": data_losses.the_master_is_away_while_a_seed_serves,
+    "knows_machines_only_by_address": the_newest_copies_are_readdressed,
     "leftovers_keep_serving": a_partition_heals,
     "bootstraps_beside_its_backups": data_losses.the_site_is_lost,
     "bootstraps_without_reading_the_target": data_losses.the_site_is_lost,

@@ -13,6 +13,7 @@ from etcdmesos.cluster.leftovers.known import returned, with_view
 from etcdmesos.cluster.observe.missing_data import note_missed
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
+from etcdmesos.cluster.queries.addresses import found_by_name_only
 from etcdmesos.cluster.queries.copies import backup_of
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import READS_ONLY, launched_with
@@ -70,7 +71,7 @@ def take_leftover_status(context: Context) -> Context:
         member,
         tasks=(task,),
         sandbox=with_work_dir(member.sandbox, said.get("sandbox", "")),
-        data_gone=said.get("ended") == "for good",
+        data_gone=said.get("ended") == "for good" and not found_by_name_only(member),
     )
     if member.data_gone:
         context = note_missed(context, leftover.member)
@@ -116,7 +117,7 @@ def launch_task(context: Context, leftover: Leftover) -> Context:
     ):
         return context  # the members may need its room to restart
     free = [held.offer for i, held in model.offers.items() if i not in model.reserved_offers()]
-    offers = places.of_its_machine(free, leftover.member)
+    offers = places.of_its_machine(free, leftover.member, model.record)
     if not offers or not _has_ended(model, leftover, offers):
         return _ask_for_state(context, leftover)
     leftover = returned(model, leftover, context.now)

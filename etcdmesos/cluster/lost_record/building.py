@@ -185,8 +185,10 @@ def _on_copy(entry: ListedMember, copy: Member, launched: Member | None, record:
     """Return the member whose data is `copy`, at the addresses that its peers know."""
     scheme, host, peer_port = place_of(entry.peer_urls[0])
     client_port = launched.client_port if launched is not None else peer_port + 1
+    new_address = "" if copy.address == bracketed(host) else copy.address
     member = evolve(
         copy,
+        tasks=tuple(evolve(task, new_address=new_address) for task in copy.tasks),
         generation=launched.generation if launched is not None else record.generation,
         scheme=scheme,
         host=bracketed(host),

@@ -11,13 +11,14 @@ from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.health.probes import missed_anew
 from etcdmesos.cluster.membership.restartable import (
     Restartable,
+    address_shortage,
     chooses_seed,
     next_restart,
     restart_at,
     to_restart,
 )
 from etcdmesos.cluster.observe.missing_data import note_turned_up
-from etcdmesos.cluster.placement.places import own_shortage
+from etcdmesos.cluster.placement.places import of_its_machine, own_shortage
 from etcdmesos.cluster.queries.health import Assessment, assess
 from etcdmesos.cluster.queries.launch_config import (
     RAISED_MEMORY,
@@ -131,12 +132,12 @@ def _note_shortages(context: Context) -> Context:
             continue  # which says it all
         claim = model.record.claim_of(member.name)
         *_, least = resource_choices(model, member)
-        # Machines that were cloned may all have the same name.
-        clones = {one.host for one in model.record.members if one.hostname == member.hostname}
-        others = [offer for offer in offers if offer.address not in clones - {member.host}]
-        found = own_shortage(others, member, least, claim)
-        if words := model.short_of.get(member.name, "") if found is None else found:
-            short_of[member.name] = words
+        shortage = model.short_of.get(member.name)
+        if own := of_its_machine(offers, member, model.record):
+            moved = address_shortage(model, member, own[0])
+            shortage = moved or own_shortage(own, member, least, claim)
+        if shortage is not None:
+            short_of[member.name] = shortage
     return context.update(short_of=short_of) if short_of != model.short_of else context
 
 
@@ -171,7 +172,12 @@ def _forget(context: Context) -> Context:
         for name, view in model.restarts.items()
         if record.member(name) is None or (name in state.agreeing and view.at <= lasting)
     ]
-    return context.update(restarts=without(model.restarts, *over)) if over else context
+    committed_at = model.progress.made_at or 0.0
+    restarts = {
+        name: evolve(view, quorum_served=committed_at > view.at)
+        for name, view in without(model.restarts, *over).items()
+    }
+    return context.update(restarts=restarts) if restarts != model.restarts else context
 
 
 def _launch(context: Context, found: Restartable) -> Context:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from attrs import frozen
 
-from etcdmesos.cluster.placement.places import own_place
+from etcdmesos.cluster.placement.places import of_its_machine, own_place
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
 from etcdmesos.cluster.queries.members import all_ended, silent_for
 from etcdmesos.cluster.queries.memo import memoised
@@ -28,7 +28,7 @@ from etcdmesos.cluster.queries.restart_config import (
 )
 from etcdmesos.cluster.state.commands import ReadMasterState
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.placement import Place
+from etcdmesos.cluster.state.placement import Lack, Place, Shortage
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.settings import Artifacts, Settings
@@ -148,7 +148,8 @@ def next_restart(model: Model, now: float) -> Restartable | None:
     offers = [held.offer for i, held in model.offers.items() if i not in reserved]
     for member in due(model, now) if offers else ():
         claim = model.record.claim_of(member.name)
-        fit = _fit(offers, model, member, missing)
+        fit = of_its_machine(_fit(offers, model, member, missing), member, model.record)
+        fit = [offer for offer in fit if address_shortage(model, member, offer) is None]
         programs = _programs(model, member, now)
         if programs is None:
             continue
@@ -156,6 +157,17 @@ def next_restart(model: Model, now: float) -> Restartable | None:
             if (place := own_place(fit, member, amounts, claim)) is not None:
                 return Restartable(member, place, programs, amounts)
     return None
+
+
+def address_shortage(model: Model, member: Member, offer: Offer) -> Shortage | None:
+    """Return a shortage if `member` is a seed whose address has changed since it was started.
+
+    No member could join its cluster, and clients may have written to it.
+    """
+    listed = member.tasks[-1].new_address or member.host
+    if member != seed_of(model.record) or offer.address == listed:
+        return None
+    return Shortage(Lack.ADDRESS, f"the address changed from {listed} to {offer.address}")
 
 
 def _fit(offers: Iterable[Offer], model: Model, member: Member, no_quorum: bool) -> list[Offer]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from attrs import evolve
 
@@ -13,7 +13,7 @@ from etcdmesos.cluster.queries.stale_record import is_newer
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, without
-from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.volumes import note_volumes
 from etcdmesos.mesos.offers import Offer
@@ -162,14 +162,15 @@ def take_offers(context: Context) -> Context:
     model, new = context.model, event_of(context, e.OffersReceived).offers
     if model.store.loaded:
         context = note_volumes(context, new)
-    context = note_agent_changed(context, lambda member: _has_new_agent(member, new))
+    context = note_agent_changed(context, lambda member: _has_new_agent(member, new, model.record))
     held = {offer.id: HeldOffer(offer=offer, since=context.now) for offer in new}
     return context.update(offers={**model.offers, **held})
 
 
-def _has_new_agent(member: Member, offers: Iterable[Offer]) -> bool:
+def _has_new_agent(member: Member, offers: Sequence[Offer], record: Record) -> bool:
     """Return whether the member's machine offers its peer port under another agent ID."""
-    new = (offer for offer in of_its_machine(offers, member) if offer.agent_id != member.agent_id)
+    own = of_its_machine(offers, member, record)
+    new = (offer for offer in own if offer.agent_id != member.agent_id)
     ranges = port_ranges(resource for offer in new for resource in offer.resources)
     return any(ports.begin <= member.peer_port <= ports.end for ports in ranges)
 

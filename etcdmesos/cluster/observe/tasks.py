@@ -17,6 +17,7 @@ from etcdmesos.cluster.health.probes import missed_anew
 from etcdmesos.cluster.observe.copies import take_description, with_down
 from etcdmesos.cluster.observe.expiry import take_expiry
 from etcdmesos.cluster.observe.missing_data import note_missed, note_turned_up
+from etcdmesos.cluster.queries.addresses import found_by_name_only
 from etcdmesos.cluster.queries.busy_members import may_load_data
 from etcdmesos.cluster.queries.health import assess, serves_others
 from etcdmesos.cluster.queries.launch_config import MACHINE
@@ -260,7 +261,8 @@ def _note_data(context: Context, member: Member, status: TaskStatus) -> Context:
     prove that the data is gone.
     """
     said = said_with(status.data)
-    gone = said.get("ended") == "for good" and _machine(member, status) == member.hostname
+    same_machine = _machine(member, status) == member.hostname and not found_by_name_only(member)
+    gone = said.get("ended") == "for good" and same_machine
     sandbox = with_work_dir(member.sandbox, said.get("sandbox", ""))
     if gone:
         context = note_missed(context, member)

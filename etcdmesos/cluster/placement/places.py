@@ -13,8 +13,8 @@ from attrs import define, evolve
 
 from etcdmesos.cluster.placement.selection import Candidate, Placed, select
 from etcdmesos.cluster.state.constraints import first_violated
-from etcdmesos.cluster.state.placement import NO_VOLUME, Place
-from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.state.placement import Lack, Place, Shortage
+from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import Settings, VolumeSettings, VolumeType
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import (
@@ -129,14 +129,13 @@ def own_place(
     offers: Iterable[Offer], member: Member, settings: Settings, claim: Claim
 ) -> Place | None:
     """Room for `member` on its former machine, with its former ports and its volume, if it has one;
-    None if `offers` have none.
+    None if `offers`, which are those of that machine, have none.
 
     The agent may have a new id by now.  Resources reserved for the member are labelled with
     `claim`.
     """
-    there = of_its_machine(offers, member)
     ports, plain_metrics = (member.peer_port, member.client_port), settings.plain_metrics
-    for pool in _pools(there).values():
+    for pool in _pools(offers).values():
         volumes = [r for r in pool.resources if volume_id(r) == claim.volume_id]
         wanted = settings.memory
         settings = _as_reserved(settings, claimed(pool.resources, claim))
@@ -153,18 +152,12 @@ def own_place(
 
 
 def own_shortage(
-    offers: Iterable[Offer], member: Member, settings: Settings, claim: Claim
-) -> str | None:
-    """What the former machine of `member` offers too little of to restart it there, in words; ""
-    for nothing, None if `offers` have none of it."""
-    offers = tuple(offers)
-    there = of_its_machine(offers, member)
-    if not there:
-        now = next((one.address for one in offers if one.hostname == member.hostname), None)
-        return now and f"the address changed to {now}, but peers expect {member.host}"
-    resources = tuple(resource for offer in there for resource in offer.resources)
+    offers: Sequence[Offer], member: Member, settings: Settings, claim: Claim
+) -> Shortage | None:
+    """Return what the `offers` of the member's machine lack for a restart, or None."""
+    resources = tuple(resource for offer in offers for resource in offer.resources)
     settings = _as_reserved(settings, claimed(resources, claim))
-    offer = evolve(there[0], resources=opened(resources, claim))
+    offer = evolve(offers[0], resources=opened(resources, claim))
     offered = port_ranges(offer.resources)
     short = [
         f"port {port} is unavailable"
@@ -172,16 +165,27 @@ def own_shortage(
         if not any(r.begin <= port <= r.end for r in offered)
     ]
     if member.volume and all(volume_id(one) != claim.volume_id for one in resources):
-        short.append(NO_VOLUME)
-    return " and ".join(short or lacking([offer], settings).values())
+        return Shortage(Lack.VOLUME, " and ".join([*short, "its volume is missing"]))
+    text = " and ".join(short or lacking([offer], settings).values())
+    return Shortage(Lack.CAPACITY, text) if text else None
 
 
-def of_its_machine(offers: Iterable[Offer], member: Member) -> list[Offer]:
-    """Those of the machine on which `member` ran: the one at its address, where its peers look for
-    it.  After a restart that may have another name, unless a machine of that name is elsewhere."""
-    offers = list(offers)
+def of_its_machine(offers: Sequence[Offer], member: Member, record: Record) -> list[Offer]:
+    """Return the offers of the machine on which `member` ran.
+
+    A reboot may change the machine's agent ID, name and address.  The best evidence is the member's
+    volume, then the name, and then the address.
+    """
+    volume = record.claim_of(member.name).volume_id
+    for offer in offers if member.volume else ():
+        if volume in map(volume_id, offer.resources):
+            return [other for other in offers if other.agent_id == offer.agent_id]
     named = [offer for offer in offers if offer.hostname == member.hostname]
-    return [offer for offer in named or offers if offer.address == member.host]
+    if unmoved := [offer for offer in named or offers if offer.address == member.host]:
+        return unmoved
+    # Machines that were cloned may all have the same name.
+    cloned = any(m.hostname == member.hostname and m.host != member.host for m in record.members)
+    return [offer for offer in named if offer.agent_id == member.agent_id or not cloned]
 
 
 def _metrics_port(pool: _Pool, member: Member) -> tuple[int, ...]:

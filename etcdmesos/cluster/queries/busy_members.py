@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from etcdmesos.cluster.queries.addresses import is_readdressed
 from etcdmesos.cluster.queries.members import down_reason, statuses
 from etcdmesos.cluster.state.commands import Defragment
 from etcdmesos.cluster.state.model import Model
@@ -35,6 +36,8 @@ def _defragmented_by_us(model: Model, member: Member) -> bool:
 
 def is_loading(model: Model, member: Member) -> bool:
     """Return whether the executor of `member` reports that etcd may be loading its data."""
+    if is_readdressed(model, member):
+        return False  # its task is starting, but runs no etcd
     return any(map(loads_data, statuses(model, member))) and down_reason(model, member) is None
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from etcdmesos.cluster.queries.addresses import address_changed, is_readdressed
 from etcdmesos.cluster.queries.alarms import corrupt_ids
 from etcdmesos.cluster.queries.busy_members import busy_with_data, copy_seconds
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS
@@ -25,6 +26,8 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
         return of_an_end(name, model.tasks[member.tasks[-1].id])
     if member.id in corrupt_ids(model, now):
         return Reason(Code.MEMBER_CORRUPT, member=name)
+    if is_readdressed(model, member):
+        return address_changed(member)
     if member.step in (Step.VOTER, Step.REMOVING):
         timeout = _absence_timeout(model, member)
         absent_for = now - model.apart_since.get(name, now)

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from etcdmesos.cluster.queries.addresses import readdressed_names
 from etcdmesos.cluster.queries.alarms import corrupt_ids
 from etcdmesos.cluster.queries.expiry import locked_out
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import foreign_volume_role
-from etcdmesos.cluster.queries.members import dead_names, statuses
+from etcdmesos.cluster.queries.members import dead_names, reachable_members, statuses
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.quorum import configurations, quorum_impossible
@@ -21,9 +22,10 @@ from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, version_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.placement import NO_VOLUME
+from etcdmesos.cluster.state.placement import Lack
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.protocol.member_spec import said_with
 
 DRAINED = "REASON_AGENT_DRAINING"
 DOWN = "Machine DOWN"
@@ -105,9 +107,22 @@ def awaited_until(model: Model, member: Member, now: float) -> float:
     if has_data(model, member):
         since = now if model.quorum_watch is None else model.quorum_watch.waiting_since
         return since + reseed_timeout(model)
-    if restart is None or model.ended(member):
+    if restart is None or model.ended(member) or _restart_is_over(model, member):
         return 0.0
     return restart.at + reseed_timeout(model)
+
+
+def _restart_is_over(model: Model, member: Member) -> bool:
+    """Return whether a restarted member has its data, and waiting for it cannot restore a quorum.
+
+    The restart stays in the model for longer, to slow down a member that keeps crashing.
+    """
+    if member not in reachable_members(model):
+        return False
+    readdressed = readdressed_names(model)
+    if model.restarts[member.name].quorum_served or member.name in readdressed:
+        return True
+    return quorum_impossible(configurations(model.record), frozenset(), readdressed)
 
 
 def members_awaited(model: Model, now: float) -> tuple[Member, ...]:
@@ -121,8 +136,11 @@ def wait_for(model: Model, members: Iterable[Member], now: float) -> tuple[Reaso
     until = min(awaited_until(model, member, now) for member in members)
     if (blocker := restart_blocker(model, now)) is not None:
         return blocker, until
-    names = tuple(member.name for member in members)
-    hosts = tuple(dict.fromkeys(member.hostname for member in members))
+    exited = [member for member in members if model.ended(member)]
+    names = tuple(member.name for member in exited or members)
+    if not exited:
+        return Reason(Code.WAITING_FOR_RESTARTED, members=names, left=until - now), until
+    hosts = tuple(dict.fromkeys(member.hostname for member in exited))
     reason = Reason(Code.WAITING_FOR_OWN_DATA, members=names, hosts=hosts, left=until - now)
     return reason, until
 
@@ -174,10 +192,10 @@ def quorum_missing(model: Model, now: float) -> bool:
     return quorum_gone(model, now) or (bool(model.restarts) and not assess(model, now).serving)
 
 
-def lacks_capacity(model: Model, member: Member) -> bool:
-    """Return whether the member's agent is reachable and has its data, but offers too little."""
-    shortage = model.short_of.get(member.name, "")
-    return bool(shortage) and NO_VOLUME not in shortage and has_data(model, member)
+def lack_of(model: Model, member: Member) -> Lack | None:
+    """Return what the reachable agent of an exited member lacks for a restart, or None."""
+    shortage = model.short_of.get(member.name)
+    return shortage.lack if shortage is not None and has_data(model, member) else None
 
 
 def start_blocked_until(model: Model, member: Member) -> float:
@@ -191,4 +209,5 @@ def start_blocked_until(model: Model, member: Member) -> float:
         return 0.0
     last = model.tasks[member.tasks[-1].id]
     blocked = last.state is TaskState.FAILED and last.source == "SOURCE_EXECUTOR"
-    return restart.again_at + reseed_timeout(model) if blocked else 0.0
+    no_data_there = said_with(last.data).get("ended") == "for good"
+    return restart.again_at + reseed_timeout(model) if blocked and not no_data_there else 0.0

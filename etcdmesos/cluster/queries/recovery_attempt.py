@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from etcdmesos.cluster.queries.addresses import is_readdressed
 from etcdmesos.cluster.queries.members import STOPPED, is_silent, last_report, reachable_members
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Record, number_of
@@ -56,8 +57,14 @@ def not_released(model: Model) -> tuple[Member, ...]:
         if member.name not in unresponsive
         and member.tasks
         and not model.ended(member)
-        and not reports_state(model, member, ExecutorState.UNHELD)
+        and not is_released(model, member)
     )
+
+
+def is_released(model: Model, member: Member) -> bool:
+    """Return whether the executor has confirmed its release.  At a new address it stays held."""
+    stays_held = is_readdressed(model, member) and reports_state(model, member, *STOPPED)
+    return stays_held or reports_state(model, member, ExecutorState.UNHELD)
 
 
 def reseed_pending(model: Model) -> bool:

@@ -13,6 +13,7 @@ from etcdmesos.cluster.cutover import bump_beyond, highest_revision, left_behind
 from etcdmesos.cluster.decisions import Decision, Machine
 from etcdmesos.cluster.leftovers.choice import after_reseed
 from etcdmesos.cluster.membership.changes import dismiss
+from etcdmesos.cluster.queries.addresses import readdressed_names
 from etcdmesos.cluster.queries.busy_members import copy_seconds, is_loading
 from etcdmesos.cluster.queries.recovery_attempt import held_names, report_of
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidates
@@ -430,6 +431,10 @@ def put_seed_back(context: Context) -> Context:
         failure = {
             change_log.NOT_EXTENDED: f"produced a seed member that failed: {reseed.seed} {why}"
         }
+    if reseed.restarted and reseed.seed in readdressed_names(context.model):
+        # This task would run the old cluster's etcd at the new address.  The next one only holds
+        # the data.
+        context = context.update_reseed(disobedient=(*reseed.disobedient, reseed.seed))
     context = _in_a_new_generation(context).update_reseed(
         failures={**reseed.failures, **failure},
         failed_seeds=(*reseed.failed_seeds, reseed.seed),

@@ -10,6 +10,7 @@ from attrs import evolve
 from etcdmesos.cluster.queries.members import STOPPED, reachable_members
 from etcdmesos.cluster.queries.recovery_attempt import (
     command_fields,
+    is_released,
     needs_snapshot,
     reports_state,
     seed_started,
@@ -23,7 +24,7 @@ from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.tasks.launch import message
 from etcdmesos.protocol import orders
-from etcdmesos.protocol.orders import ExecutorState, Order
+from etcdmesos.protocol.orders import Order
 
 
 def send_orders(context: Context) -> Context:
@@ -67,7 +68,7 @@ def order_for(model: Model, member: Member, now: float) -> Order | None:
             orders.TakeSnapshot(**to, user_token=token) if needs_snapshot(model, member) else None
         )
     if reseed.stage is ReseedStage.RELEASING:
-        released = reports_state(model, member, ExecutorState.UNHELD)
+        released = is_released(model, member)
         return None if released else orders.Release(**to, in_force=model.record.generation)
     if member.name == reseed.seed and reseed.stage is ReseedStage.COPYING:
         if reseed.to_fetch is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from etcdmesos.cluster.queries import copies
+from etcdmesos.cluster.queries.addresses import is_readdressed, readdressed_names
 from etcdmesos.cluster.queries.busy_members import is_loading
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, writes_stopped_at
@@ -24,7 +25,7 @@ from etcdmesos.cluster.queries.members import (
 from etcdmesos.cluster.queries.own_data import (
     MAX_RESTARTS,
     has_data,
-    lacks_capacity,
+    lack_of,
     members_awaited,
     restart_blocker,
     start_blocked_until,
@@ -60,6 +61,7 @@ from etcdmesos.cluster.safety.seed_choice import (
     wait_for_unread_backups,
 )
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.placement import Lack
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.target_notes import notes_of
 from etcdmesos.protocol.member_spec import Down
@@ -163,11 +165,13 @@ def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
     if quorum_impossible(possible, ended, frozenset()):
         return Granted(Reason(Code.TOO_MANY_DEAD), unproven)
     reachable = frozenset(member.name for member in reachable_members(model))
-    others = (
-        ()
-        if quorum_impossible(possible, ended, reachable)
-        else may_still_serve(possible, ended, reachable)
-    )
+    readdressed = readdressed_names(model)
+    unreachable = may_still_serve(possible, ended, reachable)
+    all_present = not unreachable and not _loss_unreported(model)
+    if all_present and quorum_impossible(possible, ended, readdressed):
+        names = tuple(sorted(readdressed))
+        return Granted(Reason(Code.TOO_MANY_READDRESSED, members=names), unproven)
+    others = () if quorum_impossible(possible, ended, reachable) else unreachable
     if others and not unproven:
         return Wait(Reason(Code.SECOND_CLUSTER_POSSIBLE, members=others))
     if in_contact := _not_declared_unreachable(model, others):
@@ -181,6 +185,12 @@ def _waited_long_enough(model: Model, since: float, now: float) -> Verdict:
         return Wait(Reason(Code.RESEED_TIMEOUT, members=others, left=at - now), at)
     outage = float(round(now - writes_stopped_at(model, now)))
     return Granted(Reason(Code.RESEED_TIMEOUT_OVER, seconds=outage), unproven)
+
+
+def _loss_unreported(model: Model) -> bool:
+    """Return whether a silent member's task is still healthy in Mesos.  Its machine may be off."""
+    silent = (member for member in reachable_members(model) if is_silent(model, member))
+    return any(status.healthy for member in silent for status in statuses(model, member))
 
 
 def _complete_a_quorum(
@@ -199,7 +209,7 @@ def _intact_data_blocker(model: Model, now: float, command: str) -> Reason | Non
     """Return a blocker if voters have their data on reachable agents but cannot start, or None."""
     if (blocker := restart_blocker(model, now)) is not None:
         return blocker
-    if names := tuple(m.name for m in voters(model.record) if lacks_capacity(model, m)):
+    if names := tuple(m.name for m in voters(model.record) if lack_of(model, m) is Lack.CAPACITY):
         return Reason(Code.DATA_NEEDS_ROOM, members=names, command=command)
     if blocked := [m for m in voters(model.record) if now < start_blocked_until(model, m)]:
         names, cause = tuple(m.name for m in blocked), model.tasks[blocked[0].tasks[-1].id].cause
@@ -277,6 +287,7 @@ def _majority_to_restart(model: Model) -> tuple[str, ...]:
         if (report := report_of(model, member))
         and report.commit_index
         and not down_reason(model, member)
+        and not is_readdressed(model, member)
     )
     quorum = any(
         has_quorum(len(config & intact), len(config)) for config in configurations(model.record)
@@ -304,7 +315,7 @@ def may_discard_seed(model: Model, act: DiscardSeed, now: float) -> Verdict:
         doubt = Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name)
         if model.ended(seed) and restarts is not None and restarts.tries >= MAX_RESTARTS:
             return Granted(doubt)
-        if lacks_capacity(model, seed):
+        if lack_of(model, seed) in (Lack.CAPACITY, Lack.ADDRESS):
             return Wait(doubt)
         return by_policy(model, doubt, act.since, now)
     view, report = model.view(seed.name), copies.copy_report(model, seed)

@@ -14,7 +14,15 @@ import cattrs
 from cattrs.gen import make_dict_unstructure_fn, override
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.state.record import SCHEMA, Leftover, LeftVolume, Member, Record, Rollout
+from etcdmesos.cluster.state.record import (
+    SCHEMA,
+    Leftover,
+    LeftVolume,
+    Member,
+    Record,
+    RecordedTask,
+    Rollout,
+)
 from etcdmesos.cluster.state.reseed import Chosen, Reseed, Reseeded
 from etcdmesos.cluster.state.restore import NO_DETAILS, Restored, RestorePoint
 from etcdmesos.errors import RecordTooNew, RecordUnreadable
@@ -23,6 +31,7 @@ from etcdmesos.mesos import json_text
 Stored = Mapping[str, Any]
 
 _OPTIONAL_FIELDS: Mapping[type, tuple[str, ...]] = {
+    RecordedTask: ("new_address",),
     Member: ("metrics_port", "outside", "corrupt"),
     Rollout: ("without_backup",),
     Source: ("at", "without_leased"),

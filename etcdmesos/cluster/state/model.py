@@ -18,7 +18,7 @@ from etcdmesos.cluster.state.availability import Availability
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.disk import Disk
 from etcdmesos.cluster.state.growth import Growth
-from etcdmesos.cluster.state.placement import AgentFailures, Attempts, Place
+from etcdmesos.cluster.state.placement import AgentFailures, Attempts, Place, Shortage
 from etcdmesos.cluster.state.record import Leftover, Member, Pause, Record
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.settings import Settings
@@ -219,6 +219,8 @@ class RestartView:
     """The earliest time for the next restart."""
     planned: bool = False
     """The scheduler had stopped it for that restart."""
+    quorum_served: bool = False
+    """A quorum has served since that restart, so a later outage has another cause."""
 
 
 @frozen(kw_only=True)
@@ -450,7 +452,7 @@ class Model(Stateful):
     """Since when offers have been wanted for a new member; None while none are."""
     leftover_views: Mapping[str, LeftoverView] = {}
     """By task id."""
-    short_of: Mapping[str, str] = {}
+    short_of: Mapping[str, Shortage] = {}
     """By member name: why a member that ended could not be restarted on its data by the last offer
     of its agent."""
     revision_saved_at: float = 0.0

@@ -36,8 +36,24 @@ class Place:
     """This is the member's volume or the disk to create it on, or None for data in the sandbox."""
 
 
-NO_VOLUME = "its volume is missing"
-"""An agent's shortage contains this text if its offers lack the member's volume."""
+class Lack(enum.Enum):
+    """A machine that makes offers may lack one of these things for restarting its member."""
+
+    CAPACITY = "capacity"
+    """CPUs, memory, disk space or the member's ports are not free."""
+    VOLUME = "volume"
+    """The volume with the member's data is not offered."""
+    ADDRESS = "address"
+    """A seed member's machine no longer has the address that the new cluster lists."""
+
+
+@frozen
+class Shortage:
+    """A shortage keeps a member from restarting with its data."""
+
+    lack: Lack
+    text: str
+    """The details are for operators.  No decision depends on them."""
 
 
 class Failure(enum.Enum):

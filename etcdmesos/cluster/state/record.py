@@ -80,6 +80,8 @@ class RecordedTask:
     given: Mapping[str, str] = {}
     """What the member was launched with, as `rollout.given` returns it; empty if it is not
     known."""
+    new_address: str = ""
+    """Its machine's address if that is not the member's `host`; otherwise ""."""
 
     def sandbox(self, framework_id: str) -> str:
         """Where its last run lies, below the work directory of its agent."""
@@ -160,6 +162,13 @@ class Member:
         return self.tasks[-1].given if self.tasks else {}
 
     @property
+    def address(self) -> str:
+        """Return where its task runs.  Peers connect to `host`, even if the address has changed."""
+        if self.tasks and self.tasks[-1].new_address and not self.tasks[-1].ended:
+            return self.tasks[-1].new_address
+        return self.host
+
+    @property
     def leaves_alone(self) -> bool:
         """Whether it is to leave for a reason of its own, and not as the whole cluster moves."""
         return self.leaving not in ("", BY_MOVE)
@@ -190,7 +199,7 @@ class Member:
         if self.outside is not None:
             return self.outside.client_url
         scheme = "https" if self.certified else self.scheme
-        return f"{scheme}://{self.host}:{self.client_port}"
+        return f"{scheme}://{self.address}:{self.client_port}"
 
     @property
     def reached(self) -> dict[str, Any]:

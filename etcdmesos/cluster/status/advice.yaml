@@ -87,7 +87,11 @@ reasons:
     (`REACTIVATE_AGENT`), or free resources on them
   too_little_offered: >-
     Free the missing resource, lower `-sandbox-*-limit`, or remount the disk that holds the volume.  The member then
-    restarts with its data.  It needs its previous address and ports, because the other members connect to them
+    restarts with its data.  It needs its previous ports, because the other members connect to them
+  waiting_for_restarted: Usually no action is needed.  If the members do not start, `etcd-mesos-ctl logs` shows why
+  address_changed: >-
+    Its data is intact.  The scheduler [replaces the member, or reseeds](reference/members.md#when-an-address-changes) if
+    the others have no quorum
   waiting_for_learner: No action is needed.  If the learner does not catch up, the scheduler replaces it
   not_taken_in: >-
     The next lines of the status list the blockers.  [`-adopt-dry-run`](guide/migrating.md#start-with-a-dry-run) reports them

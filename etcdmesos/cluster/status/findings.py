@@ -17,6 +17,7 @@ from etcdmesos.cluster.corruption.alarm import next_step
 from etcdmesos.cluster.corruption.comparing import not_compared
 from etcdmesos.cluster.data_loss import unacknowledged
 from etcdmesos.cluster.health.availability import is_up, moving_leader, planned_absence
+from etcdmesos.cluster.queries.addresses import address_changed, is_readdressed
 from etcdmesos.cluster.queries.alarms import CORRUPT, NOSPACE
 from etcdmesos.cluster.queries.closing_alarm import is_closing
 from etcdmesos.cluster.queries.expiry import expired_at
@@ -33,6 +34,7 @@ from etcdmesos.cluster.queries.own_data import missing_etcd_blocker, volume_role
 from etcdmesos.cluster.queries.protections import weakened
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.quota import quota_blocker
+from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.queries.versions import running_versions, version_blocker
 from etcdmesos.cluster.reason import Code, Reason, of_a_task, of_an_end
 from etcdmesos.cluster.state.model import MemberView, Model
@@ -204,6 +206,8 @@ def trouble_of(model: Model, member: Member, now: float) -> Finding:
         answer = view.failure if silent else ""
         unreachable = of_a_task(Code.MEMBER_UNREACHABLE, name, status, answer=answer)
         return _finding(FindingKind.OUT_OF_REACH, unreachable, name)
+    if is_readdressed(model, member) and member != seed_of(model.record):
+        return _finding(FindingKind.SILENT, address_changed(member), name)
     if (until := expired_at(model, member, now)) is not None:
         expired = Reason(Code.MEMBER_EXPIRED, member=name, until=iso(until))
         return _finding(FindingKind.CERTIFICATE, expired, name)

@@ -180,8 +180,8 @@ def _degraded(model: Model, now: float) -> Iterator[Reason]:
 def _of_rooms(model: Model) -> Iterator[Reason]:
     """Why members that ended are not restarted on their data."""
     for member in model.record.members:
-        if lacking := model.short_of.get(member.name):
-            about = {"member": member.name, "hostname": member.hostname, "lacking": lacking}
+        if shortage := model.short_of.get(member.name):
+            about = {"member": member.name, "hostname": member.hostname, "lacking": shortage.text}
             yield Reason(Code.TOO_LITTLE_OFFERED, **about)
 
 

@@ -16,6 +16,7 @@ from etcdmesos.cluster.queries.launch_config import (
     _has_external_tls_peer,
     etcd_options,
 )
+from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.placement import Place
 from etcdmesos.cluster.state.record import (
@@ -255,6 +256,7 @@ def with_task(
         executor_id=task_id,
         launched_at=at,
         given={**(launched_with or {}), **_role_of(place), **renamed},
+        new_address=place.address if member.tasks and place.address != member.host else "",
     )
     return evolve(member, tasks=(*(old for old in member.tasks if not old.ended), task))
 
@@ -294,6 +296,10 @@ def server_task(
     Its labels are enough to rebuild the member from the master's state alone.
     """
     task, secure = member.tasks[-1], member.scheme == "https"
+    # Peers cannot reach a member at a new address, so its etcd starts there only as a seed.
+    seed = seed_of(record)
+    only_holds_data = bool(task.new_address) and (seed is None or seed.name != member.name)
+    member = evolve(member, host=member.address)
     spec = MemberSpec(
         name=member.name,
         generation=member.generation,
@@ -308,7 +314,7 @@ def server_task(
         quota_bytes=settings.quota_bytes,
         options=(*etcd_options(record, settings), *_metrics(member)),
         grace_seconds=settings.grace,
-        restores=record.restore is not None and not own_data,
+        restores=only_holds_data if own_data else record.restore is not None,
         data_from=(member.sandbox or ".") if own_data else "",
         member_id=member.id if own_data else "",
         members_name=members_name(record.framework_name) if secure or member.certified else "",

@@ -148,7 +148,8 @@ class Offers:
         agent = self._books.agents[offer.agent_id]
         named = framework.capable("MULTI_ROLE")
         host, port = agent.hostname, agent.info["port"]
-        address = {"hostname": host, "ip": host, "port": port}
+        ip = agent.pid.partition("@")[2].rpartition(":")[0]
+        address = {"hostname": host, "ip": ip, "port": port}
         rendered: Json = {
             "id": {"value": offer.id},
             "framework_id": {"value": offer.framework_id},

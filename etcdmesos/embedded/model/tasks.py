@@ -276,11 +276,13 @@ class AgentDisk:
     updates: dict[Key, UpdateStream] = field(default_factory=dict)
     ended: list[Executor] = field(default_factory=list)
     """Whose sandboxes were not collected yet."""
+    address: str = ""
+    """The machine's address, if that is not its hostname."""
 
     @property
     def pid(self) -> str:
         """As libprocess names the daemon."""
-        return f"slave(1)@{self.info['hostname']}:{self.info['port']}"
+        return f"slave(1)@{self.address or self.info['hostname']}:{self.info['port']}"
 
     def agent_info(self) -> Json:
         """With the id that a master gave."""

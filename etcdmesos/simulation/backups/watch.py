@@ -36,7 +36,7 @@ def is_silent(world: World, party: str, url: str) -> bool:
     """Whether a request from `party` would get neither an answer nor a refusal now."""
     process = _at(world, url)
     hangs = process is not None and (process.paused or not process.ready)
-    return hangs or not world.network.connected(party, address_of(url)[0])
+    return hangs or not world.network.connected(party, world.network.party_at(address_of(url)[0]))
 
 
 class Watch:

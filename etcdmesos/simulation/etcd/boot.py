@@ -137,7 +137,7 @@ class Boot:
         urls = [u for m in local.values() if m.name != process.options.name for u in m.peer_urls]
         seconds = network.latency(process.host.name, process.host.name)
         for url in sorted(urls):
-            host = address_of(url)[0]
+            host = network.party_at(address_of(url)[0])
             known = host in network.parties
             peer = self._world.at_peer_url(url)
             if known and network.connected(process.host.name, host):

@@ -68,7 +68,7 @@ class EtcdWorld:
         if not host.up:
             raise ImpossibleWorld(f"a process started on {host.name}, which is down")
         for url in (options.peer_url, options.client_url):
-            if address_of(url)[0] != host.name:
+            if address_of(url)[0] != host.address:
                 raise ImpossibleWorld(f"{url} is not on {host.name}")
         process = EtcdProcess(self, host, options, on_exit)
         self._versions[process] = Version(version)

@@ -5,6 +5,7 @@ business of those that are hit.  None decides when it happens: see `schedule` an
 """
 
 from etcdmesos.simulation.faults import (  # noqa: F401 - their faults register themselves
+    addresses,
     change_log,
     corruption,
     disks,

@@ -163,7 +163,8 @@ class CutAtChange(Fault):
                 return True
             if isinstance(command, CHANGES) and world.random.random() < 0.5:
                 # Once it is on its way: what never left is known not to be done.
-                world.clock.call_after(0.0, self._cut, world, address_of(command.client_url)[0])
+                agent = world.network.party_at(address_of(command.client_url)[0])
+                world.clock.call_after(0.0, self._cut, world, agent)
             return False
 
         world.scheduler.watch(act)

@@ -283,6 +283,13 @@ class SimulatedMesos:
         disk.host.power_on()
         self.start_agent(agent)
 
+    def change_address(self, agent: str) -> None:
+        """Give a machine that is off a new address.  It keeps its name."""
+        disk = self.disks[agent]
+        if disk.host.up:
+            raise ImpossibleWorld(f"{agent} changes its address while it runs")
+        disk.address = disk.host.address = self._network.new_address(agent)
+
     def repeat_update(self, agent: str, task_id: str) -> bool:
         """The agent sends an unacknowledged update once more; whether there is one."""
         daemon = self.daemon(agent)

@@ -106,7 +106,9 @@ def executors_obey_the_highest_epoch(books: Books, fact: EtcdStarted) -> Iterato
     """No executor starts a member for an older epoch than the highest it has seen: the epoch of its
     launch, or of the certificate that it waited for.  A seed and a member that has run before start
     by an order: see `the_deposed_order_nothing`."""
-    by_order = fact.generation in books.restores.attempts or fact.executor in books.started
+    reseed = books.seeds.get(fact.generation)
+    seeds = reseed is not None and reseed.seed == fact.member
+    by_order = seeds or fact.generation in books.restores.attempts or fact.executor in books.started
     epoch = max(fact.epoch, books.certified_by.get(fact.executor, 0))
     if not by_order and epoch < fact.epoch_seen:
         yield f"{fact.executor} accepts epoch {epoch} after it has seen {fact.epoch_seen}"

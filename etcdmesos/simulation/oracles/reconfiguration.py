@@ -20,7 +20,12 @@ from etcdmesos.protocol.member_spec import DRAINING, MemberSpec
 from etcdmesos.simulation.facts import EndedByKill, MembersChanged, Released, Stepped, Stored
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Books, oracle
-from etcdmesos.simulation.oracles.told import FRESH_INTERVALS, RECONFIGURES, Reconfigures
+from etcdmesos.simulation.oracles.told import (
+    FRESH_INTERVALS,
+    RECONFIGURES,
+    Reconfigures,
+    readdressed_members,
+)
 
 KINDS: dict[type[Reconfigures], ChangeKind] = {
     AddLearner: ChangeKind.ADD,
@@ -187,9 +192,9 @@ def changes_are_on_record(books: Books, fact: Released) -> Iterator[str]:
 
 @oracle(Invariant.REPLACED, Released)
 def only_the_failed_are_removed(books: Books, fact: Released) -> Iterator[str]:
-    """A voter is removed only if it is dead, called corrupt, not needed as the operator ordered, or
-    was not seen among those that serve for -member-timeout; for a few seconds, if Mesos calls
-    it over or its agent has unregistered."""
+    """A voter is removed only if it is dead, readdressed, called corrupt, not needed as the
+    operator ordered, or was not seen among those that serve for -member-timeout; for a few seconds,
+    if Mesos calls it over or its agent has unregistered."""
     command, told = fact.command, books.to(fact.process)
     record = books.record_of(fact.process)
     if not isinstance(command, RemoveMember) or told.listing is None:
@@ -198,8 +203,10 @@ def only_the_failed_are_removed(books: Books, fact: Released) -> Iterator[str]:
     if entry is None or entry.learner or not entry.name:
         return
     member = record.member(command.member) if record is not None else None
-    if member is None:
+    if record is None or member is None:
         yield f"{_named(command)}, but does not manage that member"
+        return
+    if member.name in readdressed_members(record):
         return
     ids = {task.id for task in member.tasks}
     dead = bool(ids) and ids <= told.proven  # one outside has none

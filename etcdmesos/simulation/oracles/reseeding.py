@@ -33,6 +33,7 @@ from etcdmesos.simulation.oracles.told import (
     dead_members,
     names_a_leader,
     no_quorum,
+    readdressed_members,
 )
 
 # 7: when it may begin
@@ -85,7 +86,8 @@ def reseeds_only_when_quorum_is_gone(books: Books, fact: Stored) -> Iterator[str
                 f"but Mesos and the executors report {', '.join(sorted(well))} as healthy"
             )
     if begins and not reseed.by_operator:
-        yield from _too_early(books, told, none_left=none_left)
+        cannot_vote = dead | readdressed_members(record)
+        yield from _too_early(books, told, none_left=no_quorum(record, cannot_vote))
 
 
 def _too_early(books: Books, told: Told, *, none_left: bool) -> Iterator[str]:

@@ -371,6 +371,11 @@ def dead_members(told: Told, record: Record) -> set[str]:
     }
 
 
+def readdressed_members(record: Record) -> set[str]:
+    """Return the members whose data has a task at another address than the one that peers use."""
+    return {m.name for m in record.members if len(m.tasks) == 1 and m.address != m.host}
+
+
 def configurations(record: Record) -> list[set[str]]:
     """The voters of every configuration that may be in force."""
     voters = {m.name for m in record.members if m.role is Role.VOTER and m.step is not Step.ADDING}

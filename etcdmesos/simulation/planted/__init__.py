@@ -4,6 +4,7 @@ Nothing in here is reached by the product.
 """
 
 from etcdmesos.simulation.planted import (  # noqa: F401 - their bugs register themselves
+    addresses,
     bootstraps,
     change_log,
     corruption,

@@ -1,0 +1,39 @@
+"""A machine may return with another address than the one in etcd's member list.
+
+Its member cannot rejoin, because the peers connect to the old address.  Its data may still be the
+newest copy, so the member gets a task that holds the data and does not start etcd.  A quorum of the
+others then replaces the member.  Without a quorum, it takes part in the reseed like any survivor.
+"""
+
+from __future__ import annotations
+
+from etcdmesos.cluster.queries.launch_config import READS_ONLY
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state.model import TAKES_ORDERS, Model
+from etcdmesos.cluster.state.record import Member
+
+
+def is_readdressed(model: Model, member: Member) -> bool:
+    """Return whether an executor has found the member's data at another address."""
+    if member.address == member.host or READS_ONLY in member.given:
+        return False
+    status = model.tasks.get(member.tasks[-1].id)
+    return status is not None and status.state in TAKES_ORDERS
+
+
+def readdressed_names(model: Model) -> frozenset[str]:
+    """Return the members that cannot vote because their addresses have changed."""
+    return frozenset(m.name for m in model.record.members if is_readdressed(model, m))
+
+
+def found_by_name_only(member: Member) -> bool:
+    """Return whether the member's last task may have run on another machine of the same name.
+
+    Such a task cannot prove that the data is gone.
+    """
+    return bool(member.tasks[-1].new_address) and not member.volume
+
+
+def address_changed(member: Member) -> Reason:
+    """Explain why a readdressed member does not serve."""
+    return Reason(Code.ADDRESS_CHANGED, member=member.name, old=member.host, new=member.address)

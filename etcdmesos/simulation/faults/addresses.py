@@ -1,0 +1,35 @@
+"""Machines reboot with new addresses, and keep their names and disks."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+
+from etcdmesos.simulation.faults.base import Fault
+from etcdmesos.simulation.faults.majorities import hosts
+
+if TYPE_CHECKING:
+    from etcdmesos.simulation.world import World
+
+
+@frozen(kw_only=True)
+class AddressesChanged(Fault):
+    """Some or all of the members' machines reboot with new addresses, and perhaps new agent IDs."""
+
+    group = "disasters"
+
+    def available(self, world: World) -> bool:
+        # A seed member whose address changes before it is verified waits for an operator.
+        record = world.books.durable
+        settled = record is not None and record.reseed is None and record.restore is None
+        return settled and bool(hosts(world))
+
+    def inject(self, world: World) -> None:
+        machines = hosts(world)
+        for machine in machines[self.pick // 2 % len(machines) :]:
+            world.mesos.power_off(machine)
+            world.mesos.change_address(machine)
+            power_on = partial(world.mesos.power_on, machine, new_id=self.pick % 2 == 1)
+            world.undo_after(self.seconds, power_on)

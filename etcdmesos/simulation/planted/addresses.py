@@ -1,0 +1,22 @@
+"""This planted bug mishandles machines that return with new addresses."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from etcdmesos.cluster.placement import places
+from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.mesos.offers import Offer
+from etcdmesos.simulation.options import Cores, real_cores
+from etcdmesos.simulation.planted.registry import planted, replacing
+
+
+@planted("acknowledged_writes_are_kept")
+def knows_machines_only_by_address() -> Cores:
+    """A machine with a new address counts as lost.  An older copy becomes the cluster, although the
+    newest one is reachable."""
+
+    def at_its_address(offers: Sequence[Offer], member: Member, _record: Record) -> list[Offer]:
+        return [offer for offer in offers if offer.address == member.host]
+
+    return replacing(real_cores(), places, of_its_machine=at_its_address)

@@ -1,0 +1,149 @@
+"""A wait ends with its cause.  The oracles check that no acknowledged write is lost."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from etcdmesos.cluster.state.settings import ReseedPolicy
+from etcdmesos.cluster.status.why import why
+from etcdmesos.protocol import orders
+from etcdmesos.simulation.faults.addresses import AddressesChanged
+from etcdmesos.simulation.faults.base import at_order, hit
+from etcdmesos.simulation.faults.majorities import hosts
+from etcdmesos.simulation.faults.records import RecordLost
+from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.sweep.operations import lose_data
+from etcdmesos.simulation.world import World
+from tests.simulation.address_moments import (
+    readdress,
+    the_newest_copies_are_readdressed,
+    written_to,
+)
+from tests.simulation.worst_moments import by_name, durable, phase, reach
+
+AT_ONCE = 50.0
+"""Seconds: far less than -reseed-timeout."""
+
+
+def status(world: World) -> str:
+    assert world.scheduler.model is not None
+    return why(world.scheduler.model, world.scheduler.now)
+
+
+@pytest.mark.parametrize(
+    ("size", "count", "new_ids", "options"),
+    [
+        (1, 1, False, {}),
+        (1, 1, True, {"volume_size": 1024.0}),
+        (3, 2, False, {"volume_size": 1024.0}),
+        (3, 2, True, {"reseed_policy": ReseedPolicy.PROVEN}),
+        (3, 3, False, {"backup_interval": 1800.0, "restore_automatic": True}),
+        (5, 3, True, {"tls": True}),
+    ],
+)
+def test_a_readdressed_majority_is_reseeded_at_once(
+    size: int, count: int, new_ids: bool, options: dict[str, Any]
+) -> None:
+    world = written_to(size, **options)
+    readdress(world, count, new_ids=new_ids)
+    world.run(AT_ONCE)
+    assert [reseed.proven for reseed in durable(world).reseeds] == [True], status(world)
+    settle(world, 300.0)
+    assert phase(world) == "healthy"
+
+
+def test_the_newest_copy_wins_at_a_new_address() -> None:
+    world = the_newest_copies_are_readdressed()
+    settle(world, 300.0)
+    seed = durable(world).member(durable(world).reseeds[0].member)
+    assert seed is not None
+    assert seed.host != seed.hostname
+
+
+def test_a_readdressed_minority_is_replaced_at_once() -> None:
+    world = written_to(3)
+    readdress(world, 1)
+    world.run(AT_ONCE)
+    assert (phase(world), durable(world).generation) == ("healthy", 1)
+
+
+def test_without_auto_reseed_the_next_scheduler_names_the_addresses() -> None:
+    world = written_to(3, auto_reseed=False)
+    readdress(world, 2)
+    world.run(AT_ONCE)
+    world.restart_schedulers()
+    world.run(300.0)
+    assert durable(world).generation == 1
+    assert status(world).count("its address changed") == 2
+    assert "resources" not in status(world)
+
+
+def test_a_machine_that_is_still_off_is_awaited() -> None:
+    world = written_to(3)
+    late = hosts(world)[0]
+    readdress(world, 2)
+    world.mesos.power_off(late)
+    world.run(2 * AT_ONCE)
+    assert durable(world).attempted_generation == 1
+    world.mesos.power_on(late)
+    world.run(AT_ONCE)
+    assert durable(world).reseed_count == 1, status(world)
+
+
+def test_former_members_are_read_at_their_new_addresses() -> None:
+    world = written_to(3, reseed_timeout=20.0)
+    world.inject(AddressesChanged(pick=3, seconds=100.0))
+    reach(world, lambda: len(durable(world).leftovers) == 2)
+    reach(world, lambda: all(leftover.revision for leftover in durable(world).leftovers))
+    settle(world, 300.0)
+
+
+@pytest.mark.parametrize("lost_after", [0.0, 12.0])
+def test_a_rebuilt_record_knows_the_new_addresses(lost_after: float) -> None:
+    """The record is lost while the machines are off, or when tasks already hold their data."""
+    world = written_to(3, volume_size=1024.0)
+    readdress(world, 3)
+    world.run(lost_after)
+    world.inject(RecordLost(pick=0, seconds=0.0))
+    world.run(AT_ONCE)
+    settle(world, 400.0)
+    assert (phase(world), durable(world).reseed_count) == ("healthy", 1)
+
+
+@pytest.mark.parametrize("victim", ["scheduler", "executor", "disk"])
+@pytest.mark.parametrize("command", [orders.MeasureCopy, orders.Seed])
+def test_an_interrupted_reseed_ends_at_the_new_address(
+    command: type[orders.Order], victim: str
+) -> None:
+    world = written_to(1)
+    at_order(
+        world,
+        command,
+        lambda sent: world.clock.call_after(0.01, hit, world, victim, sent.task_id, 10.0),
+    )
+    readdress(world, 1)
+    world.run(AT_ONCE)
+    settle(world, 900.0)
+    assert (phase(world), durable(world).reseed_count) == ("healthy", 1)
+
+
+def test_a_finished_restart_does_not_delay_a_reseed() -> None:
+    world = written_to(3)
+    by_name(world)["etcd-3"].kill()
+    world.run(20.0)
+    assert phase(world) == "healthy"
+    lose_data(world, 2)
+    world.run(AT_ONCE)
+    assert [reseed.member for reseed in durable(world).reseeds] == ["etcd-3"], status(world)
+
+
+def test_a_restarted_member_does_not_wait_for_resources() -> None:
+    world = written_to(3)
+    first, *_ = machines = hosts(world)
+    for machine in machines:
+        world.mesos.power_off(machine)
+    world.mesos.power_on(first)
+    reach(world, lambda: "waiting for a quorum" in status(world))
+    assert "resources" not in status(world)
