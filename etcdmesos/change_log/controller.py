@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from functools import cache
 from typing import Any
 
@@ -370,6 +371,10 @@ def store_segment(context: Context) -> Context:
 def _store_at(model: Follower, tail: TailState, closed: bool, now: float) -> float | None:
     """None while there is nothing to store."""
     situation, runs = model.situation, model.runs
+    catching_up = tail.last < model.began_at < math.inf and not tail.unstored
+    if catching_up and not (runs and runs[-1].closed):
+        # An empty segment would say that the cluster is still at this revision.
+        return None
     if not runs or tail.users != model.stored_users or tail.unstored_step:
         return now
     if tail.last >= runs[-1].last and {runs[-1].closed, model.marked} != {closed}:

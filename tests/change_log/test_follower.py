@@ -36,6 +36,7 @@ class Etcd:
     def __init__(self, cluster_id):
         self.cluster_id, self.revisions, self.compacted = cluster_id, [], 0
         self.users, self.up, self.watches = Users(1, False), True, []
+        self.sends = True
         self.ttls = {}
         """Of the leases for which it answers: one batch at each look."""
 
@@ -51,7 +52,7 @@ class Watch:
         self.etcd.watches.append(self)
 
     def send(self):
-        if self.etcd.up and self.after >= self.etcd.compacted:
+        if self.etcd.up and self.etcd.sends and self.after >= self.etcd.compacted:
             new = self.etcd.revisions[self.after - 1 :]
             self.take(new)
             self.after += len(new)
@@ -255,6 +256,20 @@ def test_the_next_scheduler_reads_what_the_last_one_had_not_stored(site):
     site.run(10)
     assert site.restorable() == site.etcd.revision
     assert site.requests == 0
+
+
+def test_the_log_does_not_call_the_cluster_idle_while_the_watch_catches_up(site):
+    site.run(9, writes_per_tick=1)
+    site.run(10)
+    before = site.segments()
+    site.start_scheduler()
+    site.write(5)
+    site.etcd.sends = False
+    site.run(10)
+    assert site.segments() == before
+    site.etcd.sends = True
+    site.run(10)
+    assert site.restorable() == site.etcd.revision
 
 
 def test_a_read_that_is_reported_before_an_earlier_store_shows_no_gap(site):
