@@ -162,6 +162,7 @@ class World(VirtualWorld):
     def restart_schedulers(self, **flags: Any) -> None:
         """Kill all schedulers.  Their supervisors start the next ones with these settings."""
         self.settings = evolve(self.settings, **flags)
+        self.books.settings = evolve(self.books.settings, reseed_policy=self.settings.reseed_policy)
         for scheduler in self.schedulers:
             scheduler.kill()
 
