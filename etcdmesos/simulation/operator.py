@@ -273,6 +273,7 @@ class Operator:
         looks, self._rebuilds = self._rebuilds, True
         if not looks:
             self._see_to_record()
+            self._follow_restores()
 
     def _see_to_record(self) -> None:
         world, waits = self._world, self._waits()
@@ -323,6 +324,9 @@ class Operator:
         self._asked += 1
         asked = RestoreAsked(number=self._asked, source=source, older=older, at=at)
         self._world.scheduler.post(evolve(asked, over_living=over_living))
+        self._follow_restores()
+
+    def _follow_restores(self) -> None:
         if not self._follows_restores:
             self._follows_restores = True
             self._cancel_if_data_is_back()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from etcdmesos.simulation.faults.majorities import hosts
+from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.faults.returning_data import boot_without_disk, mount
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.world import World
@@ -59,6 +60,20 @@ def volumes_return_during_a_restore(cores: Cores | None = None) -> World:
     world = declared_dead(cores, **FULL_AGENTS)
     world.operator.restore()
     reach(world, lambda: phase(world) == "restoring")
+    return world
+
+
+def volumes_return_after_the_record_is_lost(cores: Cores | None = None) -> World:
+    """Only the backups seemed to be left, so the operator has requested a restore."""
+    world = written_to(cores, **FULL_AGENTS)
+    for host in world.mesos.agents:
+        world.mesos.power_off(host)
+    world.run(25.0)
+    world.mesos.fail_over()
+    world.inject(RecordLost(pick=0, seconds=0.0))
+    reach(world, lambda: phase(world) == "restoring")
+    for host in world.mesos.agents:
+        world.mesos.power_on(host, new_id=True)
     return world
 
 

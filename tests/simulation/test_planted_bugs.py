@@ -59,6 +59,7 @@ from tests.simulation.recorded_seeds import without_comparisons
 from tests.simulation.returning_data import (
     disks_are_mounted_late,
     the_declared_dead_return_after_a_restore,
+    volumes_return_after_the_record_is_lost,
     volumes_return_during_a_restore,
 )
 from tests.simulation.undo_moments import a_busy_cluster_is_rolled_back
@@ -251,6 +252,7 @@ STORIES: Mapping[str, Callable[[Cores], World]] = {
     "leaves_only_when_asked": nobody_asks_to_leave_a_machine,
     "looks_only_once": disks_are_mounted_late,
     "releases_the_declared_dead": the_declared_dead_return_after_a_restore,
+    "overlooks_the_volumes_of_a_lost_record": volumes_return_after_the_record_is_lost,
     "cannot_cancel_a_restore": volumes_return_during_a_restore,
     "never_loads_again": the_record_is_out_of_reach,
     "never_subscribes_again": the_master_is_gone_for_a_moment,

@@ -97,3 +97,7 @@ def test_a_restore_that_is_requested_during_a_look_follows_it() -> None:
 
 def test_the_operator_cancels_a_restore_when_the_data_is_back() -> None:
     assert_restarted(scenarios.volumes_return_during_a_restore())
+
+
+def test_a_lost_record_is_rebuilt_after_its_restore_is_cancelled() -> None:
+    assert_restarted(scenarios.volumes_return_after_the_record_is_lost())

@@ -57,5 +57,7 @@ def _agents_of_members(model: Model) -> set[str]:
 
 def returned_data(model: Model, now: float) -> tuple[str, ...]:
     """Return the lost members whose volumes are offered again, and leave a restore no room."""
+    if model.restoring.earlier_members and not model.record.members:
+        return tuple(sorted(model.restoring.earlier_members))
     intact = {member.name for member in model.record.lost_members if not member.data_gone}
     return tuple(name for name in blocking_placement(model, now) if name in intact)

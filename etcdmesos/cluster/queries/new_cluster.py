@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record
-from etcdmesos.mesos.resources import claim_of
+from etcdmesos.mesos.resources import Claim, Resource, claim_of
 
 
 def is_new(record: Record) -> bool:
@@ -26,16 +28,25 @@ def reads_copies(record: Record) -> bool:
 
 def frameworks_with_volumes(model: Model) -> tuple[str, ...]:
     """Return the other frameworks that have volumes of this cluster, unless they were given up."""
-    state, settings = model.mesos.state, model.settings
+    state = model.mesos.state
     if state is None or not state.idle_volumes:
         return ()
-    claims = (claim_of(volume) for agent in state.idle_volumes for volume in agent.resources)
-    ids = {
-        claim.framework_id for claim in claims if claim and claim.cluster == settings.cluster_name
-    }
-    ids -= {model.record.framework_id, *state.unrelated_frameworks}
+    volumes = (volume for agent in state.idle_volumes for volume in agent.resources)
+    return tuple(sorted({claim.framework_id for claim in earlier_claims(model, volumes)}))
+
+
+def earlier_claims(model: Model, volumes: Iterable[Resource]) -> list[Claim]:
+    """Return the claims on `volumes` by this cluster's other frameworks that were not given up."""
+    state, settings = model.mesos.state, model.settings
+    ignored = {model.record.framework_id, *(state.unrelated_frameworks if state else ())}
     ended = {*model.endings.noted, *map(origin_in, settings.start_empty)}
-    return tuple(sorted(each for each in ids if origin_of(each) not in ended))
+    return [
+        claim
+        for claim in filter(None, map(claim_of, volumes))
+        if claim.cluster == settings.cluster_name
+        and claim.framework_id not in ignored
+        and origin_of(claim.framework_id) not in ended
+    ]
 
 
 def new_cluster_blocker(model: Model) -> Reason | None:

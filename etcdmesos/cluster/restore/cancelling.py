@@ -7,6 +7,7 @@ from etcdmesos.cluster.observe.operator import accepted, not_now, refused
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.restore.decisions import RESTORE, Cancelled
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import Origin
 
 
 def take_cancel_restore(context: Context) -> Context:
@@ -15,6 +16,9 @@ def take_cancel_restore(context: Context) -> Context:
         return refused(context, blocker)
     if active_restore(context.model) is not None:
         context = decide(RESTORE, context, Cancelled())
+    if not context.model.record.served:
+        answer = "cancelled the restore: now start the scheduler with -rebuild-record"
+        return accepted(context.update_record(starts_from=Origin.ESTABLISHED), answer)
     answer = "cancelled the restore: the members restart as soon as their agents offer their data"
     if context.model.settings.restore.automatic:
         answer += "; otherwise -restore-policy=auto starts another restore"
@@ -30,7 +34,7 @@ def _cancel_blocker(model: Model) -> str:
         return ""
     if active_restore(model) is None:
         return "no restore of a lost cluster is in progress"
-    if not record.lost_members:
+    if not (record.lost_members or model.restoring.earlier_members):
         return "this restore creates a new cluster, so there are no members to go back to"
     if record.members:
         return (

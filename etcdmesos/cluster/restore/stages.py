@@ -22,7 +22,7 @@ from etcdmesos.cluster.queries.kept_data import blocking_placement, returned_dat
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import all_ended, reachable_members
 from etcdmesos.cluster.queries.missing_data import just_missed
-from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
+from etcdmesos.cluster.queries.new_cluster import earlier_claims, new_cluster_blocker
 from etcdmesos.cluster.queries.recovery_attempt import command_failure, report_of, seed_started
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import newer
@@ -60,6 +60,7 @@ from etcdmesos.cluster.state.views import RestoreView
 from etcdmesos.cluster.tasks.launch import message
 from etcdmesos.cluster.volumes import leave_volumes
 from etcdmesos.errors import BadUsage
+from etcdmesos.mesos.resources import volume_id
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import Order
 from etcdmesos.statemachine.context import SOON, event_of
@@ -257,6 +258,8 @@ def _carry_out(context: Context, restore: Restore) -> Context:
     """Send the commands and orders of the present stage."""
     if restore.stage is RestoreStage.CHOOSING:
         return _check_backup(context, restore)
+    if restore.stage is RestoreStage.LAUNCHING and not context.model.record.served:
+        return _note_earlier_volumes(context)
     if restore.stage not in (RestoreStage.FETCHING, RestoreStage.SEEDING):
         return context
     member, ends_at = context.model.record.members[0], _ends_at(context.model, restore)
@@ -268,6 +271,14 @@ def _carry_out(context: Context, restore: Restore) -> Context:
         assert restore.point is not None
         context = lend(context, restore.point, ends_at)
     return send_order(context, member, restore, ends_at)
+
+
+def _note_earlier_volumes(context: Context) -> Context:
+    """Note the offered volumes from which the record of this cluster could be rebuilt."""
+    model, view = context.model, context.model.restoring
+    resources = (resource for held in model.offers.values() for resource in held.offer.resources)
+    names = {claim.member for claim in earlier_claims(model, filter(volume_id, resources))}
+    return context.update(restoring=evolve(view, earlier_members=view.earlier_members | names))
 
 
 def _check_backup(context: Context, restore: Restore) -> Context:

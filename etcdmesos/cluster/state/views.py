@@ -394,6 +394,8 @@ class RestoreView:
     """When to send the member its order (again)."""
     failure: str = ""
     """Why no address could be created."""
+    earlier_members: frozenset[str] = frozenset()
+    """Members of this cluster from before the record was lost, whose volumes were offered."""
 
 
 # Are there too many elections, without a member that started or ended?

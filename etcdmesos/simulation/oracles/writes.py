@@ -120,13 +120,14 @@ def unfinished(fact: Settled, model: Model) -> str:
 
 def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
     """Whether volumes leave no room, and the status says so: those of former members, unless an
-    operator releases them, or those of a framework whose record is lost."""
+    operator releases them, or those of a framework whose record is lost.  A restore must not wait
+    behind volumes with which the cluster could restart."""
     if model.phase == "bootstrapping":
         return Code.WAITING_FOR_OFFERS in _codes(fact, model) and "has reserved" in why(
             model, fact.now
         )
     if model.phase == "restoring" and not model.record.served:
-        return "has reserved" in why(model, fact.now)
+        return not fact.rebuildable and "has reserved" in why(model, fact.now)
     waits = model.phase != "restoring" and not fact.operator
     return waits and Code.DATA_TAKES_ROOM in _codes(fact, model)
 

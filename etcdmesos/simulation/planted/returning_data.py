@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from etcdmesos.cluster.queries import own_data
+from etcdmesos.cluster.restore import stages
 from etcdmesos.cluster.safety import acts, leftovers
 from etcdmesos.cluster.safety.acts import Granted, Verdict
 from etcdmesos.cluster.state.model import Model
@@ -32,3 +33,9 @@ def releases_the_declared_dead() -> Cores:
 def cannot_cancel_a_restore() -> Cores:
     """A requested restore waits for ever for the room that the returned members' volumes take."""
     return scheduler_with(actions={"take_cancel_restore": lambda context: context})
+
+
+@planted("it_ends_well")
+def overlooks_the_volumes_of_a_lost_record() -> Cores:
+    """A restore waits for ever behind the volumes from which the record could be rebuilt."""
+    return replacing(scheduler_with(), stages, earlier_claims=lambda *_: [])
