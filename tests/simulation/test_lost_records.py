@@ -129,3 +129,12 @@ def test_a_volume_that_turns_up_after_the_rebuild_is_read() -> None:
     for host in former:
         world.mesos.power_on(host)
     reach(world, lambda: sum(bool(copy.revision) for copy in durable(world).leftovers) == 2)
+
+
+def test_a_record_from_the_bootstrap_destroys_no_volume() -> None:
+    world = on_volumes()
+    launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
+    world.inject(RecordRolledBack(pick=launched, seconds=0.0))
+    for executor in tuple(world.executors.running):
+        executor.kill()
+    assert_restarted_with_every_write(world)

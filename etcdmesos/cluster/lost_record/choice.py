@@ -98,6 +98,9 @@ def _backup_of_later_cluster(model: Model, copy: CopyReport) -> str:
     not_later = {copy.cluster_id, *_predecessors(reports(model), copy.cluster_id)}
     if newest is None or newest.cluster_id in not_later:
         return ""
+    holder = model.record.leftover_of(copy.task_id)
+    if holder is not None and newest.generation <= holder.generation:
+        return ""  # the member was launched after that cluster began
     later = backups.of_cluster(copy.cluster_id) or newest.revision > copy.revision
     return newest.name if later else ""
 

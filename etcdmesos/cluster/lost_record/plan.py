@@ -8,10 +8,9 @@ from etcdmesos.cluster.backups.schedule import plan_look
 from etcdmesos.cluster.connections import read_state
 from etcdmesos.cluster.lost_record.building import empty_record, rebuilt
 from etcdmesos.cluster.lost_record.choice import stored_list
-from etcdmesos.cluster.lost_record.reading import note_copies, read_copies
+from etcdmesos.cluster.lost_record.reading import note_copies, note_progress, read_copies
 from etcdmesos.cluster.lost_record.remains import Remains, find_remains, possible_copies
 from etcdmesos.cluster.observe.store import mistake_about_tls
-from etcdmesos.cluster.queries.launch_config import READS_ONLY
 from etcdmesos.cluster.queries.new_cluster import reads_copies
 from etcdmesos.cluster.queries.stale_record import newer_than_record
 from etcdmesos.cluster.reason import Code, Reason
@@ -27,7 +26,6 @@ from etcdmesos.cluster.state.model import (
 )
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RunMode
-from etcdmesos.cluster.tasks.stopping import stop_tasks
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.statemachine.context import SOON
 from etcdmesos.statemachine.step import RecordLoaded
@@ -38,9 +36,7 @@ def plan_rebuild(context: Context) -> Context:
     context = _set_record_aside(context)
     model = context.model
     if not (model.store.rebuilding and model.leadership.held):
-        # The members can restart before the master has reported on the missing ones.
-        readers = (member for member in model.record.members if READS_ONLY in member.given)
-        return stop_tasks(context, readers) if model.mesos.subscribed else context
+        return context
     reading = reads_copies(model.record)
     if reading and not (model.in_charge and model.mesos.subscribed):
         return context
@@ -49,13 +45,13 @@ def plan_rebuild(context: Context) -> Context:
     if isinstance(remains, Reason):
         return context
     if reading:
-        context = plan_look(read_copies(note_copies(context, remains)))
-        if context.model.record != model.record:
-            return context.wake_by(context.now + SOON)  # a launch is saved with this record
+        context = note_progress(note_copies(context, remains))
     record = _new_record(context.model, remains, context.now)
     if isinstance(record, Record):
         return _switch_to(context, record)
-    if not reading and _no_quorum_confirms(context.model, remains, record.reason):
+    if reading:
+        context = plan_look(read_copies(context))
+    elif _no_quorum_confirms(context.model, remains, record.reason):
         context = _begin_reading(context, remains)
     context = _ask_for_list(context, remains)
     return context if record.until is None else context.wake_by(record.until)

@@ -20,7 +20,7 @@ from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import DescribeCopy
 
 LOOK_AGAIN = 30.0
-"""Data that was not found is looked for again after this many seconds: a disk may mount late."""
+"""A needed copy whose tasks keep failing is tried again after this many seconds."""
 
 
 def note_copies(context: Context, remains: Remains) -> Context:
@@ -48,10 +48,17 @@ def read_copies(context: Context) -> Context:
     for copy in sorted(context.model.record.leftovers, key=lambda each: -each.member.number):
         if accepts_commands(context.model, copy):
             context = _ask(context, copy)
-        elif not (copy.member.data_gone or copy.launches >= LAUNCHES):
+        elif copy.member.data_gone and copy.name not in missing:
+            continue
+        elif copy.launches < LAUNCHES:
             context = launch_task(context, copy)
         elif copy.name in missing and copy.task.ended:
             context = _look_again(context, copy)
+    return context
+
+
+def note_progress(context: Context) -> Context:
+    """Restart the timeout for the missing copies whenever another copy has been read."""
     progress, read = context.model.operator_task, frozenset(reports(context.model))
     if read == progress.read:
         return context
@@ -62,8 +69,7 @@ def _look_again(context: Context, copy: Leftover) -> Context:
     due = view_of(context.model, copy).ended_at + LOOK_AGAIN
     if context.now < due:
         return context.wake_by(due)
-    member = evolve(copy.member, data_gone=False)
-    return with_leftovers(context, evolve(copy, member=member, launches=0))
+    return with_leftovers(context, evolve(copy, launches=0))
 
 
 def _ask(context: Context, copy: Leftover) -> Context:

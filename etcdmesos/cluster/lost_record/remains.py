@@ -135,9 +135,10 @@ def possible_copies(
     destroyed = set()
     for task, labels in sorted(remains.tasks, key=lambda labelled: number_of(labelled[0].id)):
         recorded = recorded_task(task)
-        if labels.reads_only:
-            recorded = evolve(recorded, given={READS_ONLY: "true"})
         member = evolve(labels.member(), agent_id=task.agent_id, tasks=(recorded,))
+        if labels.reads_only:  # its generation is that of the record, and not of the data
+            reader = evolve(recorded, given={READS_ONLY: "true"})
+            member = evolve(member, generation=0, tasks=(reader,))
         members[member.name] = evolve(member, sandbox=recorded.sandbox(remains.framework.id))
     for name, member in members.items():
         connected = member.agent_id in model.mesos.state.registered_agents

@@ -234,6 +234,8 @@ def _out_of_sight(model: Model, member: Member) -> bool:
     states = {status.state for status in statuses(model, member) if not status.uuid}
     if member.step is not Step.LAUNCHING:
         return not states.isdisjoint({*MAY_RUN, TaskState.GONE}) or _ended_unwatched(model, member)
+    if member.volume and _ended_unwatched(model, member):
+        return True  # a record that was rolled back lacks its start, so the volume must be read
     # If its agent is there and does not know the task, it was never launched.
     return model.attempt_taken_over and not states.isdisjoint(MAY_RUN)
 
