@@ -56,7 +56,7 @@ def test_the_next_scheduler_completes_the_undo() -> None:
     world = busy_cluster()
     epoch = durable(world).epoch
     world.scheduler.crash_before(
-        lambda command: isinstance(command, VerifyBackup) and command.manifest.leftover
+        lambda command: isinstance(command, VerifyBackup) and command.manifest.survivor
     )
     roll_back(world)
     assert durable(world).epoch > epoch
@@ -78,6 +78,23 @@ def test_the_rollback_is_abandoned_if_only_a_minority_is_left() -> None:
         at_order(world, orders.Hold, lambda _, executor=executor: executor.kill())
     roll_back(world)
     assert not durable(world).restores
+    assert_serves_the_first_clusters_writes(world)
+
+
+def test_a_cluster_that_is_lost_during_a_rollback_is_restored_from_the_undo() -> None:
+    world = busy_cluster(restore_automatic=True, reseed_timeout=40.0)
+    directories = [process.directory for process in world.etcd.processes]
+
+    def lose_all_members(_order: orders.Order) -> None:
+        for directory in directories:
+            directory.damaged = True
+        for executor in tuple(world.executors.running):
+            executor.kill()
+
+    at_order(world, orders.FetchBackup, lose_all_members)
+    roll_back(world)
+    reach(world, lambda: bool(durable(world).restores))
+    assert not durable(world).restores[-1].by_operator
     assert_serves_the_first_clusters_writes(world)
 
 

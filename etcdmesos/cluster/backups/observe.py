@@ -97,6 +97,7 @@ def take_verified(context: Context) -> Context:
     ours = _is(view.run, manifest.name)
     if ours and awaits_undo(context.model):
         context = context.update(reseeding=evolve(context.model.reseeding, uploaded=manifest.name))
+        view = evolve(view, due_at=context.now)  # also if the rollback is abandoned
     if manifest.leftover:
         view = evolve(view, run=None if ours else view.run, look_at=context.now)
         return note_upload(context.update(backups=view), manifest.member, manifest.name)

@@ -357,7 +357,7 @@ def fail(context: Context, reason: str) -> Context:
     run = view.run
     if awaits_undo(context.model):
         context = context.update(reseeding=evolve(context.model.reseeding, upload_failure=reason))
-    if run is not None and run.of_leftover:
+    if run is not None and (run.of_leftover or run.is_undo):
         context = note_failed_upload(context, run.task_id, reason)
         return _call_off(context.update(backups=evolve(view, run=None)), run)
     failures = view.failures + 1
@@ -477,7 +477,9 @@ def send_survivor(context: Context, member: Member, taken: SavedSnapshot, term: 
     return context.update(backups=evolve(view, survivor=_survivor(model, member, taken, term)))
 
 
-def send_undo(context: Context, member: Member, taken: SavedSnapshot, term: int) -> Context:
+def send_undo(
+    context: Context, member: Member, taken: SavedSnapshot, term: int, *, committed: bool
+) -> Context:
     """Start to upload the snapshot of a member that was stopped for a rollback."""
     model = context.model
     view = model.backups
@@ -485,7 +487,7 @@ def send_undo(context: Context, member: Member, taken: SavedSnapshot, term: int)
         return context
     if view.opened_at is not None and context.now < view.opened_at + NAMES_APART:
         return context.wake_by(view.opened_at + NAMES_APART)
-    stopped = evolve(_survivor(model, member, taken, term), leftover=True, undo=True)
+    stopped = evolve(_survivor(model, member, taken, term), leftover=not committed, undo=True)
     return _begin_with(context, stopped, model.settings.backups)
 
 

@@ -5,8 +5,9 @@ member fetches the backup to restore, the member with the most up-to-date log ta
 copy of its data.  Unless the target already has all of its revisions, that snapshot is uploaded and
 becomes the undo backup.
 
-The snapshot includes the log's tail, which a later leader may replace if the rollback is abandoned.
-It is therefore stored as a former member's backup, which is restored only by name.
+If the rollback is abandoned, that snapshot is the cluster's newest backup.  But a later leader may
+replace writes that only a minority has.  A snapshot with such writes is therefore stored as a
+former member's backup, which is restored only by name.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from etcdmesos.cluster.backups.schedule import send_undo
 from etcdmesos.cluster.decisions import Decision, NotYet
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.members import reachable_members
-from etcdmesos.cluster.queries.quorum import configurations, quorum_impossible
+from etcdmesos.cluster.queries.quorum import configurations, has_quorum, quorum_impossible
 from etcdmesos.cluster.queries.recovery_attempt import command_failure, report_of
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of, candidates
 from etcdmesos.cluster.reseed import decisions as d
@@ -74,7 +75,25 @@ def plan_upload(context: Context, reseed: Reseed) -> Context:
     source = candidate_of(context.model, member) if member is not None else None
     if source is None or source.snapshot is None:
         return context
-    return send_undo(context, source.member, source.snapshot, source.position.last_term)
+    snapshot = source.snapshot
+    committed = snapshot.committed == snapshot.revision or _log_is_committed(context.model, source)
+    term = source.position.last_term
+    return send_undo(context, source.member, snapshot, term, committed=committed)
+
+
+def _log_is_committed(model: Model, source: Candidate) -> bool:
+    """Return whether a quorum stored the last entry of `source` in that entry's own term."""
+    end = source.position
+    holders = {
+        member.name
+        for member in model.record.members
+        if (report := report_of(model, member))
+        and 0 < end.last_term == report.last_term == report.term
+        and report.last_index >= end.last_index
+    }
+    return all(
+        has_quorum(len(config & holders), len(config)) for config in configurations(model.record)
+    )
 
 
 def _has_every_write(model: Model, reseed: Reseed, source: Candidate) -> bool:

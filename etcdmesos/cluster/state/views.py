@@ -57,7 +57,7 @@ class Survivor:
     leftover: bool = False
     """It is a former member instead, which has returned after the new cluster had started."""
     undo: bool = False
-    """It was stopped for a rollback, which its snapshot undoes.  `leftover` is set, too."""
+    """It was stopped for a rollback, which its snapshot undoes."""
 
 
 @frozen(kw_only=True)
