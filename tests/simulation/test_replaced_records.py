@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 from etcdmesos.cluster.state.availability import State
+from etcdmesos.simulation.faults.records import RecordLost
+from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.sweep.operations import lose_data
+from etcdmesos.simulation.world import World
 from tests.simulation.corruption_moments import a_value_changes
 from tests.simulation.worst_moments import by_name, durable, healthy, phase, reach
 
@@ -31,3 +35,17 @@ def test_the_headline_may_be_unknown_while_the_record_is_outdated() -> None:
     world.run(60.0)
     assert world.scheduler.model is not None
     assert world.scheduler.model.availability.state is State.UNKNOWN
+
+
+def test_a_new_framework_may_wait_beside_backups_that_need_a_newer_etcd() -> None:
+    """The target has only the backups from before this world began, which etcd 3.5 took."""
+    world = World(Options(seed=5004, elected=False, etcd_version="3.4.23", backup_interval=1800.0))
+    world.storage.full = True
+    world.start()
+    reach(world, lambda: phase(world) == "healthy" and bool(world.storage.manifests()))
+    lose_data(world, 3)
+    world.run(20.0)
+    world.inject(RecordLost(pick=0, seconds=0.0))
+    world.run(30.0)
+    settle(world, 60.0)
+    assert phase(world) == "bootstrapping"

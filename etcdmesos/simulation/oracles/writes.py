@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.cluster.queries.members import external_members
+from etcdmesos.cluster.queries.versions import backup_version_blocker
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.commands import PrepareUpload
 from etcdmesos.cluster.state.migration import MoveStage
@@ -85,6 +86,8 @@ def unfinished(fact: Settled, model: Model) -> str:
         return ""  # only the operator knows whose data the other framework had
     if _blocked_by_volumes(fact, model) or _blocked_by_a_split(fact, model):
         return ""
+    if Code.EARLIER_CLUSTER_HAS_BACKUPS in _codes(fact, model) and _backup_is_too_new(model):
+        return ""
     if record.moves_out and record.uninstalling:
         serves = fact.keys is not None or fact.lost_majority
         return "" if serves else "the cluster has moved out, but is not serving"
@@ -130,6 +133,14 @@ def _blocked_by_volumes(fact: Settled, model: Model) -> bool:
         return not fact.rebuildable and "has reserved" in why(model, fact.now)
     waits = model.phase != "restoring" and not fact.operator
     return waits and Code.DATA_TAKES_ROOM in _codes(fact, model)
+
+
+def _backup_is_too_new(model: Model) -> bool:
+    """Return whether an earlier cluster's newest backup can be restored only with a newer etcd."""
+    return any(
+        backup_version_blocker(model, backup.name, backup.etcd_version)
+        for backup in model.endings.unended
+    )
 
 
 def _blocked_by_a_split(fact: Settled, model: Model) -> bool:
