@@ -83,6 +83,18 @@ def the_site_is_lost(cores: Cores | None = None, **options: Any) -> World:
     return world
 
 
+def a_successor_finds_all_members_dead(cores: Cores | None = None) -> World:
+    """The record is intact, and the operator restores a backup later."""
+    world = _written_to(cores, agents=3, backup_interval=1800.0)
+    lose_data(world, 3)
+    world.run(60.0)
+    world.restart_schedulers()
+    world.run(60.0)
+    world.operator.restore_when_asked()
+    world.run(60.0)
+    return world
+
+
 def a_restored_site_is_lost(cores: Cores | None = None) -> World:
     """The usual flags still have -restore-from."""
     return the_site_is_lost(cores, restore_from=True)
@@ -252,6 +264,7 @@ ALL = (
     the_power_fails_after_a_rebuild,
     the_site_is_lost,
     a_restored_site_is_lost,
+    a_successor_finds_all_members_dead,
     the_scheduler_boots_without_its_target,
     the_survivor_is_older_than_the_backup,
     empty_volumes_fill_the_agents,
