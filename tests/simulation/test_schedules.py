@@ -104,7 +104,7 @@ ASK_ALL = (152, 64, 49, 53, 46, 35, 14, 25)
 SEEDS_MOST = 300
 
 
-@pytest.mark.parametrize("seed", [*range(12), 149, 362, 1211, 1560, 1898])
+@pytest.mark.parametrize("seed", [*range(12), 20, 149, 362, 1211, 1560, 1898])
 def test_schedules_of_the_real_cores_keep_every_invariant(seed: int) -> None:
     assert schedule.run(draw(seed, registered())).violation == ""
 

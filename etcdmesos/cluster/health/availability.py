@@ -94,7 +94,7 @@ def _replacing_cluster(model: Model, now: float) -> bool:
 def _state(model: Model, now: float, *, commits: bool) -> State:
     if model.record.uninstalling:
         return State.UNINSTALLED
-    if commits and assess(model, now).alarms:
+    if commits and (assess(model, now).alarms or _closing_alarm_raised(model)):
         return State.DOWN if model.record.closure is None else State.CLOSED
     if model.phase == "bootstrapping" or (model.phase == "restoring" and not model.record.served):
         return State.STARTING
@@ -103,6 +103,12 @@ def _state(model: Model, now: float, *, commits: bool) -> State:
     if not (model.in_charge and model.record.served) or _record_outdated(model):
         return State.UNKNOWN
     return _without_writes(model, now)
+
+
+def _closing_alarm_raised(model: Model) -> bool:
+    """Whether etcd has confirmed the closing alarm, which only the next probe will show."""
+    closure = model.record.closure
+    return bool(closure and closure.closed_at) and model.in_charge and not model.closing.failure
 
 
 def _record_outdated(model: Model) -> bool:
