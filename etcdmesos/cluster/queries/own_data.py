@@ -113,12 +113,14 @@ def awaited_until(model: Model, member: Member, now: float) -> float:
 
 
 def _restart_is_over(model: Model, member: Member) -> bool:
-    """Return whether a restarted member has its data, and waiting for it cannot restore a quorum.
+    """Return whether a restart has had its result, and waiting longer cannot restore a quorum.
 
     The restart stays in the model for longer, to slow down a member that keeps crashing.
     """
     if member not in reachable_members(model):
-        return False
+        # Retries that find no data must not extend the wait for an unreachable earlier task.
+        last = model.tasks.get(member.tasks[-1].id)
+        return last is not None and said_with(last.data).get("ended") == "for good"
     readdressed = readdressed_names(model)
     if model.restarts[member.name].quorum_served or member.name in readdressed:
         return True
