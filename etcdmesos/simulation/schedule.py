@@ -15,6 +15,7 @@ from attrs import define, field, frozen
 from etcdmesos.cluster.migration.failures import stopped
 from etcdmesos.cluster.migration.members import halved
 from etcdmesos.cluster.queries.members import external_members
+from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults import registered
@@ -209,8 +210,16 @@ def _at_rest(world: World) -> bool:
         return False
     if (log := world.observer.log.at_rest()) is not None and unstored(world.books, log):
         return False
-    strays = [one for one in settled.alive if model.record.owner(one) is None]
-    return (model.store.rebuilding or not strays) and not settled.unsaid
+    idle = all(model.record.owner(task) or _only_keeps_data(model, task) for task in settled.alive)
+    return (model.store.rebuilding or idle) and not settled.unsaid
+
+
+def _only_keeps_data(model: Model, task_id: str) -> bool:
+    """Whether this is the task of a former member whose data is measured, and backed up."""
+    leftover = model.record.leftover_of(task_id)
+    if leftover is None or leftover.released or not leftover.revision:
+        return False
+    return model.phase == "healthy" and (model.settings.backups is None or bool(leftover.backup))
 
 
 # The summary of many schedules: what was simulated, what was visited, what was checked, how fast.
