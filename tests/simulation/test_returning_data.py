@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from etcdmesos.simulation.faults.majorities import hosts
 from etcdmesos.simulation.faults.returning_data import mount
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
@@ -59,6 +60,20 @@ def test_a_reseed_looks_again_before_it_chooses_a_seed(mounted: bool) -> None:
         assert_restarted(world)
     else:
         assert [kept.task.id[-2:] for kept in durable(world).leftovers] == ["-3", "-3"]
+
+
+def test_a_look_that_finds_nothing_does_not_end_the_reseed() -> None:
+    """The agents have new IDs, so the members' earlier tasks stay unreachable."""
+    world = scenarios.written_to(**VOLUMES)
+    for host in hosts(world)[1:]:
+        world.mesos.power_off(host)
+        world.hosts[host].disk.unmount()
+    world.run(25.0)
+    for host in world.mesos.agents:
+        world.mesos.power_on(host, new_id=True)
+    reach(world, lambda: durable(world).reseed is not None)
+    reach(world, lambda: durable(world).reseed is None)
+    assert durable(world).reseed_count == 1, durable(world).reseed_setback
 
 
 @pytest.mark.parametrize("options", [{}, VOLUMES], ids=str)

@@ -18,7 +18,7 @@ from etcdmesos.cluster.queries.copies import backup_of
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import READS_ONLY, launched_with
 from etcdmesos.cluster.queries.leftovers import is_running, view_of
-from etcdmesos.cluster.queries.missing_data import look_of
+from etcdmesos.cluster.queries.missing_data import found_no_data, look_of
 from etcdmesos.cluster.queries.new_cluster import reads_copies
 from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, image_for
 from etcdmesos.cluster.state.commands import Launch, Reconcile
@@ -71,7 +71,7 @@ def take_leftover_status(context: Context) -> Context:
         member,
         tasks=(task,),
         sandbox=with_work_dir(member.sandbox, said.get("sandbox", "")),
-        data_gone=said.get("ended") == "for good" and not found_by_name_only(member),
+        data_gone=found_no_data(status) and not found_by_name_only(member),
     )
     if member.data_gone:
         context = note_missed(context, leftover.member)

@@ -22,6 +22,7 @@ from etcdmesos.cluster.queries.busy_members import may_load_data
 from etcdmesos.cluster.queries.health import assess, serves_others
 from etcdmesos.cluster.queries.launch_config import MACHINE
 from etcdmesos.cluster.queries.members import dead_names, silent_for
+from etcdmesos.cluster.queries.missing_data import found_no_data
 from etcdmesos.cluster.queries.quorum import configurations, quorum_impossible
 from etcdmesos.cluster.queries.stale_record import is_newer, member_name
 from etcdmesos.cluster.reason import of_an_end
@@ -83,8 +84,7 @@ def take_task_update(context: Context) -> Context:
         lost_at = {member.name: context.now, **context.model.lost_at}
         known_members = {n: at for n, at in lost_at.items() if context.model.record.member(n)}
         context = _look_at_once(context.update(lost_at=known_members), member)
-    elif status.dead and context.model.record.reseed and (before is None or before.out_of_reach):
-        # Its agent is back to report that, so the member may be restarted on its data.
+    elif context.model.record.reseed and _agent_is_back(before, status):
         context = context.update(lost_at={**context.model.lost_at, member.name: context.now})
     loaded = before is not None and may_load_data(before) and not may_load_data(latest)
     if loaded and not status.out_of_reach:
@@ -92,6 +92,11 @@ def take_task_update(context: Context) -> Context:
     if status.silent_end and (before is None or before.state is TaskState.STAGING):
         context = _ask_for_last_words(context, member, status)
     return _take_member_status(context, member, status)
+
+
+def _agent_is_back(before: TaskStatus | None, status: TaskStatus) -> bool:
+    """Return whether an agent is back to report an exit, and may still have the member's data."""
+    return status.dead and (before is None or before.out_of_reach) and not found_no_data(status)
 
 
 def _claim(context: Context, status: TaskStatus) -> Context:
@@ -262,7 +267,7 @@ def _note_data(context: Context, member: Member, status: TaskStatus) -> Context:
     """
     said = said_with(status.data)
     same_machine = _machine(member, status) == member.hostname and not found_by_name_only(member)
-    gone = said.get("ended") == "for good" and same_machine
+    gone = found_no_data(status) and same_machine
     sandbox = with_work_dir(member.sandbox, said.get("sandbox", ""))
     if gone:
         context = note_missed(context, member)

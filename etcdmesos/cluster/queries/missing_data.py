@@ -8,12 +8,18 @@ from __future__ import annotations
 
 from etcdmesos.cluster.state.model import Look, Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.mesos.tasks import TaskState, TaskStatus
+from etcdmesos.protocol.member_spec import said_with
 
 VALID_SECONDS = 10.0
 """An irreversible step may rely on a look for this long."""
 FIRST_PAUSE_SECONDS = 30.0
 """Routine looks are at least this far apart, because each fills a sandbox with programs."""
+
+
+def found_no_data(status: TaskStatus) -> bool:
+    """Return whether the task exited because its executor had no data that etcd can use."""
+    return said_with(status.data).get("ended") == "for good"
 
 
 def look_of(model: Model, member: Member) -> Look:

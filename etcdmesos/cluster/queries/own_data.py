@@ -15,6 +15,7 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_config import foreign_volume_role
 from etcdmesos.cluster.queries.members import dead_names, reachable_members, statuses
 from etcdmesos.cluster.queries.memo import memoised
+from etcdmesos.cluster.queries.missing_data import found_no_data
 from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.quorum import configurations, quorum_impossible
 from etcdmesos.cluster.queries.quorum_loss import quorum_gone
@@ -25,7 +26,6 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.placement import Lack
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.mesos.tasks import TaskState
-from etcdmesos.protocol.member_spec import said_with
 
 DRAINED = "REASON_AGENT_DRAINING"
 DOWN = "Machine DOWN"
@@ -120,7 +120,7 @@ def _restart_is_over(model: Model, member: Member) -> bool:
     if member not in reachable_members(model):
         # Retries that find no data must not extend the wait for an unreachable earlier task.
         last = model.tasks.get(member.tasks[-1].id)
-        return last is not None and said_with(last.data).get("ended") == "for good"
+        return last is not None and found_no_data(last)
     readdressed = readdressed_names(model)
     if model.restarts[member.name].quorum_served or member.name in readdressed:
         return True
@@ -211,5 +211,4 @@ def start_blocked_until(model: Model, member: Member) -> float:
         return 0.0
     last = model.tasks[member.tasks[-1].id]
     blocked = last.state is TaskState.FAILED and last.source == "SOURCE_EXECUTOR"
-    no_data_there = said_with(last.data).get("ended") == "for good"
-    return restart.again_at + reseed_timeout(model) if blocked and not no_data_there else 0.0
+    return restart.again_at + reseed_timeout(model) if blocked and not found_no_data(last) else 0.0
