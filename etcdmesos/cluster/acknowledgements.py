@@ -6,6 +6,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.data_loss import unacknowledged
 from etcdmesos.cluster.observe.operator import accepted, not_now, refused
+from etcdmesos.cluster.queries.known_backups import lineage_backups
 from etcdmesos.cluster.queries.protections import missing_flags, weakened
 from etcdmesos.cluster.state.events import AcknowledgeAsked
 from etcdmesos.cluster.state.model import Context, Model
@@ -54,11 +55,13 @@ def _accept_protections(context: Context) -> Context:
 
 
 def _with_own_protections(model: Model, now: float) -> Record:
-    """Return the record with only this scheduler's protections, which outrank all stored ones."""
+    """Return the record with only this scheduler's protections, which outrank all known ones."""
     own, former = Protections.of(model.settings), model.record.protections
     record = evolve(model.record, protections=own)
     # The last acknowledgement may be from a clock that was ahead.
     at = max(model.unix_time(now), notes_of(record).protections_acknowledged_at + 1.0)
     if (own.target, own.s3_endpoint) != (former.target, former.s3_endpoint):
         record = without_notes(record)
+    elif notes_of(record).backups_unknown and not lineage_backups(model):
+        return record  # the operator cannot give up protections that the target has yet to show
     return with_notes(record, protections_acknowledged_at=at) if own.target else record

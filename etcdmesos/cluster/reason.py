@@ -196,14 +196,17 @@ class Code(enum.Enum):
     )
     NO_TASKS_TO_REBUILD_FROM = (
         "the record cannot be rebuilt: the Mesos master reports no tasks of cluster {cluster}, "
-        "and no sandbox or volume with its data"
+        "and no sandbox or volume with its data; to restore a backup, replace -rebuild-record "
+        "with -restore-from=latest"
     )
     READING_COPIES = (
         "waiting[ up to {left:.0f} s] to read the data of {members}, which may be the newest"
+        "[: if no data can return, replace -rebuild-record with -restore-from={source}]"
     )
     UNREAD_COPIES_NEED_CONSENT = (
         "the data of {members} cannot be read, and may be the newest: make it reachable, or "
-        "continue without it by starting the scheduler with -reseed-policy=timeout"
+        "continue without it by starting the scheduler with -reseed-policy=timeout and running "
+        "etcd-mesos-ctl acknowledge protection"
     )
     COPIES_OUTDATED = (
         "backup {backup} is from a later cluster than the data on the reachable agents: start the "

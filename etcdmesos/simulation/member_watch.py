@@ -15,6 +15,7 @@ from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.etcd import EtcdProcess
 from etcdmesos.simulation.etcd.log import CONFIGURATION_KINDS, Entry
 from etcdmesos.simulation.etcd.members import READY_PERCENT, Member, hexadecimal
+from etcdmesos.simulation.oracles.told import readdressed_members
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
@@ -124,6 +125,7 @@ class MemberWatch:
             or any(task.id in alive for task in m.tasks)
             or (m.outside is not None and not m.tasks and self._starts(m.name))
         }
+        left -= {m.peer_url for m in record.members if m.name in readdressed_members(record)}
         lists = [tuple(p.raft.state.members.values()) for p in self._living(record)]
         lists = [self.listed(record), *lists]
         known = [voters for one in lists if (voters := [m for m in one if not m.learner])]

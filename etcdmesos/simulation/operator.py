@@ -287,7 +287,7 @@ class Operator:
         elif waits & {Code.EARLIER_CLUSTER_HAS_BACKUPS, Code.ORIGIN_FLAG_USED}:
             self.restore(older=True)
         elif Code.UNREAD_COPIES_NEED_CONSENT in waits and world.healed:
-            world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)
+            self._give_up_proven_policy(model)
         elif Code.MORE_MEMBERS_THAN_WANTED in waits:
             world.restart_schedulers(cluster_size=size + 1)
             self.resize(self._wants_members or world.options.cluster_size)
@@ -295,6 +295,17 @@ class Operator:
             self._remove_forgotten(model)
         elif mode is RunMode.REBUILD and model.phase == "healthy":
             world.settings = evolve(world.settings, run_mode=RunMode.RUN)
+
+    def _give_up_proven_policy(self, model: Model) -> None:
+        if model.settings.reseed_policy is ReseedPolicy.PROVEN:
+            self._world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)
+        else:
+            self.acknowledge_protection()
+
+    def acknowledge_protection(self) -> None:
+        """Accept the active scheduler's weaker protections."""
+        self._asked += 1
+        self._world.scheduler.post(e.AcknowledgeAsked(number=self._asked, finding="protection"))
 
     def _remove_forgotten(self, model: Model) -> None:
         """Remove a listed member that does not run, and that the record does not know."""

@@ -163,6 +163,8 @@ class World(VirtualWorld):
         """Kill all schedulers.  Their supervisors start the next ones with these settings."""
         self.settings = evolve(self.settings, **flags)
         self.books.settings = evolve(self.books.settings, reseed_policy=self.settings.reseed_policy)
+        if self.settings.restore.source is not None:
+            self.books.restores.later_flags.add(self.settings.restore.source)
         for scheduler in self.schedulers:
             scheduler.kill()
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from attrs import evolve
 
+from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults.records import RecordRolledBack
@@ -80,6 +82,78 @@ def test_the_proven_policy_waits_for_every_copy() -> None:
     world.run(3 * RESEED_TIMEOUT)
     assert "the data of etcd-3 cannot be read" in status(world)
     assert not by_name(world)
+    world.healed = True  # the operator stops waiting for that machine, and follows the status
+    reach(world, lambda: bool(world.observer.copies.served()[0]))
+
+
+def rebuild_with_weaker_flags(**protections: Any) -> World:
+    """Only the backups have `protections`, and the machine of etcd-3 stays off."""
+    world = on_volumes(backup_interval=1800.0)
+    hosts, weaker = member_hosts(world), world.settings
+    world.restart_schedulers(**protections)
+    world.run(20.0)
+    world.operator.back_up()
+    world.run(20.0)
+    world.restart_schedulers(**{name: getattr(weaker, name) for name in protections})
+    lose_power_and_record(world, hosts, hosts[:2])
+    world.run(3 * RESEED_TIMEOUT)
+    return world
+
+
+def test_the_backups_policy_holds_until_it_is_acknowledged() -> None:
+    world = rebuild_with_weaker_flags(reseed_policy=ReseedPolicy.PROVEN)
+    assert "acknowledge protection" in status(world)
+    assert not durable(world).members
+    world.operator.acknowledge_protection()
+    reach(world, lambda: bool(world.observer.copies.served()[0]))
+    assert not durable(world).protections.proven_reseed
+
+
+def test_the_backups_timeout_holds() -> None:
+    world = rebuild_with_weaker_flags(reseed_timeout=300.0)
+    assert not durable(world).members
+    world.run(240.0)
+    assert durable(world).members
+
+
+def test_the_final_record_has_the_protections_of_the_reading_record() -> None:
+    world = on_volumes(reseed_policy=ReseedPolicy.PROVEN)
+    hosts = member_hosts(world)
+    lose_power_and_record(world, hosts, hosts[:2])
+    world.run(30.0)
+    world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)
+    world.mesos.power_on(hosts[2])
+    reach(world, lambda: bool(durable(world).members))
+    assert durable(world).protections.proven_reseed
+
+
+def test_an_acknowledgement_keeps_the_protections_of_an_unread_target() -> None:
+    world = on_volumes(backup_interval=1800.0, auto_reseed=False)
+    hosts = member_hosts(world)
+    world.storage.bare = True
+    world.restart_schedulers(auto_reseed=True, reseed_policy=ReseedPolicy.PROVEN)
+    lose_power_and_record(world, hosts, hosts[:2])
+    world.run(30.0)
+    world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)
+    world.run(20.0)
+    world.operator.acknowledge_protection()
+    reach(world, lambda: not durable(world).protections.proven_reseed)
+    assert not durable(world).protections.manual_reseed
+    world.storage.bare = False
+    reach(world, lambda: durable(world).protections.manual_reseed)
+
+
+@pytest.mark.parametrize("volume_size", [0.0, 512.0])
+def test_a_restore_ends_a_rebuild_that_finds_no_data(volume_size: float) -> None:
+    world = on_volumes(agents=6, backup_interval=1800.0, volume_size=volume_size)
+    lose_power_and_record(world, member_hosts(world), [])
+    world.run(3 * RESEED_TIMEOUT)
+    assert "replace -rebuild-record with -restore-from=latest" in status(world)
+    restore = evolve(world.settings.restore, source=Source())
+    world.restart_schedulers(run_mode=RunMode.RUN, restore=restore)
+    world.run(90.0)
+    assert phase(world) == "healthy", status(world)
+    assert durable(world).restores
 
 
 @pytest.mark.parametrize("agents", [3, 5])

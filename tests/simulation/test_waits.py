@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from attrs import evolve
 
 from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.cluster.status.why import why
@@ -13,6 +14,7 @@ from etcdmesos.simulation.faults.addresses import AddressesChanged
 from etcdmesos.simulation.faults.base import at_order, hit
 from etcdmesos.simulation.faults.majorities import hosts
 from etcdmesos.simulation.faults.records import RecordLost
+from etcdmesos.simulation.oracles.writes import unfinished
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
@@ -78,6 +80,21 @@ def test_without_auto_reseed_the_next_scheduler_names_the_addresses() -> None:
     assert durable(world).generation == 1
     assert status(world).count("its address changed") == 2
     assert "resources" not in status(world)
+
+
+def test_a_rebuilt_record_without_backups_waits_for_the_operators_reseed() -> None:
+    world = written_to(3, reseed_policy=ReseedPolicy.PROVEN, operator=False, backup_interval=1800.0)
+    world.storage.bare = True
+    world.inject(RecordLost(pick=0, seconds=0.0))
+    world.run(30.0)
+    readdress(world, 3)
+    world.run(AT_ONCE)
+    assert "if this cluster had a backup, it is missing" in status(world)
+    settled, model = world.observer.settled(), world.scheduler.model
+    assert not unfinished(settled, model)
+    assert "allows a reseed" in unfinished(evolve(settled, operator=True), model)
+    world.operator.reseed()
+    reach(world, lambda: phase(world) == "healthy")
 
 
 def test_a_machine_that_is_still_off_is_awaited() -> None:

@@ -71,6 +71,9 @@ def empty_record(model: Model, remains: Remains) -> Record:
         auto_compaction=settings.auto_compaction
         or (remains.auto_compaction if remains.servers else model.record.auto_compaction),
     )
+    if reads_copies(model.record):
+        reading = model.record
+        record = evolve(record, protections=reading.protections, extensions=reading.extensions)
     return with_protections(record, model)
 
 

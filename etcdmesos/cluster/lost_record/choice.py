@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from etcdmesos.backups.source import LATEST
 from etcdmesos.cluster.queries.copies import installation
+from etcdmesos.cluster.queries.known_backups import newest_with_quorum
+from etcdmesos.cluster.queries.protections import in_force, reseed_timeout
 from etcdmesos.cluster.queries.stale_record import member_name
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Wait
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.protocol.orders import CopyReport
 
@@ -34,15 +36,16 @@ def stored_list(model: Model, now: float) -> MemberList | Wait:
         copies = model.record.leftovers
         if all(copy.member.data_gone or copy.failure for copy in copies):
             return Wait(Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=settings.cluster_name))
-        return Wait(Reason(Code.READING_COPIES, members=missing))
+        source = LATEST if newest_with_quorum(model) else ""
+        return Wait(Reason(Code.READING_COPIES, members=missing, source=source))
     if backup := _backup_of_later_cluster(model, newest):
         return Wait(Reason(Code.COPIES_OUTDATED, backup=backup))
-    if settings.backups is not None and model.backups.catalogue is None:
+    if in_force(model).target and model.backups.catalogue is None:
         missing += ("the backup target",)
-    if missing and settings.reseed_policy is ReseedPolicy.PROVEN:
+    if missing and in_force(model).proven_reseed:
         return Wait(Reason(Code.UNREAD_COPIES_NEED_CONSENT, members=missing))
     progress = model.operator_task
-    until = max(progress.read_at, model.mesos.since) + settings.reseed_timeout
+    until = max(progress.read_at, model.mesos.since) + reseed_timeout(model)
     if missing and now < until:
         return Wait(Reason(Code.READING_COPIES, members=missing, left=until - now), until)
     return MemberList(cluster_id=newest.cluster_id, members=newest.members)

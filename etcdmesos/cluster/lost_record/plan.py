@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.cluster.backups.listed import note_target
 from etcdmesos.cluster.backups.schedule import plan_look
 from etcdmesos.cluster.connections import read_state
 from etcdmesos.cluster.lost_record.building import empty_record, rebuilt
@@ -45,7 +46,7 @@ def plan_rebuild(context: Context) -> Context:
     if isinstance(remains, Reason):
         return context
     if reading:
-        context = note_progress(note_copies(context, remains))
+        context = note_progress(note_copies(note_target(context), remains))
     record = _new_record(context.model, remains, context.now)
     if isinstance(record, Record):
         return _switch_to(context, record)

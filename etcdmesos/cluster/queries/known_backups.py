@@ -31,7 +31,7 @@ def missing_backups(model: Model) -> str:
         return ""
     notes = notes_of(model.record)
     if notes.backups_unknown and not newest_with_quorum(model):
-        return f"every backup of this cluster {MISSING}"
+        return f"if this cluster had a backup, it {MISSING}"
     return f"{notes.newest_backup} {MISSING}" if catalogue.lacks(notes.newest_backup) else ""
 
 

@@ -133,8 +133,11 @@ reasons:
     it](guide/mesos.md#how-long-a-sandbox-is-kept)
   waiting_for_member_list, tasks_not_listed, no_tasks_to_rebuild_from: >-
     Check `-cluster-name` and `-mesos-role`, and that the members' agents are running and reachable.  If no member's data
-    can return, [restore a backup](guide/restoring.md) instead
-  reading_copies, unread_copies_need_consent, copies_outdated, earlier_cluster_has_volumes: >-
+    can return, restart the scheduler with [`-restore-from=latest`](guide/restoring.md) instead of `-rebuild-record`
+  reading_copies: >-
+    Start the members' agents and mount their disks.  If no member's data can return, restart the scheduler with
+    `-restore-from=latest` instead of [`-rebuild-record`](guide/runbooks.md#the-record-is-lost)
+  unread_copies_need_consent, copies_outdated, earlier_cluster_has_volumes: >-
     Start the members' agents and mount their disks, so that [the rebuild](guide/runbooks.md#the-record-is-lost) can read
     every copy of the data
   all_members_died, too_few_started, previous_attempt_failed, member_never_served, member_backoff, waiting_for_other_agent: >-

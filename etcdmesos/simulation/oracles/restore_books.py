@@ -6,6 +6,7 @@ from __future__ import annotations
 from attrs import define, field, frozen
 
 from etcdmesos.backups.manifest import Manifest, generation_in, origin_in, origin_of
+from etcdmesos.backups.source import Source
 from etcdmesos.cluster.leftovers import export
 from etcdmesos.cluster.state.commands import AbandonBackup, Command, PrepareUpload, SendMessage
 from etcdmesos.cluster.state.events import BackupChecked, RestoreAsked
@@ -58,6 +59,8 @@ class RestoreBooks:
     """By process, the snapshots (by SHA-256) that it was told to be sound."""
     asked: set[int] = field(factory=set)
     """Processes that the operator has ordered to restore."""
+    later_flags: set[Source] = field(factory=set)
+    """The operator has restarted the schedulers with these values of -restore-from."""
     asked_over_living: dict[int, int] = field(factory=dict)
     """Processes that he last ordered to set a living cluster back, and the newest revision that had
     been acknowledged to clients then."""

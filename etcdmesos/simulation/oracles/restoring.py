@@ -73,7 +73,8 @@ def restores_are_wanted(books: Books, fact: Stored) -> Iterator[str]:
     if before is not None and before.restore is not None:
         yield f"an abandoned restore starts again: {before.restore.failure}"
     if before is None or not before.served:
-        if settings.source != restore.source or fact.record.restores:
+        requested = (settings.source, *books.restores.later_flags)
+        if restore.source not in requested or fact.record.restores:
             yield f"a new cluster is restored from {restore.source}, which was not requested"
         return
     if not settings.automatic:

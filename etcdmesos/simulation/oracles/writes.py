@@ -26,6 +26,7 @@ from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.operator import RESEED_WAITED_FOR
 from etcdmesos.simulation.oracles.books import Books, oracle
 from etcdmesos.simulation.oracles.restore_books import backup_order
+from etcdmesos.simulation.oracles.told import readdressed_members
 
 
 @oracle(Invariant.RESEED, Settled)
@@ -104,7 +105,9 @@ def unfinished(fact: Settled, model: Model) -> str:
     # is declared dead.
     members = [m for m in record.members if m.step is not Step.ADDING and m.tasks]
     lost = [m for m in members if not any(task.id in fact.alive for task in m.tasks)]
-    if not lost:
+    # A readdressed member cannot vote, but it is a survivor whose data allows a reseed.
+    readdressed = readdressed_members(record)
+    if not (lost or readdressed):
         # Members outside have no tasks, and only people know whether they will be back.
         told = _codes(fact, model)
         if fact.lost_majority and not fact.operator and Code.OUTSIDERS_VOTE in told:
@@ -118,6 +121,7 @@ def unfinished(fact: Settled, model: Model) -> str:
         return f"{model.phase} with {len(lost)} of {len(members)} members lost"
     sentence = why(model, fact.now)
     unnamed = [m.name for m in lost if not _wait_is_named(model, m, sentence)]
+    unnamed += sorted(name for name in readdressed if name not in sentence)
     return f"why() does not say that {', '.join(unnamed)} is lost" if unnamed else ""
 
 
