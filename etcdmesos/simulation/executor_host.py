@@ -230,16 +230,25 @@ def find_data(disk: Disk, own: OwnData, data_directory: str) -> str:
 
     What a task took over without telling anybody is found by the note it left, so all of the disk
     is looked through.  Data in its place comes first, then the data that was set aside last.
+    No note leads to a member of the same name in an unrelated framework.
     """
+    frameworks = "", _framework_in(own.sandbox), _framework_in(own.new_sandbox)
     name = data_directory.removeprefix("data/")
     for path in sorted(disk.paths, key=lambda one: ("/aside/" in one, -generation_of(one))):
         found = disk.read(path)
         here = path.endswith(f"/{data_directory}") or f"/aside/{name}-" in path
         if not here or not isinstance(found, DataDirectory) or found.empty or found.damaged:
             continue
-        if hexadecimal(found.member_id) == own.member_id or not own.member_id:
+        if hexadecimal(found.member_id) == own.member_id:
+            return path
+        if not own.member_id and _framework_in(path) in frameworks:
             return path
     return ""
+
+
+def _framework_in(path: str) -> str:
+    """Return the ID of the framework whose sandbox contains `path`, or "" for a volume."""
+    return path.partition("/frameworks/")[2].partition("/")[0]
 
 
 @frozen(kw_only=True)
