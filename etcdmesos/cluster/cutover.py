@@ -129,6 +129,16 @@ def bump_beyond(model: Model, revision: int, generation: int) -> int:
     written to the seed of an earlier one."""
     if not raises_revisions(model):
         return 0
-    return max(0, highest_revision(model) - revision) + BUMP * (
-        generation - model.record.generation
-    )
+    highest = max(highest_revision(model), _highest_before_record(model))
+    return max(0, highest - revision) + BUMP * (generation - model.record.generation)
+
+
+def _highest_before_record(model: Model) -> int:
+    """Return the highest revision in earlier clusters' manifests, or 0 if this record has served.
+
+    A damaged snapshot counts too, because clients have seen its revisions.
+    """
+    catalogue, owners = model.backups.catalogue, ("", model.settings.framework_name)
+    if model.record.served or catalogue is None:
+        return 0
+    return max((each.revision for each in catalogue.backups if each.framework in owners), default=0)
