@@ -187,7 +187,7 @@ def nothing_is_asked_at_the_end(_books: Books, fact: Stepped) -> Iterator[str]:
 @oracle(Invariant.LINKS, Stepped)
 def only_the_proven_dead_are_dead(books: Books, fact: Stepped) -> Iterator[str]:
     """A task counts as dead only after a report that it has exited.  A cluster counts as lost only
-    when all its members are dead."""
+    when all its members are dead.  The same step may launch tasks that look for missing data."""
     model, event = fact.step.model, fact.event
     dead = books.to(fact.process).dead
     if isinstance(event, TaskUpdated):
@@ -199,8 +199,11 @@ def only_the_proven_dead_are_dead(books: Books, fact: Stepped) -> Iterator[str]:
             yield f"{task.id} is recorded as {task.ended}, but that was never reported"
     if model.phase != "lost" or fact.before.phase == "lost":
         return
+    launches = (command for command in fact.step.commands if isinstance(command, Launch))
+    launched = {task.id for launch in launches for task in launch.tasks}
     for member in model.record.members:
-        alive = [task.id for task in member.tasks if task.id not in dead]
+        excused = dead | launched if member.data_gone else dead
+        alive = [task.id for task in member.tasks if task.id not in excused]
         if alive:
             yield f"{member.name} counts as lost, but {alive[0]} was never reported dead"
 
