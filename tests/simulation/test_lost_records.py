@@ -205,6 +205,19 @@ def test_a_volume_that_turns_up_after_the_rebuild_is_read() -> None:
     reach(world, lambda: sum(bool(copy.revision) for copy in durable(world).leftovers) == 2)
 
 
+def test_a_record_from_the_bootstrap_keeps_the_volumes_of_gone_agents() -> None:
+    world = on_volumes()
+    launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
+    machines = member_hosts(world)
+    for host in machines:
+        world.mesos.power_off(host)
+        world.mesos.mark_agent_gone(host)
+    world.inject(RecordRolledBack(pick=launched, seconds=0.0))
+    for host in machines:
+        world.mesos.power_on(host, new_id=True)
+    assert_restarted_with_every_write(world)
+
+
 def test_a_record_from_the_bootstrap_destroys_no_volume() -> None:
     world = on_volumes()
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)

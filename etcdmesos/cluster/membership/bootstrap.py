@@ -244,7 +244,9 @@ def _ended_unwatched(model: Model, member: Member) -> bool:
     """Whether it ended as by a power cut: under an earlier scheduler, and without a word of its
     executor.  etcd takes writes a moment before an executor says that it serves."""
     return model.attempt_taken_over and any(
-        status.silent_end or (status.state is TaskState.FAILED and status.source == "SOURCE_MASTER")
+        status.silent_end
+        or status.state is TaskState.GONE_BY_OPERATOR
+        or (status.state is TaskState.FAILED and status.source == "SOURCE_MASTER")
         for status in statuses(model, member)
     )
 
