@@ -14,11 +14,13 @@ from attrs import define, evolve
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.state.codec import decode
 from etcdmesos.cluster.state.record import Record
+from etcdmesos.embedded.model.resources import Resources, render
 from etcdmesos.executor.commands import OwnData, RestoreSeed, SendUpdate, StartEtcd
 from etcdmesos.executor.controller import Controller
 from etcdmesos.executor.events import KillAsked, MemberProbed, MessageReceived, ShutdownAsked
 from etcdmesos.executor.model import ExecutorRecord, Model
 from etcdmesos.executor.settings import Settings
+from etcdmesos.mesos.resources import Resource, claim_of
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import DOWN, Down
 from etcdmesos.simulation import facts as f
@@ -376,8 +378,15 @@ class Observer:
         return f.Uninstalled(
             on_record=record is not None,
             alive=frozenset(e.first.id for e in mesos.executors()),
-            reserved=tuple(name for name, disk in offered.items() if disk.total.reserved),
+            reserved=tuple(name for name, disk in offered.items() if self._must_free(disk.total)),
         )
+
+    def _must_free(self, total: Resources) -> bool:
+        """Return whether anything is reserved, except for a framework whose record was lost."""
+        reserved = render(total - total.unreserved)
+        claims = (claim_of(Resource.from_json(resource)) for resource in reserved)
+        lost = self._world.books.other_frameworks
+        return any(claim is None or claim.framework_id not in lost for claim in claims)
 
     def data_at_rest(self) -> f.DataAtRest:
         """What clients can read now, and which copies exist."""
