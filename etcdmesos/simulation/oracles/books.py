@@ -119,6 +119,8 @@ class Books:
     """Ids of learners that once had caught up with their leader."""
     left: set[str] = field(factory=set)
     """Names of members that were on record and are not any more."""
+    last_members: dict[str, set[str]] = field(factory=dict)
+    """By cluster ID, the members that left only because a reseed or restore replaced it."""
     running: dict[str, Running] = field(factory=dict)
     """etcd processes by executor."""
     started: set[str] = field(factory=set)
@@ -254,7 +256,10 @@ def _stored(books: Books, fact: f.Stored) -> None:
     before = books.durable
     if before is not None:
         kept = {m.name for m in (*fact.record.members, *fact.record.lost_members)}
-        books.left |= {m.name for m in before.members} - kept
+        left = {m.name for m in before.members} - kept
+        books.left |= left
+        if before.served and before.generation != fact.record.generation:
+            books.last_members[before.cluster_id] = left
     books.most_members = max(books.most_members, most_members(fact.record))
     books.durable, books.writer = fact.record, fact.process
     books.written[fact.process] = fact.record

@@ -56,6 +56,7 @@ def _record_rebuilt(books: Books, record: Record) -> None:
     _continue_from(books, record)
     if not record.cluster_id:
         return
+    books.left -= books.last_members.pop(record.cluster_id, set())
     first = books.generation_of_cluster.get(record.cluster_id, record.generation)
     books.renumbered[record.generation] = first
     books.generation_of_token.setdefault(record.token, record.generation)
