@@ -64,17 +64,18 @@ def keep_links(context: Context) -> Context:
     return context.ask(Subscribe(framework_id=context.model.record.framework_id))
 
 
-def read_state(context: Context) -> Context:
+def read_state(context: Context, *, needed: bool = False) -> Context:
     """Read the master's state, again and again, while a new cluster or the rebuilding of the record
     has to wait for something in it, or it is not known what members were launched with.
 
     Never without need, and with growing pauses: it may have hundreds of megabytes, and reading it
-    may be forbidden.
+    may be forbidden.  A caller that waits for it for another reason sets `needed`.
     """
     mesos, settings = context.model.mesos, context.model.settings
     unread = awaiting_launch_config(context.model)
     urgent = (
-        context.model.store.rebuilding
+        needed
+        or context.model.store.rebuilding
         or new_cluster_blocker(context.model)
         or _registrations_matter(context.model)
         or any(context.model.ended(member) for member in unread)

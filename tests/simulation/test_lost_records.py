@@ -225,3 +225,18 @@ def test_a_record_from_the_bootstrap_destroys_no_volume() -> None:
     for executor in tuple(world.executors.running):
         executor.kill()
     assert_restarted_with_every_write(world)
+
+
+@pytest.mark.parametrize("volume_size", [0.0, 512.0])
+def test_a_record_from_the_bootstrap_keeps_members_that_were_restarted(volume_size: float) -> None:
+    """Mesos reports their first tasks as unknown, just as if they had never been launched."""
+    world = on_volumes(volume_size=volume_size)
+    launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
+    for executor in tuple(world.executors.running):
+        executor.kill()
+    world.run(30.0)
+    world.inject(RecordRolledBack(pick=launched, seconds=0.0))
+    for executor in tuple(world.executors.running):
+        executor.kill()
+    world.run(5.0)
+    assert_restarted_with_every_write(world)

@@ -15,6 +15,7 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.cluster.connections import read_state
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.placement.offered import excluded, places_for, room, usable
 from etcdmesos.cluster.placement.selection import back_off_from
@@ -58,6 +59,9 @@ def plan_bootstrap(context: Context) -> Context:
         # This process did: what the members have said meanwhile is still to be heard.
         since = context.now + settings.watch_gap - settings.bootstrap_limit
         return context.update(attempt_since=since).wake_by(context.now + settings.watch_gap)
+    if reason and context.model.attempt_taken_over and context.model.mesos.state is None:
+        # If the record was rolled back, the master lists later tasks of these members.
+        return read_state(context, needed=True)
     if reason:
         return _give_up(context, reason)
     cut_off = all(_ended_unwatched(context.model, member) for member in members)
