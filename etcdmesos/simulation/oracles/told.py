@@ -168,7 +168,7 @@ def hear(told: Told, fact: f.Stepped, settings: Settings) -> None:
     elif isinstance(event, e.ProgressMade):
         told.progress_at = told.signs_until = told.now
         told.progress_of, told.progress_failed_at = event.member, None
-    elif isinstance(event, e.DeclareDeadAsked):
+    elif isinstance(event, e.DeclareDeadAsked) and _accepted(fact):
         # People only say so of members that they have ended.
         ended = {status.task_id for status in ends_of(before.record, event.members)}
         told.dead |= ended
@@ -183,6 +183,11 @@ def hear(told: Told, fact: f.Stepped, settings: Settings) -> None:
         stopped = _stopped(before.record, told.proven | _held(told, before.record))
         if told.progress_of in stopped and no_quorum(before.record, stopped):
             told.progress_at = None  # a seed's own would be news of another cluster
+
+
+def _accepted(fact: f.Stepped) -> bool:
+    """Return whether the step accepted an operator's request."""
+    return any(isinstance(each, c.AnswerOperator) and each.accepted for each in fact.step.commands)
 
 
 def _held(told: Told, record: Record) -> set[str]:
