@@ -304,7 +304,7 @@ def test_the_next_scheduler_tries_again_what_failed_before_mesos_knows_the_first
     stage = Stage()
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1\netcd")
     for task in ("etcd-1-2", "etcd-1-3"):
-        stage.play("start\nrecord stored\nsubscribed fw-1\netcd\ntick 20\noffers a:id=a2")
+        stage.play("start\nrecord stored\nsubscribed fw-1\netcd\ntick 20\noffers a:id=a2\nstate")
         assert [one.id for one in launched_last(stage, 1)] == [task]
         stage.play(f"failed {task}")
 

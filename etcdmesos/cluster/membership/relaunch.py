@@ -9,6 +9,7 @@ from attrs import evolve
 from etcdmesos.cluster.cutover import highest_revision
 from etcdmesos.cluster.decisions import advance
 from etcdmesos.cluster.health.probes import missed_anew
+from etcdmesos.cluster.membership.record_check import check_record, checking_until
 from etcdmesos.cluster.membership.restartable import (
     Restartable,
     address_shortage,
@@ -107,6 +108,10 @@ def plan_restarts(context: Context) -> Context:
             context = context.wake_by(at)
         if context.now < (until := start_blocked_until(context.model, member)):
             context = context.wake_by(until)
+    if next_restart(context.model, context.now) is not None:
+        context = check_record(context)
+    if (timeout := checking_until(context.model, context.now)) is not None:
+        return context.wake_by(timeout)
     while (found := next_restart(context.model, context.now)) is not None:
         context = _launch(context, found)
     return _note_shortages(context)

@@ -17,7 +17,7 @@ from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.volumes import note_volumes
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import port_ranges
+from etcdmesos.mesos.resources import claim_of, port_ranges
 from etcdmesos.statemachine.asking import doubling
 from etcdmesos.statemachine.context import event_of
 
@@ -153,7 +153,9 @@ def take_master_state(context: Context) -> Context:
     record = context.model.record
     ours = (one for one in event.state.frameworks if one.id == record.framework_id)
     tasks = (task.id for one in ours for task in (*one.tasks, *one.completed))
-    unexpected = context.model.unexpected.union(i for i in tasks if is_newer(record, i))
+    claims = (claim_of(volume) for agent in event.state.idle_volumes for volume in agent.resources)
+    owners = (claim.member for claim in claims if claim and claim == record.claim_of(claim.member))
+    unexpected = context.model.unexpected.union(i for i in (*tasks, *owners) if is_newer(record, i))
     return context.update(mesos=evolve(mesos, state=event.state, reason=""), unexpected=unexpected)
 
 

@@ -122,6 +122,8 @@ class MesosLink:
     """When to ask again about recorded tasks out of reach, and how long to wait after that."""
     state: MasterState | None = None
     """The master's state as last read in this subscription."""
+    record_check_until: float | None = None
+    """The check for an outdated record times out then.  It is None before the check starts."""
     read_state_at: float = 0.0
     state_wait: float = 0.0
     """The last wait between two readings; 0: there was none."""

@@ -1,0 +1,40 @@
+"""A scheduler that has not seen a quorum checks its record before it restarts the members.
+
+A record that was rolled back to before a reseed or restore lists the former members.  They could
+form a quorum, and serve old data.  The master's state and the backups may prove such a record
+outdated (`queries/stale_record.py`).
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from etcdmesos.cluster.backups.schedule import plan_look
+from etcdmesos.cluster.queries.own_data import quorum_missing
+from etcdmesos.cluster.state.commands import ReadCatalogue, ReadMasterState
+from etcdmesos.cluster.state.model import Context, Model
+
+TIMEOUT_SECONDS = 10.0
+"""A slow master or backup target delays the restarts by at most this long."""
+
+
+def check_record(context: Context) -> Context:
+    """Read the master's state and the list of backups, once per subscription."""
+    model, mesos = context.model, context.model.mesos
+    confirmed = model.progress.made_at is not None or not quorum_missing(model, context.now)
+    if mesos.record_check_until is None and not confirmed:
+        mesos = evolve(mesos, record_check_until=context.now + TIMEOUT_SECONDS)
+        context = plan_look(context.update(mesos=mesos))
+        if mesos.state is None:
+            context = context.ask(ReadMasterState(subscription=mesos.number))
+    return context
+
+
+def checking_until(model: Model, now: float) -> float | None:
+    """Return until when restarts wait for the answers, or None if they do not wait."""
+    until = model.mesos.record_check_until
+    if until is None or now >= until:
+        return None
+    reads_state = model.mesos.state is None and model.under_way(ReadMasterState)
+    reads_backups = model.backups.catalogue is None and model.under_way(ReadCatalogue)
+    return until if reads_state or reads_backups else None

@@ -1,0 +1,69 @@
+"""A record from before a reseed or restore does not restart the former members."""
+
+from __future__ import annotations
+
+import pytest
+
+from etcdmesos.simulation.faults.records import RecordRolledBack
+from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.world import World
+from tests.simulation.lost_record_moments import member_hosts, on_volumes, reseed_without_two
+from tests.simulation.worst_moments import durable, phase, reach
+
+
+def roll_back_in_power_cut(world: World, save: int, back: list[str], *, new_master: bool) -> None:
+    for host in member_hosts(world):
+        world.mesos.power_off(host)
+    if new_master:
+        world.mesos.kill_master()
+    world.inject(RecordRolledBack(pick=save, seconds=0.0))
+    world.run(5.0)
+    if new_master:
+        world.mesos.start_master()
+    for host in back:
+        world.mesos.power_on(host)
+
+
+def assert_only_this_cluster_returns(world: World, cluster_id: str) -> None:
+    for _ in range(30):
+        world.run(1.0)
+        assert world.observer.copies.served()[0] in ("", cluster_id)
+    settle(world, 300.0)
+    assert phase(world) == "healthy"
+    assert durable(world).cluster_id == cluster_id
+
+
+@pytest.mark.parametrize("volume_size", [0.0, 512.0])
+@pytest.mark.parametrize("new_master", [False, True])
+def test_the_master_shows_later_members(volume_size: float, *, new_master: bool) -> None:
+    """A new master knows them only after their agents have returned."""
+    world = on_volumes(agents=5, volume_size=volume_size)
+    save = len(world.records.history) - 1
+    back = reseed_without_two(world) + (member_hosts(world) if new_master else [])
+    cluster_id = durable(world).cluster_id
+    roll_back_in_power_cut(world, save, back, new_master=new_master)
+    assert_only_this_cluster_returns(world, cluster_id)
+
+
+@pytest.mark.parametrize("volume_size", [0.0, 512.0])
+def test_only_a_backup_shows_the_reseed(volume_size: float) -> None:
+    """With sandboxes the master keeps running, because a new master may not show the seed's."""
+    world = on_volumes(volume_size=volume_size, backup_interval=1800.0)
+    save = len(world.records.history) - 1
+    former = reseed_without_two(world)
+    cluster_id = durable(world).cluster_id
+    roll_back_in_power_cut(world, save, former, new_master=bool(volume_size))
+    assert_only_this_cluster_returns(world, cluster_id)
+
+
+def test_a_record_from_before_a_restore() -> None:
+    world = on_volumes(agents=6, backup_interval=1800.0)
+    save, former = len(world.records.history) - 1, member_hosts(world)
+    world.operator.restore(over_living=True)
+    reach(world, lambda: bool(durable(world).recoveries) and phase(world) == "healthy")
+    cluster_id, current = durable(world).cluster_id, member_hosts(world)
+    back = [host for host in former if host not in current]
+    for host in back:
+        world.mesos.power_off(host)
+    roll_back_in_power_cut(world, save, back, new_master=True)
+    assert_only_this_cluster_returns(world, cluster_id)
