@@ -114,6 +114,9 @@ def _reconcile_recorded(context: Context) -> Context:
     if context.now < mesos.reconcile_at:
         return context.wake_by(mesos.reconcile_at)
     pairs = _recorded(context.model, mesos.unaccounted)
+    if not pairs:
+        # Restarts have replaced these tasks, so no answer will come.
+        return context.update(mesos=evolve(mesos, unaccounted=frozenset())).check_again()
     wait = min(mesos.reconcile_wait * 2, context.model.settings.reconcile_most)
     asked = evolve(mesos, reconcile_at=context.now + mesos.reconcile_wait, reconcile_wait=wait)
     return context.update(mesos=asked).wake_by(asked.reconcile_at).emit(Reconcile(tasks=pairs))

@@ -11,6 +11,7 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults.records import RecordRolledBack
+from etcdmesos.simulation.faults.returning_data import mount
 from etcdmesos.simulation.schedule import settle, uninstall
 from etcdmesos.simulation.world import World
 from tests.simulation.lost_record_moments import (
@@ -71,6 +72,27 @@ def test_a_scheduler_without_the_flag_finishes_the_rebuild() -> None:
     assert "to read the data of etcd-3" in status(world)
     world.restart_schedulers(run_mode=RunMode.RUN)
     reach(world, lambda: bool(world.observer.copies.served()[0]))
+    assert_restarted_with_every_write(world)
+
+
+def test_a_task_that_a_restart_has_replaced_is_not_awaited() -> None:
+    """A new master answers nothing about the ended task until its agent is back."""
+    world = on_volumes()
+    *_, late = hosts = member_hosts(world)
+    lose_power_and_record(world, hosts, hosts[:2])
+    world.hosts[late].disk.unmount()
+    world.mesos.power_on(late)
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    reach(world, lambda: any(copy.member.data_gone for copy in durable(world).leftovers))
+    world.run(2.0)  # the agent would repeat an unacknowledged update
+    world.mesos.power_off(late)
+    world.mesos.fail_over()
+    reach(world, lambda: bool(durable(world).members))
+    world.run(70.0)
+    mount(world, late)
+    world.mesos.power_on(late)
+    for executor in tuple(world.executors.running):
+        executor.kill()
     assert_restarted_with_every_write(world)
 
 
