@@ -109,7 +109,7 @@ def draw(
         agents = max(agents, 2 * size)  # each half has room, and a free agent is often of the wrong
     fault_pause = random.choice(PAUSES)
     unhurried = UNHURRIED * fault_pause
-    disasters = _disasters(seed, groups.get("disasters", []), faults)
+    disasters = _disasters(seed, groups["disasters"], faults)
     backed_up, on_volumes = (PREPARED, PREPARED) if disasters else (BACKED_UP, ON_VOLUMES)
     backing_up, backup_faults = _backing_up(seed, backed_up, groups["backups"])
     restoring, restore_faults = _restoring(seed, groups["restores"]) if backing_up else ({}, {})
