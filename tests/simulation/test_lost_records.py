@@ -10,6 +10,7 @@ from attrs import evolve
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
 from etcdmesos.cluster.status.why import why
+from etcdmesos.simulation.faults.masters import MasterFailsOver
 from etcdmesos.simulation.faults.records import RecordRolledBack
 from etcdmesos.simulation.faults.returning_data import mount
 from etcdmesos.simulation.schedule import settle, uninstall
@@ -260,5 +261,21 @@ def test_a_record_from_the_bootstrap_keeps_members_that_were_restarted(volume_si
     world.inject(RecordRolledBack(pick=launched, seconds=0.0))
     for executor in tuple(world.executors.running):
         executor.kill()
+    world.run(5.0)
+    assert_restarted_with_every_write(world)
+
+
+def test_a_record_from_the_bootstrap_keeps_volumes_whose_tasks_are_forgotten() -> None:
+    """A new master lists no earlier task, so only the volumes show that members were launched."""
+    world = on_volumes()
+    launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
+    world.operator.pause(600)
+    world.run(5.0)
+    for executor in tuple(world.executors.running):
+        executor.kill()
+    world.run(10.0)
+    world.inject(MasterFailsOver(pick=0, seconds=1.0))
+    world.run(60.0)
+    world.inject(RecordRolledBack(pick=launched, seconds=0.0))
     world.run(5.0)
     assert_restarted_with_every_write(world)

@@ -37,7 +37,7 @@ from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.views import Terms
 from etcdmesos.cluster.tasks.launch import new_member, server_task
 from etcdmesos.cluster.volumes import leave_volumes
-from etcdmesos.mesos.resources import sums
+from etcdmesos.mesos.resources import sums, volume_id
 from etcdmesos.mesos.tasks import MAY_RUN, TaskState
 from etcdmesos.statemachine.asking import apart, doubling
 from etcdmesos.statemachine.context import SOON
@@ -250,9 +250,17 @@ def _ended_unwatched(model: Model, member: Member) -> bool:
     return model.attempt_taken_over and any(
         status.silent_end
         or status.state is TaskState.GONE_BY_OPERATOR
+        or (status.state is TaskState.GONE and _volume_exists(model, member))
         or (status.state is TaskState.FAILED and status.source == "SOURCE_MASTER")
         for status in statuses(model, member)
     )
+
+
+def _volume_exists(model: Model, member: Member) -> bool:
+    """Whether an agent has the member's volume, which shows that its launch reached Mesos."""
+    agents = model.mesos.state.idle_volumes if model.mesos.state is not None else ()
+    wanted = model.record.claim_of(member.name).volume_id
+    return any(volume_id(volume) == wanted for agent in agents for volume in agent.resources)
 
 
 def _treat_as_served(context: Context) -> Context:
