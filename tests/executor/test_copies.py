@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.sandbox.reseed import Reseed
+from etcdmesos.etcd.members import ListedMember
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Prepare, ReadCopy, RestoreSeed
 from etcdmesos.protocol.orders import CopyReport, DescribeCopy
@@ -96,10 +97,17 @@ def test_reads_cluster_id_and_revision_from_the_data(version: str, tmp_path: Pat
         with etcd_cluster(version, 1, tmp_path) as cluster:
             [member] = cluster.members
             cluster_id = member.status().cluster_id
+            listed = ListedMember(
+                id=member.member_id(),
+                name=member.name,
+                peer_urls=(member.peer_url,),
+                client_urls=(member.client_url,),
+                learner=False,
+            )
 
             def reaches(revision: int) -> None:
                 assert member.status().revision == revision
-                expected = ev.CopyRead(cluster_id=cluster_id, revision=revision)
+                expected = ev.CopyRead(cluster_id=cluster_id, revision=revision, members=(listed,))
                 until(lambda: read() == expected, f"revision {revision} is in the file")
 
             reaches(1)
@@ -111,6 +119,6 @@ def test_reads_cluster_id_and_revision_from_the_data(version: str, tmp_path: Pat
             post(member.client_url, "/v3/kv/compaction", {"revision": 42, "physical": True})
             reaches(42)
             member.kill()
-            assert read() == ev.CopyRead(cluster_id=cluster_id, revision=42)
+            assert read() == ev.CopyRead(cluster_id=cluster_id, revision=42, members=(listed,))
             (member.folder / "data/member/snap/db").write_bytes(b"\xff" * 9000)
             assert read() == ev.CopyRead(cluster_id=cluster_id)

@@ -9,7 +9,11 @@ import pytest
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.simulation.backups.storage import PARTY
-from etcdmesos.simulation.faults.recoveries import BackupRots, EverybodyKilled, at_stage
+from etcdmesos.simulation.faults.recoveries import (
+    BackupRots,
+    at_stage,
+    kill_everybody,
+)
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
@@ -31,7 +35,8 @@ def lost(**options: Any) -> World:
 
     world.clock.run_while(unfinished, WITHIN)
     assert not unfinished()
-    world.inject(EverybodyKilled())
+    # If they died one by one, the scheduler might add a learner in between.
+    kill_everybody(world, within=0.0)
     return world
 
 
