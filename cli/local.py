@@ -39,6 +39,7 @@ from etcdmesos.cli import (
     scheduler_flags,
     tls_flags,
 )
+from etcdmesos.cli.settings import FlagValues
 from etcdmesos.cluster.status.entry import phase_and_why
 from etcdmesos.config.master import framework_name
 from etcdmesos.config.scheduler import SchedulerConfig
@@ -135,8 +136,16 @@ def run(arguments: list[str]) -> int:
     os.environ.pop(f.CONFIG.variable, None)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, _interrupt)
-    if not values["mesos_only"]:
-        values["admin_port"] = _free_port(values["admin_port"])
+    with ExitStack() as port_reservation:
+        if not values["mesos_only"]:
+            # If another program took this port, we would poll it instead of the scheduler.
+            listener = port_reservation.enter_context(listen("127.0.0.1", values["admin_port"]))
+            values["admin_port"] = listener.getsockname()[1]
+        return _run_cluster(values, port_reservation)
+
+
+def _run_cluster(values: FlagValues, port_reservation: ExitStack) -> int:
+    """Run Mesos and the scheduler.  The admin port stays reserved while Mesos picks its ports."""
     work_dir = _prepare(values["work_dir"])
     values["admin_token_file"] = values["admin_token_file"] or _made_token(work_dir)
     values["zk_framework_persist"] = values["zk_framework_persist"] or f"file://{work_dir}/record"
@@ -160,6 +169,7 @@ def run(arguments: list[str]) -> int:
             config = f.to_config(SchedulerConfig, {**values, "master": master})
             for warning in (*idle, *scheduler_flags.warnings(config, values), *warnings(config)):
                 say(f"warning: {warning}")
+            port_reservation.close()
             return _run_scheduler([*scheduler, f"-master={master}"], values, work_dir)
     finally:
         if not values["work_dir"]:
@@ -303,15 +313,6 @@ def _make_authority(values: dict[str, Any], folder: Path) -> None:
         done = subprocess.run([*ctl, *command, *files], capture_output=True, text=True, check=False)
         if done.returncode:
             raise BadUsage(f"-tls: {done.stderr.strip() or 'etcd-mesos-ctl failed'}")
-
-
-def _free_port(wanted: int) -> int:
-    """The port for our scheduler's admin interface, any free one for 0.  Raises BadUsage.
-
-    If another program listened there, we would poll it instead of the scheduler.
-    """
-    with listen("127.0.0.1", wanted) as probe:
-        return int(probe.getsockname()[1])
 
 
 def _run_scheduler(command: list[str], values: Mapping[str, Any], work_dir: Path) -> int:
