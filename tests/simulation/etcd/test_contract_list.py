@@ -88,6 +88,19 @@ def forget(cluster: Cluster, asked: int, member: str) -> None:
     until(cluster, gone)
 
 
+def add_learner(cluster: Cluster, asked: int, number: int) -> None:
+    """Add a learner, and ask again if there is no answer: raft may drop a proposal."""
+
+    def added() -> bool:
+        if any(member.learner for member in listed(cluster.members(asked, linearizable=False))):
+            return True
+        answer = cluster.add(asked, number)
+        assert isinstance(answer, ListedMember) or answer.outcome is Outcome.UNKNOWN, answer
+        return False
+
+    until(cluster, added)
+
+
 def test_changes_of_the_list(cluster: Cluster) -> None:
     """Adds and removals look at who is connected; removed members end and never come back."""
     began = time.monotonic()
@@ -136,7 +149,7 @@ def test_changes_of_the_list(cluster: Cluster) -> None:
     assert error(cluster.add(leader, 6)) == unhealthy
     assert error(cluster.remove(leader, ids[last])) == unhealthy
     forget(cluster, leader, ids[dead_too])
-    assert isinstance(cluster.add(leader, 6), ListedMember)
+    add_learner(cluster, leader, 6)
     assert cluster.progress(leader) is None
 
     # Without quorum the refusal comes at once: the member that is asked looks at its own links.
