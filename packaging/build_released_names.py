@@ -12,7 +12,7 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-RELEASES = ("4a3379c", "87afa97", "31c2569", "8a2d5d6")
+RELEASES = ("4a3379c", "87afa97", "31c2569", "8a2d5d6", "a09f743")
 TABLE = Path("etcdmesos/released_names.py")
 
 

@@ -10,10 +10,10 @@ from pathlib import Path
 from signal import Signals
 
 from etcdmesos.adapters.backups.upload import BackupUpload
-from etcdmesos.adapters.certificates.member_identity import MemberIdentity
 from etcdmesos.adapters.mesos.executor import MesosExecutor
-from etcdmesos.adapters.processes.etcd import EtcdProcess, MemberProbe
+from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess, MemberProbe
 from etcdmesos.adapters.sandbox.files import SandboxRecord
+from etcdmesos.adapters.sandbox.member_identity import MemberIdentity
 from etcdmesos.adapters.sandbox.own_data import hold, move_in
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.config.executor import ExecutorConfig, read_settings

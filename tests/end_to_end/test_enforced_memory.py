@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.etcd.client import CHANNEL_OPTIONS, etcd3, grpc
-from etcdmesos.adapters.processes.etcd import enforced_memory
+from etcdmesos.adapters.sandbox.etcd_process import enforced_memory
 from tests.end_to_end.schedulers import healthy, stand
 from tests.end_to_end.stand import BIN, etcd_process, until
 from tests.waiting import LIMIT

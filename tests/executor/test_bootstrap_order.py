@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.processes.etcd import EtcdProcess
+from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import AwaitedPeer, Prepare, StartEtcd
 from etcdmesos.executor.settings import BOOTSTRAP_WAIT, RESTART_PAUSE_FIRST

@@ -17,7 +17,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.processes.child_process import CannotStart, environment, shorten, tail
-from etcdmesos.adapters.processes.etcd import (
+from etcdmesos.adapters.sandbox.etcd_process import (
     EtcdProcess,
     MemberProbe,
     etcd_version,
@@ -246,7 +246,7 @@ def test_the_child_dies_with_a_process_that_is_killed(tmp_path: Path) -> None:
     code = f"""
         import sys, time
         from pathlib import Path
-        from etcdmesos.adapters.processes.etcd import EtcdProcess
+        from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess
         from etcdmesos.executor.commands import StartEtcd
         post = lambda event: print(getattr(event, "pid", event), flush=True)
         process = EtcdProcess(post, sandbox=Path({str(tmp_path)!r}), binary="/bin/sleep")

@@ -16,7 +16,7 @@ from etcdmesos.adapters.certificates.authority import (
     signed_by_itself,
 )
 from etcdmesos.adapters.certificates.identity import check
-from etcdmesos.adapters.certificates.member_identity import MemberIdentity, NoIdentity
+from etcdmesos.adapters.sandbox.member_identity import MemberIdentity, NoIdentity
 from etcdmesos.certificates.contents import DAY, members_name, of_member
 from etcdmesos.cluster.state.commands import SignCertificate
 from etcdmesos.executor.commands import InstallCertificate, MakeKey, ReadExpiry

@@ -17,8 +17,8 @@ from attrs import evolve
 
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.processes.child_process import CannotStart
-from etcdmesos.adapters.processes.etcd import EtcdProcess, prepare
 from etcdmesos.adapters.sandbox import own_data
+from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess, prepare
 from etcdmesos.adapters.sandbox.files import copy
 from etcdmesos.adapters.sandbox.own_data import MOVED_FILE, DataOutOfSight, NoSuchData, hold
 from etcdmesos.cluster.state.record import Purpose, RecordedTask
