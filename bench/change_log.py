@@ -34,9 +34,9 @@ from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.rebuild import rebuild
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.grpc_call import Message, encoded
-from etcdmesos.adapters.etcd.rewrite import facts_of
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
+from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
+from etcdmesos.adapters.etcd_files.rewrite import facts_of
 from etcdmesos.backups.changes import SEGMENT, Change, Extent, Revision, Segment
 from etcdmesos.backups.manifest import MANIFEST, SNAPSHOT, Manifest
 from etcdmesos.backups.plan import Request, plan_restore

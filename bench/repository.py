@@ -38,8 +38,8 @@ import stand
 from attrs import define, evolve, field
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.adapters.etcd.grpc_call import encoded
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
+from etcdmesos.adapters.etcd_files.protobuf import encoded
 from etcdmesos.backups import changes, manifest
 from etcdmesos.backups.changes import Change, Extent, Revision, Segment
 from etcdmesos.backups.index import INDEX

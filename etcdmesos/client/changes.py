@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from attrs import frozen
 
-from etcdmesos.adapters.etcd.database import entry_in
+from etcdmesos.adapters.etcd_files.database import entry_in
 from etcdmesos.backups.browsing import Excerpt, Gap, Period, Start, browse, excerpts
 from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.keys import Entry

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.keys import Keys, put_back
+from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups.keys import Wanted, shown
 from etcdmesos.backups.source import LATEST
 from etcdmesos.client.admin import Client

@@ -13,11 +13,11 @@ from typing import Self
 from attrs import frozen
 
 from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider, of_files
-from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.adapters.etcd.keys import Keys
 from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.etcd_files.database import Database, NotReadable
 from etcdmesos.adapters.secret_file import read_user
 from etcdmesos.backups.keys import Kind, Names, Progress
 from etcdmesos.certificates.contents import DAY, of_application

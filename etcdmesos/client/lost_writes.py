@@ -14,8 +14,8 @@ from pathlib import Path
 
 from attrs import field, frozen
 
-from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.keys import Keys, write
+from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups import lost_writes as comparison
 from etcdmesos.backups.keys import Difference, Names, Progress, shown
 from etcdmesos.client.admin import Client

@@ -10,7 +10,7 @@ from etcdmesos.adapters.backups.age import NotDecrypted
 from etcdmesos.adapters.backups.decrypted_file import in_plaintext
 from etcdmesos.adapters.backups.rebuild import NotInSnapshot, move_back
 from etcdmesos.adapters.backups.repository import named
-from etcdmesos.adapters.etcd.snapshot import SnapshotHash
+from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.moments import Typed
 from etcdmesos.backups.manifest import MANIFEST, is_name
 from etcdmesos.backups.moment import END

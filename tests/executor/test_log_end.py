@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from etcdmesos.adapters.etcd.grpc_call import encoded
+from etcdmesos.adapters.etcd_files.protobuf import encoded
 from etcdmesos.adapters.sandbox import wal
 
 

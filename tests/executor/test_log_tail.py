@@ -9,8 +9,8 @@ from contextlib import closing, suppress
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.etcd.database import Database, entry_in
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
+from etcdmesos.adapters.etcd_files.database import Database, entry_in
 from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.reseed import Reseed
 from etcdmesos.etcd import buckets

@@ -17,9 +17,9 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.snapshot import SnapshotHash
+from etcdmesos.adapters.etcd_files.database import Database
+from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.sandbox import data_copy
 from etcdmesos.adapters.sandbox.files import FILE, HELD_FILE, SandboxRecord
 from etcdmesos.adapters.sandbox.reseed import Reseed

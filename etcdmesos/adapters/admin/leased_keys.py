@@ -16,10 +16,10 @@ from attrs import Factory, evolve, frozen
 from etcdmesos.adapters.admin.operations import moment_in
 from etcdmesos.adapters.admin.posts import Refused
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.keys import Keys
 from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.backups.keys import Entry, names_of
 from etcdmesos.backups.leases import describe, leased_changes

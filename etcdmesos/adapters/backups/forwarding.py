@@ -19,7 +19,7 @@ from etcdmesos.adapters.backups.backup_port import BackupPort
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.target import ANY_SIZE, IDLE_SECONDS, Target, TargetFailed
 from etcdmesos.adapters.backups.upload import UploadFailed, send
-from etcdmesos.adapters.etcd.snapshot import SnapshotHash
+from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.http.client import Limits
 from etcdmesos.adapters.http.intake import Intake
 from etcdmesos.adapters.http.pinned import pinned

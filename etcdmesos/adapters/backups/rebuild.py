@@ -8,8 +8,8 @@ from pathlib import Path
 from attrs import Factory, evolve, frozen
 
 from etcdmesos.adapters.backups.repository import BackupRepository, Damaged
-from etcdmesos.adapters.etcd.database import Database, NotReadable
-from etcdmesos.adapters.etcd.rewrite import (
+from etcdmesos.adapters.etcd_files.database import Database, NotReadable
+from etcdmesos.adapters.etcd_files.rewrite import (
     Compacted,
     Facts,
     MissingRevision,
@@ -18,7 +18,7 @@ from etcdmesos.adapters.etcd.rewrite import (
     remove_leased,
     rewrite,
 )
-from etcdmesos.adapters.etcd.stored_alarms import alarms_in
+from etcdmesos.adapters.etcd_files.stored_alarms import alarms_in
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Plan, not_covered
 from etcdmesos.backups.restored import Doubts, Origin, buckets_from, caveat

@@ -16,8 +16,8 @@ from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import STAMP, CatalogueCache, CatalogueReader
 from etcdmesos.adapters.backups.change_log import ChangeLog
 from etcdmesos.adapters.backups.target import Target, TargetFailed
-from etcdmesos.adapters.etcd.snapshot import SnapshotHash
-from etcdmesos.adapters.etcd.stored_alarms import noticing_alarms
+from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
+from etcdmesos.adapters.etcd_files.stored_alarms import noticing_alarms
 from etcdmesos.backups import drill as drills
 from etcdmesos.backups import manifest as names
 from etcdmesos.backups import uninstalled

@@ -1,1 +1,1 @@
-"""etcd: its JSON gateway, its gRPC interface, and what the scheduler and executors ask of it."""
+"""Calls to a running etcd, over its JSON gateway, its gRPC interface and plain HTTP."""

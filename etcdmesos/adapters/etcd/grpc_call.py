@@ -9,18 +9,16 @@ from __future__ import annotations
 import socket
 import struct
 import time
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import host_and_port
+from etcdmesos.adapters.etcd_files.protobuf import StreamFailed
 from etcdmesos.adapters.http.client import reason_of
-from etcdmesos.errors import EtcdMesosError
 
 if TYPE_CHECKING:
-    from mmap import mmap
-
     from h2.connection import H2Connection
 
 _BLOCK_BYTES = 256 * 1024
@@ -38,10 +36,6 @@ REFUSED = "refused: "
 """Begins the text of an error that etcd itself has sent."""
 CUT = "the connection was lost in the middle of the stream"
 NOT_GRPC = "the response is not gRPC"
-
-
-class StreamFailed(EtcdMesosError):
-    """The stream did not come to a good end; one line."""
 
 
 class MessageTooLong(StreamFailed):
@@ -239,80 +233,3 @@ def whole_messages(held: bytearray, longest: int) -> Iterator[bytes]:
             return
         yield bytes(memoryview(held)[_PREFIX.size : end])
         del held[:end]
-
-
-# Protocol buffers, as far as etcd's messages need them: numbers and byte strings.
-
-
-class Message:
-    """The fields of one message, by their numbers in rpc.proto."""
-
-    def __init__(self, data: bytes) -> None:
-        """Raises StreamFailed."""
-        self._numbers: dict[int, int] = {}
-        self._texts: dict[int, list[bytes]] = {}
-        at, size = 0, len(data)
-        try:
-            while at < size:
-                key, value = data[at], data[at + 1]
-                if (key | value) < 0x80:
-                    at += 2
-                elif key < 0x80:
-                    value, at = varint(data, at + 1)
-                else:
-                    key, at = varint(data, at)
-                    value, at = varint(data, at)
-                if key & 7 == 0:
-                    self._numbers[key >> 3] = value
-                elif key & 7 == 2 and at + value <= size:
-                    self._texts.setdefault(key >> 3, []).append(data[at : at + value])
-                    at += value
-                else:
-                    raise IndexError
-        except IndexError:
-            raise StreamFailed("not an etcd response") from None
-
-    def number(self, field: int) -> int:
-        """As an unsigned number; 0 if it is missing."""
-        return self._numbers.get(field, 0)
-
-    def text(self, field: int) -> bytes:
-        """Empty if it is missing."""
-        return self._texts.get(field, [b""])[-1]
-
-    def texts(self, field: int) -> Sequence[bytes]:
-        """All values of a repeated field."""
-        return self._texts.get(field, ())
-
-    def parts(self, field: int) -> list[Message]:
-        """The messages in a repeated field."""
-        return [Message(data) for data in self.texts(field)]
-
-
-def encoded(fields: Mapping[int, int | bytes]) -> bytes:
-    """A message with these fields; no number is negative."""
-    return b"".join(
-        _as_varint(field << 3 | 2) + _as_varint(len(value)) + value
-        if isinstance(value, bytes)
-        else _as_varint(field << 3) + _as_varint(value)
-        for field, value in fields.items()
-    )
-
-
-def _as_varint(number: int) -> bytes:
-    return (
-        bytes([number])
-        if number < 0x80
-        else bytes([number & 0x7F | 0x80]) + _as_varint(number >> 7)
-    )
-
-
-def varint(message: bytes | mmap, at: int) -> tuple[int, int]:
-    """The number there and where it ends.  Raises IndexError."""
-    number = shift = 0
-    while True:
-        byte = message[at]
-        number |= (byte & 0x7F) << shift
-        at, shift = at + 1, shift + 7
-        if byte < 0x80:
-            return number, at

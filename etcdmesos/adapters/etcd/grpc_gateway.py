@@ -14,16 +14,9 @@ from typing import Any, ClassVar
 from attrs import frozen
 
 from etcdmesos.adapters.etcd.gateway import Gateway, error_of_etcd
-from etcdmesos.adapters.etcd.grpc_call import (
-    NOT_GRPC,
-    Message,
-    NoConnection,
-    Rejected,
-    StreamFailed,
-    encoded,
-    messages,
-)
+from etcdmesos.adapters.etcd.grpc_call import NOT_GRPC, NoConnection, Rejected, messages
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
+from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encoded
 
 Fields = Mapping[str, tuple[int, Any]]
 """By JSON name, a field's number in rpc.proto and its type: int, bool, str, bytes, the names of an

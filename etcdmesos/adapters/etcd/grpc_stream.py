@@ -21,12 +21,12 @@ from etcdmesos.adapters.etcd.grpc_call import (
     CUT,
     NOT_GRPC,
     STREAM,
-    StreamFailed,
     begin,
     connect,
     received,
     whole_messages,
 )
+from etcdmesos.adapters.etcd_files.protobuf import StreamFailed
 from etcdmesos.adapters.http.client import Cancellation, notice_who_vanished, reason_of
 
 if TYPE_CHECKING:

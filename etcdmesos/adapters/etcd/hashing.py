@@ -17,8 +17,9 @@ from functools import partial
 from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.grpc_call import REFUSED, Message, StreamFailed, encoded, messages
+from etcdmesos.adapters.etcd.grpc_call import REFUSED, messages
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
+from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encoded
 from etcdmesos.etcd.errors import is_compacted
 from etcdmesos.etcd.hashes import DataHash, Position
 

@@ -12,7 +12,8 @@ from contextlib import suppress
 from attrs import frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.grpc_call import Rejected, StreamFailed, encoded, messages
+from etcdmesos.adapters.etcd.grpc_call import Rejected, messages
+from etcdmesos.adapters.etcd_files.protobuf import StreamFailed, encoded
 from etcdmesos.etcd.members import MOST_TXN_OPS_MEASURED
 
 _GRPC_OVERHEAD = 512 * 1024

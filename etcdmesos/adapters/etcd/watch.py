@@ -15,12 +15,13 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.grpc_call import REFUSED, MessageTooLong, StreamFailed
+from etcdmesos.adapters.etcd.grpc_call import REFUSED, MessageTooLong
 from etcdmesos.adapters.etcd.grpc_stream import batches
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch_messages import Answers, Received, request_from
+from etcdmesos.adapters.etcd_files.protobuf import StreamFailed
 from etcdmesos.adapters.http.client import Cancellation
 from etcdmesos.backups.changes import Missed, Revision, Users
 from etcdmesos.errors import EtcdMesosError

@@ -6,8 +6,8 @@ times as long.  A put's entry is passed on as the bytes that etcd has sent.
 
 from __future__ import annotations
 
-from etcdmesos.adapters.etcd.grpc_call import Message, encoded
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
+from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
 from etcdmesos.backups.changes import Change, Missed
 
 OTHER_CLUSTER = "another cluster answers at this address"

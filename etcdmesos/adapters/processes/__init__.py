@@ -1,1 +1,1 @@
-"""Child processes: etcd, its proxy, and programs that a reseed runs."""
+"""Finds, starts and stops child processes: etcd's programs, and the proxy's front."""

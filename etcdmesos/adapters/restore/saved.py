@@ -24,9 +24,9 @@ from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.drill import Tools as Tools
 from etcdmesos.adapters.backups.rebuild import NotInSnapshot, move_back
 from etcdmesos.adapters.backups.repository import BackupRepository
-from etcdmesos.adapters.etcd.bbolt_reader import Reader
-from etcdmesos.adapters.etcd.snapshot import SnapshotHash
-from etcdmesos.adapters.etcd.stored_alarms import alarms_in
+from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
+from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
+from etcdmesos.adapters.etcd_files.stored_alarms import alarms_in
 from etcdmesos.adapters.http.client import BLOCK_BYTES
 from etcdmesos.adapters.processes.child_process import environment, through_loader
 from etcdmesos.adapters.processes.reseed_programs import Programs

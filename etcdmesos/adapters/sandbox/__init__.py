@@ -1,1 +1,1 @@
-"""The executor's sandbox: its record, a member's data, copies and snapshots."""
+"""An executor's sandbox: its record, and its member's process, certificates, data and snapshots."""

@@ -12,7 +12,7 @@ import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from etcdmesos.adapters.etcd.grpc_call import Message, encoded
+from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
 from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.files import copy_file, size_of
 from etcdmesos.etcd.disk_budget import to_run

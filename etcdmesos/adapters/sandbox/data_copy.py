@@ -20,10 +20,11 @@ from urllib.parse import urlsplit
 from attrs import frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.bbolt_reader import Reader, last_transaction
-from etcdmesos.adapters.etcd.facts import facts_in
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotHash
+from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
+from etcdmesos.adapters.etcd_files.bbolt_reader import Reader, last_transaction
+from etcdmesos.adapters.etcd_files.facts import facts_in
+from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
 from etcdmesos.adapters.http.pinned import unpinned
 from etcdmesos.adapters.processes.child_process import CannotStart

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from attrs import evolve
 
-from etcdmesos.adapters.etcd.overlap import after_overlap
-from etcdmesos.adapters.etcd.rewrite import MissingRevision, NotReadable, rewrite
+from etcdmesos.adapters.etcd_files.overlap import after_overlap
+from etcdmesos.adapters.etcd_files.rewrite import MissingRevision, NotReadable, rewrite
 from etcdmesos.adapters.sandbox.data_copy import relayed
 from etcdmesos.adapters.sandbox.files import NotInSandbox, move, need_room
 from etcdmesos.backups.change_stream import decode_stream

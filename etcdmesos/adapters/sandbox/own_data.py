@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from io import BufferedWriter
 from pathlib import Path
 
-from etcdmesos.adapters.etcd.grpc_call import Message, varint
+from etcdmesos.adapters.etcd_files.protobuf import Message, varint
 from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.files import copy, move, need_room, size_of, write_whole
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_log_end

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
-from etcdmesos.adapters.etcd.bbolt_reader import Reader, last_transaction
-from etcdmesos.adapters.etcd.facts import facts_in
+from etcdmesos.adapters.etcd_files.bbolt_reader import Reader, last_transaction
+from etcdmesos.adapters.etcd_files.facts import facts_in
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd import buckets
 from etcdmesos.etcd.bbolt import NotReadable

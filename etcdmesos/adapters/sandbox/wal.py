@@ -20,7 +20,7 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from etcdmesos.adapters.etcd.grpc_call import Message, StreamFailed, encoded
+from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encoded
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.model import LogEnd
 

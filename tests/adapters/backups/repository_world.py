@@ -13,8 +13,8 @@ from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.following import Following
 from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.backups.repository import BackupRepository
-from etcdmesos.adapters.etcd.bbolt_writer import Writer
-from etcdmesos.adapters.etcd.grpc_call import encoded
+from etcdmesos.adapters.etcd_files.bbolt_writer import Writer
+from etcdmesos.adapters.etcd_files.protobuf import encoded
 from etcdmesos.backups.changes import Change, Revision, Users
 from etcdmesos.backups.manifest import Branch, Encryption, Manifest, encrypted
 from etcdmesos.change_log.model import OpenLog, ReadChanges, StoreSegment

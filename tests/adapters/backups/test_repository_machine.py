@@ -20,7 +20,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
 from etcdmesos.adapters.backups.rebuild import rebuild
-from etcdmesos.adapters.etcd.database import Database
+from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups.drill import Drill
 from etcdmesos.backups.history import Window
 from etcdmesos.backups.index import INDEX

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import grpc
 
-from etcdmesos.adapters.etcd.grpc_call import Message, encoded, messages
+from etcdmesos.adapters.etcd.grpc_call import messages
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
+from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
 from etcdmesos.backups.changes import Change, Revision
 from tests.real_etcd import PATIENCE, VERSIONS, EtcdProcess, binary
 from tests.waiting import LIMIT, until

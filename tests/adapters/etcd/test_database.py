@@ -6,9 +6,9 @@ import random
 
 import pytest
 
-from etcdmesos.adapters.etcd.database import Database, NotReadable
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.keys import Keys
+from etcdmesos.adapters.etcd_files.database import Database, NotReadable
 from etcdmesos.backups.keys import Difference, Entry
 from tests.real_etcd import PATIENCE, VERSIONS, etcd_cluster, etcdctl
 

@@ -12,9 +12,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdmesos.adapters.etcd.database import Database, NotReadable
-from etcdmesos.adapters.etcd.grpc_call import Message, encoded
-from etcdmesos.adapters.etcd.rewrite import MissingRevision, facts_of, rewrite
+from etcdmesos.adapters.etcd_files.database import Database, NotReadable
+from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
+from etcdmesos.adapters.etcd_files.rewrite import MissingRevision, facts_of, rewrite
 from etcdmesos.backups.changes import Change, Revision
 from etcdmesos.backups.restored import UNKNOWN_TTL
 from tests.adapters.etcd.recorded_etcd import running
@@ -167,7 +167,7 @@ def test_damage_below_a_valid_hash_raises_no_other_error(snapshot, changes):
 _GROWTH = """
 import sys
 from pathlib import Path
-from etcdmesos.adapters.etcd.rewrite import rewrite
+from etcdmesos.adapters.etcd_files.rewrite import rewrite
 from tests.adapters.etcd.test_rewrite import LAST, put
 
 def peak():

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
-from etcdmesos.adapters.etcd.grpc_call import Message, encoded
-from etcdmesos.adapters.etcd.rewrite import Compacted, facts_of, rewrite
+from etcdmesos.adapters.etcd_files.protobuf import Message, encoded
+from etcdmesos.adapters.etcd_files.rewrite import Compacted, facts_of, rewrite
 from etcdmesos.backups.changes import Users
 from etcdmesos.backups.restored import UNKNOWN_TTL
 from tests.adapters.etcd.recorded_etcd import ALL_KEYS, Etcd, Record, recorded, running

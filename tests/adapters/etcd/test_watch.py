@@ -16,11 +16,11 @@ from etcdmesos.adapters.backups.tail import Tail
 from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.adapters.etcd import etcdrpc, watch
 from etcdmesos.adapters.etcd.client import client_of_one, grpc
-from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch import Watch
+from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups.changes import Missed, Revision, Users
 from etcdmesos.cli import ctl
 from etcdmesos.errors import EtcdMesosError

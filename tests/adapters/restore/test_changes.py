@@ -15,8 +15,8 @@ from attrs import evolve, frozen
 
 from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.target import Target, TargetFailed
-from etcdmesos.adapters.etcd.database import Database
-from etcdmesos.adapters.etcd.rewrite import facts_of, rewrite
+from etcdmesos.adapters.etcd_files.database import Database
+from etcdmesos.adapters.etcd_files.rewrite import facts_of, rewrite
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.restore.changes import ChangesPort
 from etcdmesos.adapters.sandbox.extension import write_extended

@@ -13,7 +13,7 @@ import pytest
 
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target_url import opener
-from etcdmesos.adapters.etcd.snapshot import SnapshotHash
+from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.restore.checking import checked
 from etcdmesos.adapters.sandbox.data_copy import download
 from etcdmesos.adapters.sandbox.files import NotInSandbox

@@ -8,7 +8,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.backups.directory import DirectoryTarget
-from etcdmesos.adapters.etcd.grpc_call import encoded
+from etcdmesos.adapters.etcd_files.protobuf import encoded
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import Source
 from tests.adapters.backups.places import CLUSTER

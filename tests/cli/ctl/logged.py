@@ -18,9 +18,9 @@ from attrs import define, field
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.repository import BackupRepository
-from etcdmesos.adapters.etcd.database import Database
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.watch import Watch
+from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups.changes import Extent, Revision, Segment
 from etcdmesos.backups.manifest import Encryption, Manifest, encrypted, name_of, origin_of
 from etcdmesos.units import iso, iso_ms

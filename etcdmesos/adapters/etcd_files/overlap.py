@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from itertools import chain, groupby
 from pathlib import Path
 
-from etcdmesos.adapters.etcd.bbolt_reader import Reader
-from etcdmesos.adapters.etcd.database import Database
-from etcdmesos.adapters.etcd.rewrite import MissingRevision
+from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
+from etcdmesos.adapters.etcd_files.database import Database
+from etcdmesos.adapters.etcd_files.rewrite import MissingRevision
 from etcdmesos.backups.changes import Change, Revision
 from etcdmesos.etcd import bbolt, buckets
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from etcdmesos.adapters.etcd.bbolt_reader import Reader
+from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
 from etcdmesos.etcd import bbolt, buckets
 from etcdmesos.etcd.users import Users
 

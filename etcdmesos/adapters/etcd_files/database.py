@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
 from pathlib import Path
 
-from etcdmesos.adapters.etcd.bbolt_reader import Reader
-from etcdmesos.adapters.etcd.facts import facts_in
-from etcdmesos.adapters.etcd.grpc_call import Message, StreamFailed, varint
+from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
+from etcdmesos.adapters.etcd_files.facts import facts_in
+from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, varint
 from etcdmesos.backups.keys import Entry
 from etcdmesos.etcd import bbolt, buckets
 from etcdmesos.etcd.bbolt import NotReadable as NotReadable

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator
 
-from etcdmesos.adapters.etcd.bbolt_reader import Reader
-from etcdmesos.adapters.etcd.grpc_call import Message, StreamFailed
+from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
+from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed
 from etcdmesos.etcd import bbolt, buckets
 from etcdmesos.etcd.members import Alarm
 

@@ -16,12 +16,18 @@ from itertools import chain, takewhile
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
-from etcdmesos.adapters.etcd.bbolt_reader import Reader
-from etcdmesos.adapters.etcd.bbolt_writer import Tree, Writer
-from etcdmesos.adapters.etcd.database import Database, entry_in, key_in, live_entries, scratch_table
-from etcdmesos.adapters.etcd.facts import Facts as Facts
-from etcdmesos.adapters.etcd.grpc_call import Message, StreamFailed, encoded
-from etcdmesos.adapters.etcd.snapshot import HASH_BYTES
+from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
+from etcdmesos.adapters.etcd_files.bbolt_writer import Tree, Writer
+from etcdmesos.adapters.etcd_files.database import (
+    Database,
+    entry_in,
+    key_in,
+    live_entries,
+    scratch_table,
+)
+from etcdmesos.adapters.etcd_files.facts import Facts as Facts
+from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encoded
+from etcdmesos.adapters.etcd_files.snapshot_hash import HASH_BYTES
 from etcdmesos.backups.changes import Change, Revision
 from etcdmesos.backups.restored import UNKNOWN_TTL, Origin, buckets_from
 from etcdmesos.errors import EtcdMesosError
