@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.adapters.stores.memory import FileHistory
+from etcdmesos.adapters.stores.history import FileHistory
 from tests.end_to_end.schedulers import caught, healthy, listed, names, seen, stand
 from tests.end_to_end.stand import get, processes_below, until
 

@@ -14,7 +14,7 @@ from etcdmesos.adapters.admin.event_log import PAUSE, EventLog, KeptEvents, happ
 from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.http.server import HttpServer
-from etcdmesos.adapters.stores.memory import FileHistory
+from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.cluster.state.events import ReplaceAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.entry import HistoryKind

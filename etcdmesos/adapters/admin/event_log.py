@@ -20,7 +20,7 @@ from typing import Any
 
 from attrs import define, evolve, frozen
 
-from etcdmesos.adapters.stores.memory import HistoryStore
+from etcdmesos.adapters.stores.history import HistoryStore
 from etcdmesos.cluster.reason import Code, Reason, sentence
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record

@@ -22,7 +22,7 @@ from attrs import define, field, frozen
 from etcdmesos.adapters.admin.posts import Snapshot
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.http import Deadline, GatewayError, ask
-from etcdmesos.adapters.stores.memory import HistoryStore
+from etcdmesos.adapters.stores.history import HistoryStore
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.errors import BadUsage, StoreUnavailable
 from etcdmesos.units import iso

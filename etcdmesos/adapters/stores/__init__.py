@@ -1,1 +1,1 @@
-"""Where the record is kept: in ZooKeeper, in a file, in memory, or nowhere."""
+"""Stores what a scheduler needs after a restart: the record, the history and earlier programs."""

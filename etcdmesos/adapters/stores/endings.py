@@ -13,7 +13,7 @@ import contextlib
 import logging
 from collections.abc import Collection, Iterator
 
-from etcdmesos.adapters.stores.memory import HistoryStore
+from etcdmesos.adapters.stores.history import HistoryStore
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.state.events import EndingsRead
 from etcdmesos.cluster.state.record import Record

@@ -15,9 +15,7 @@ from etcdmesos.adapters.admin.v1 import MemberLogs
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.adapters.mesos.master_reading import Sandboxes
 from etcdmesos.adapters.restore.snapshots import Snapshots
-from etcdmesos.adapters.stores.memory import (
-    HistoryStore,
-)
+from etcdmesos.adapters.stores.history import HistoryStore
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.config.addresses import Addresses

@@ -9,12 +9,8 @@ from attrs import frozen
 
 from etcdmesos.adapters.stores import endings
 from etcdmesos.adapters.stores.file import FileStore, directory_of
-from etcdmesos.adapters.stores.memory import (
-    FileHistory,
-    HistoryStore,
-    MemoryStore,
-    ZooKeeperHistory,
-)
+from etcdmesos.adapters.stores.history import FileHistory, HistoryStore, ZooKeeperHistory
+from etcdmesos.adapters.stores.memory import MemoryStore
 from etcdmesos.adapters.stores.zookeeper import RecordGuard, ZooKeeperStore
 from etcdmesos.adapters.zookeeper import election as zookeeper
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession

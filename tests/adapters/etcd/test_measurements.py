@@ -21,7 +21,7 @@ from etcdmesos.adapters.admin.measuring import (
     of_cluster,
 )
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.stores.memory import FileHistory
+from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.cluster.controller import Controller
 from tests.cluster import make
 from tests.real_etcd import VERSIONS, etcd_cluster, etcdctl

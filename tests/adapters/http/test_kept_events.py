@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.admin.event_log import MOST, PIECE, EventKeeper, EventLog, KeptEvents
-from etcdmesos.adapters.stores.memory import FileHistory
+from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.errors import StoreUnavailable
 

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.stores.endings import FOLDER, StoreWithEndings
 from etcdmesos.adapters.stores.file import FileStore
-from etcdmesos.adapters.stores.memory import FileHistory
+from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import BackupSettings, RunMode
 from etcdmesos.errors import RecordUnreadable

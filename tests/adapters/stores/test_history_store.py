@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.stores.memory import FileHistory, HistoryStore, ZooKeeperHistory
+from etcdmesos.adapters.stores.history import FileHistory, HistoryStore, ZooKeeperHistory
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.errors import StoreUnavailable
 from tests import real_zookeeper

@@ -11,7 +11,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
 from kazoo.security import ACL, ANYONE_ID_UNSAFE, Permissions
 
-from etcdmesos.adapters.stores.memory import ZooKeeperHistory
+from etcdmesos.adapters.stores.history import ZooKeeperHistory
 from etcdmesos.adapters.stores.zookeeper import RecordGuard, ZooKeeperStore
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.cluster.state.events import LeadershipGained, RecordExposed
