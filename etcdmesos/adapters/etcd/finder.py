@@ -18,15 +18,9 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider, TrialMemb
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_call import CUT, NOT_GRPC
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
-from etcdmesos.adapters.etcd.http import (
-    Deadline,
-    GatewayError,
-    Outcome,
-    members_at,
-    options_told_to_all,
-    v2_told_to_all,
-)
+from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 from etcdmesos.adapters.etcd.limits import Limits
+from etcdmesos.adapters.etcd.without_login import members_at, options_told_to_all, v2_told_to_all
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.errors import NO_USER
 from etcdmesos.etcd.members import (

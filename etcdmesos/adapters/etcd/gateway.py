@@ -22,8 +22,10 @@ from etcdmesos.adapters.etcd.http import (
     GatewayError,
     Outcome,
     ask,
-    health_told_to_all,
     host_and_port,
+)
+from etcdmesos.adapters.etcd.without_login import (
+    health_told_to_all,
     keys_told_to_all,
     list_told_to_all,
     quota_told_to_all,

@@ -22,8 +22,9 @@ from etcdmesos.adapters.etcd.finder import Finder, version_at
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
-from etcdmesos.adapters.etcd.http import Deadline, GatewayError, fsyncs_told_to_all
+from etcdmesos.adapters.etcd.http import Deadline, GatewayError
 from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.etcd.without_login import fsyncs_told_to_all
 from etcdmesos.cluster.state.commands import (
     AddLearner,
     AllowWrites,

@@ -24,7 +24,8 @@ from attrs import evolve, frozen
 
 from etcdmesos.adapters.certificates.identity import Identity, in_memory
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
-from etcdmesos.adapters.etcd.http import Deadline, members_at
+from etcdmesos.adapters.etcd.http import Deadline
+from etcdmesos.adapters.etcd.without_login import members_at
 from etcdmesos.adapters.processes.child_process import environment, through_loader
 from etcdmesos.adapters.processes.reseed_programs import Programs, Running, free_port
 from etcdmesos.certificates.contents import DAY, members_name, of_application, of_member

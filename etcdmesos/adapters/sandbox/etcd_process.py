@@ -17,7 +17,8 @@ from pathlib import Path
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.adapters.etcd.http import Deadline, members_at
+from etcdmesos.adapters.etcd.http import Deadline
+from etcdmesos.adapters.etcd.without_login import members_at
 from etcdmesos.adapters.processes.child_process import (
     CannotStart,
     ChildProcess,

@@ -15,10 +15,11 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
-from etcdmesos.adapters.etcd.http import Deadline, members_at
+from etcdmesos.adapters.etcd.http import Deadline
 from etcdmesos.adapters.etcd.port import EtcdAdapter
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotFailed
 from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.etcd.without_login import members_at
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
 from etcdmesos.cluster.state.events import CommandFailed, MemberProbed, ProgressMade
 from etcdmesos.errors import BadUsage
