@@ -31,12 +31,12 @@ from typing import Any
 
 from stand import block_of_ports, print_table, start_bare_cluster, version
 
-from etcdmesos.adapters.backups.plain_http import HttpTarget
 from etcdmesos.adapters.backups.repository import BackupRepository
-from etcdmesos.adapters.backups.s3 import S3Target, account
 from etcdmesos.adapters.backups.target import Target
+from etcdmesos.adapters.backups.targets.plain_http import HttpTarget
+from etcdmesos.adapters.backups.targets.s3 import S3Target, account
+from etcdmesos.adapters.backups.targets.webhdfs import WebHdfsTarget
 from etcdmesos.adapters.backups.upload import send
-from etcdmesos.adapters.backups.webhdfs import WebHdfsTarget
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 from etcdmesos.adapters.http.client import Limits
 from etcdmesos.protocol.orders import UploadTarget

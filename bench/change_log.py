@@ -30,9 +30,9 @@ from pathlib import Path
 
 import stand
 
-from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.rebuild import rebuild
 from etcdmesos.adapters.backups.repository import BackupRepository
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 from etcdmesos.adapters.etcd_files.protobuf import Message, encoded

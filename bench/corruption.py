@@ -27,9 +27,9 @@ from pathlib import Path
 
 from stand import BareMember, block_of_ports, start_bare_cluster, version
 
-from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.drill import Tools, rehearse
 from etcdmesos.adapters.backups.repository import BackupRepository
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd.client import client_of
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
 from etcdmesos.backups.manifest import Manifest

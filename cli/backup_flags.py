@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdmesos.adapters.backups.target_url import VIRTUAL
+from etcdmesos.adapters.backups.targets.target_url import VIRTUAL
 
 from . import flags as f
 

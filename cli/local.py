@@ -28,7 +28,7 @@ from attrs import evolve
 from etcdmesos import apache_mesos, embedded
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import TargetFailed
-from etcdmesos.adapters.backups.target_url import opener
+from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.secret_file import make_token

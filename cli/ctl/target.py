@@ -9,7 +9,7 @@ from typing import TypeVar
 
 from attrs import evolve
 
-from etcdmesos.adapters.backups.target_url import TargetUrl
+from etcdmesos.adapters.backups.targets.target_url import TargetUrl
 from etcdmesos.cli import backup_flags
 from etcdmesos.cli import flags as f
 from etcdmesos.client.admin import Client

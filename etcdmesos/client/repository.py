@@ -14,7 +14,7 @@ from attrs import evolve, frozen
 from etcdmesos.adapters import moments
 from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild
 from etcdmesos.adapters.backups.repository import BackupRepository
-from etcdmesos.adapters.backups.target_url import opener
+from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.backups.log import LogBroken
 from etcdmesos.backups.manifest import is_name
 from etcdmesos.backups.moment import Moment

@@ -11,7 +11,7 @@ from attrs import evolve, frozen
 from etcdmesos.adapters import moments
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import Target
-from etcdmesos.adapters.backups.target_url import opener
+from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source, shown
 from etcdmesos.cluster.state.settings import BackupSettings, RestoreSettings

@@ -11,7 +11,7 @@ from urllib.parse import unquote, urlsplit
 from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.target_url import VIRTUAL, Access, TargetUrl
+from etcdmesos.adapters.backups.targets.target_url import VIRTUAL, Access, TargetUrl
 from etcdmesos.adapters.secret_file import read_secret
 from etcdmesos.config.secrets import masked_repr
 from etcdmesos.errors import BadUsage

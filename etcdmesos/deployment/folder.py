@@ -10,7 +10,7 @@ from pathlib import Path
 from attrs import fields_dict, frozen
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.directory import nearest_existing
+from etcdmesos.adapters.backups.targets.directory import nearest_existing
 from etcdmesos.adapters.stores.file import directory_of
 from etcdmesos.certificates.contents import CLIENT_LIFETIME, of_application
 from etcdmesos.config.master import MasterConfig

@@ -9,8 +9,8 @@ import tempfile
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from etcdmesos.adapters.backups.directory import nearest_existing
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
+from etcdmesos.adapters.backups.targets.directory import nearest_existing
 from etcdmesos.adapters.certificates.identity import of_files
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.listen_socket import listen

@@ -14,7 +14,7 @@ from typing import Any
 from attrs import evolve, fields_dict
 
 from etcdmesos.adapters.backups.catalogue import CatalogueCache, CatalogueReader
-from etcdmesos.adapters.backups.trial_write import try_writing
+from etcdmesos.adapters.backups.targets.trial_write import try_writing
 from etcdmesos.adapters.mesos.framework import ZooKeeperMaster
 from etcdmesos.adapters.mesos.http import MasterAddress, try_credentials
 from etcdmesos.adapters.mesos.master_reading import (

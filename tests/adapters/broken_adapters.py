@@ -5,8 +5,8 @@ from contextlib import contextmanager, suppress
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.target import NotThere, TargetFailed
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.stores.memory import MemoryPlace, MemoryStore
 from etcdmesos.contracts.backup_target import BackupTargetContract
 from etcdmesos.contracts.record_store import RecordStoreContract

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from etcdmesos.adapters.backups import calls
+from etcdmesos.adapters.backups.targets import calls
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.backups.catalogue import taken_at
-from etcdmesos.adapters.backups.target_url import Access, TargetUrl
+from etcdmesos.adapters.backups.targets.target_url import Access, TargetUrl
 from etcdmesos.backups import manifest
 from etcdmesos.backups import manifest as m
 from etcdmesos.errors import BadUsage

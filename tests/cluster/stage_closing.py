@@ -11,9 +11,9 @@ from pathlib import Path
 from attrs import evolve
 
 from etcdmesos.adapters.backups.change_log import ChangeLog
-from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.following import Following
 from etcdmesos.adapters.backups.log_clock import LogClock
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.restore.checking import point_of
 from etcdmesos.backups.changes import Change, Revision, Users
 from etcdmesos.backups.manifest import Catalogue, Manifest

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from attrs import evolve
 
-from etcdmesos.adapters.backups.directory import DirectoryTarget
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
 from examples.sqlite_store import SqliteStore
 from tests.end_to_end import schedulers

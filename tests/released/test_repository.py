@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.backups.age import PrivateKeys
-from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.rebuild import rebuild
 from etcdmesos.adapters.backups.repository import BackupRepository
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Request, plan_restore

@@ -22,7 +22,7 @@ from typing import IO
 
 from attrs import field, frozen
 
-from etcdmesos.adapters.backups.refusals import may_pass, said, what_to_set
+from etcdmesos.adapters.backups.targets.refusals import may_pass, said, what_to_set
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot, SnapshotFailed

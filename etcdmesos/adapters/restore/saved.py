@@ -20,10 +20,10 @@ from attrs import evolve, frozen
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.decrypted_file import in_plaintext
-from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.drill import Tools as Tools
 from etcdmesos.adapters.backups.rebuild import NotInSnapshot, move_back
 from etcdmesos.adapters.backups.repository import BackupRepository
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.etcd_files.stored_alarms import alarms_in

@@ -15,12 +15,12 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
-from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.drill import Tools, rehearse, try_snapshot
 from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild, strip
 from etcdmesos.adapters.backups.repository import BackupRepository, named
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
 from etcdmesos.adapters.backups.target import Target
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.http.artifacts import Reading
 from etcdmesos.adapters.restore.checking import checked, moved
 from etcdmesos.adapters.restore.saved import (

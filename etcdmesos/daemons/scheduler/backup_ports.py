@@ -12,7 +12,7 @@ from etcdmesos.adapters.backups.drill import DrillPort
 from etcdmesos.adapters.backups.following import Following
 from etcdmesos.adapters.backups.following_port import ChangeLogPort, watcher
 from etcdmesos.adapters.backups.forwarding import ForwardingBackupPort
-from etcdmesos.adapters.backups.target_url import opener
+from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.restore.changes import ChangesPort
 from etcdmesos.adapters.restore.port import RestorePort, Tools
 from etcdmesos.adapters.restore.snapshots import Snapshots

@@ -9,9 +9,9 @@ from contextlib import AbstractContextManager, contextmanager
 from functools import cache
 from pathlib import Path
 
-from etcdmesos.adapters.backups import s3
 from etcdmesos.adapters.backups.target import Target
-from etcdmesos.adapters.backups.target_url import Access, TargetUrl, opener
+from etcdmesos.adapters.backups.targets import s3
+from etcdmesos.adapters.backups.targets.target_url import Access, TargetUrl, opener
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.protocol.orders import Means, UploadTarget
 from tests import real_swift

@@ -5,8 +5,8 @@ import gzip
 import pytest
 
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
-from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.repository import BackupRepository
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.backups import drill, manifest
 from etcdmesos.backups.index import INDEX
 from tests.cluster import backed_up

@@ -15,11 +15,12 @@ import pytest
 from attrs import evolve, frozen
 from starlette.applications import Starlette
 
-from etcdmesos.adapters.backups import age, s3, upload
-from etcdmesos.adapters.backups.directory import DirectoryTarget
+from etcdmesos.adapters.backups import age, upload
 from etcdmesos.adapters.backups.forwarding import ForwardingBackupPort
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target
+from etcdmesos.adapters.backups.targets import s3
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.certificates.authority import self_signed
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.client import RequestFailed

@@ -10,8 +10,8 @@ import threading
 
 import pytest
 
-from etcdmesos.adapters.backups import directory
 from etcdmesos.adapters.backups.target import Target, TargetFailed
+from etcdmesos.adapters.backups.targets import directory
 from etcdmesos.adapters.backups.upload import UploadFailed, send
 from etcdmesos.adapters.http.client import Limits
 from tests.cli.scheduler_setups import setup_of

@@ -15,7 +15,7 @@ import pytest
 from attrs import define, field
 
 from etcdmesos.adapters.backups.target import Target, TargetFailed
-from etcdmesos.adapters.backups.target_url import opener
+from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.backups.upload import send
 from etcdmesos.config.target import TargetConfig, target_access
 from tests.adapters.backups.peers import USER, FileServer, Handler, WebHdfsHandler, file_server

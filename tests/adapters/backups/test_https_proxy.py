@@ -17,8 +17,8 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.backups.calls import CONNECTIONS
 from etcdmesos.adapters.backups.target import TargetFailed
+from etcdmesos.adapters.backups.targets.calls import CONNECTIONS
 from etcdmesos.adapters.backups.upload import send
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, FileServer, Handler, file_server
 from tests.adapters.backups.places import LIMITS, access, snapshot_like, target_of

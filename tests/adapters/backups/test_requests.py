@@ -12,8 +12,8 @@ from urllib.parse import parse_qsl, urlsplit
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.backups import calls
 from etcdmesos.adapters.backups.target import NotThere, TargetFailed
+from etcdmesos.adapters.backups.targets import calls
 from tests.adapters.backups.peers import TOKEN, USER, Handler, WebHdfsHandler, file_server
 from tests.adapters.backups.places import access, s3_place, target_of
 from tests.adapters.backups.s3_front import s3_front

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.backups import s3
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target, TargetFailed
-from etcdmesos.adapters.backups.target_url import Access
+from etcdmesos.adapters.backups.targets import s3
+from etcdmesos.adapters.backups.targets.target_url import Access
 from etcdmesos.adapters.backups.upload import UploadFailed, send
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.protocol.orders import UploadTarget

@@ -13,8 +13,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from botocore.session import Session
 
-from etcdmesos.adapters.backups import s3
 from etcdmesos.adapters.backups.target import TargetFailed
+from etcdmesos.adapters.backups.targets import s3
 from etcdmesos.adapters.backups.upload import send
 from etcdmesos.protocol.orders import Means, UploadTarget
 from tests.adapters.backups.places import LIMITS

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.backups import s3
 from etcdmesos.adapters.backups.target import NotThere, Target, TargetFailed
-from etcdmesos.adapters.backups.target_url import Access, opener
+from etcdmesos.adapters.backups.targets import s3
+from etcdmesos.adapters.backups.targets.target_url import Access, opener
 from tests.adapters.backups.peers import TOKEN, WebHdfsHandler, file_server
 from tests.adapters.backups.places import CLUSTER, PLACES, access, s3_place, target_of
 from tests.adapters.backups.s3_front import S3Front, s3_front

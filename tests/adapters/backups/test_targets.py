@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.backups import s3
-from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import Target, TargetFailed
-from etcdmesos.adapters.backups.target_url import Access, opener
-from etcdmesos.adapters.backups.trial_write import try_writing
+from etcdmesos.adapters.backups.targets import s3
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
+from etcdmesos.adapters.backups.targets.target_url import Access, opener
+from etcdmesos.adapters.backups.targets.trial_write import try_writing
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.events import BackupDamaged

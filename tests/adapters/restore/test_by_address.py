@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.backups.target import Target
-from etcdmesos.adapters.backups.target_url import opener
+from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.config.target import source_access

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.target import Target, TargetFailed
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.adapters.etcd_files.rewrite import facts_of, rewrite
 from etcdmesos.adapters.http.artifacts import Relay

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.backups.repository import BackupRepository
-from etcdmesos.adapters.backups.target_url import opener
+from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.restore.checking import checked
 from etcdmesos.adapters.sandbox.data_copy import download

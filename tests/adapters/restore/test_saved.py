@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.backups.directory import DirectoryTarget
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.restore.port import Tools
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.state.events import BackupDamaged

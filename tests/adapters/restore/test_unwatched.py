@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.adapters.backups.directory import DirectoryTarget
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd_files.stored_alarms import noticing_alarms
 from etcdmesos.backups.changes import Extent, Segment
 from etcdmesos.backups.moment import Moment

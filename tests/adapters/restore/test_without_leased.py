@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.backups.directory import DirectoryTarget
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd_files.protobuf import encoded
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import Source

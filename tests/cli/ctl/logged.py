@@ -16,8 +16,8 @@ from pathlib import Path
 from attrs import define, field
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.directory import DirectoryTarget
 from etcdmesos.adapters.backups.repository import BackupRepository
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.watch import Watch
 from etcdmesos.adapters.etcd_files.database import Database

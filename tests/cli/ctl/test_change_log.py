@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.backups.directory import DirectoryTarget
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.backups.source import Source
 from etcdmesos.cli import ctl
 from etcdmesos.cluster.state.commands import CheckBackup

@@ -22,14 +22,6 @@ from contextlib import AbstractContextManager
 from functools import partial
 from urllib.parse import quote
 
-from etcdmesos.adapters.backups.calls import (
-    CONTENT,
-    answered,
-    call,
-    download,
-    retried,
-    writing,
-)
 from etcdmesos.adapters.backups.target import (
     ANY_SIZE,
     SHORT,
@@ -37,6 +29,14 @@ from etcdmesos.adapters.backups.target import (
     TargetFailed,
     delete_each,
     subfolder,
+)
+from etcdmesos.adapters.backups.targets.calls import (
+    CONTENT,
+    answered,
+    call,
+    download,
+    retried,
+    writing,
 )
 from etcdmesos.adapters.http.client import Limits, Response
 from etcdmesos.protocol.orders import Means, UploadTarget

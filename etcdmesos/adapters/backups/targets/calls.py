@@ -20,11 +20,6 @@ from urllib.parse import urlsplit
 
 from attrs import evolve
 
-from etcdmesos.adapters.backups.refusals import (
-    may_pass,
-    said,
-    what_to_set,
-)
 from etcdmesos.adapters.backups.target import (
     IDLE_SECONDS,
     SHORT,
@@ -32,6 +27,11 @@ from etcdmesos.adapters.backups.target import (
     TargetBusy,
     TargetFailed,
     Withheld,
+)
+from etcdmesos.adapters.backups.targets.refusals import (
+    may_pass,
+    said,
+    what_to_set,
 )
 from etcdmesos.adapters.http.client import (
     BLOCK_BYTES,

@@ -10,11 +10,11 @@ from urllib.parse import quote, unquote, urlsplit
 
 from attrs import evolve, field, frozen
 
-from etcdmesos.adapters.backups.directory import DirectoryTarget
-from etcdmesos.adapters.backups.plain_http import HttpTarget
-from etcdmesos.adapters.backups.s3 import S3Target, account
 from etcdmesos.adapters.backups.target import Target
-from etcdmesos.adapters.backups.webhdfs import WebHdfsTarget
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
+from etcdmesos.adapters.backups.targets.plain_http import HttpTarget
+from etcdmesos.adapters.backups.targets.s3 import S3Target, account
+from etcdmesos.adapters.backups.targets.webhdfs import WebHdfsTarget
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import bracketed
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 from attrs import evolve
 
-from etcdmesos.adapters.backups.directory import DirectoryTarget, nearest_existing
-from etcdmesos.adapters.backups.plain_http import HttpTarget
 from etcdmesos.adapters.backups.target import SHORT, TargetFailed, temporary_name
-from etcdmesos.adapters.backups.target_url import Access, opener
-from etcdmesos.adapters.backups.webhdfs import WebHdfsTarget
+from etcdmesos.adapters.backups.targets.directory import DirectoryTarget, nearest_existing
+from etcdmesos.adapters.backups.targets.plain_http import HttpTarget
+from etcdmesos.adapters.backups.targets.target_url import Access, opener
+from etcdmesos.adapters.backups.targets.webhdfs import WebHdfsTarget
 
 
 def try_writing(access: Access, cluster: str) -> None:

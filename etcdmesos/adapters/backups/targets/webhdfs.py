@@ -21,7 +21,16 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote, unquote, urlencode
 
-from etcdmesos.adapters.backups.calls import (
+from etcdmesos.adapters.backups.target import (
+    ANY_SIZE,
+    SHORT,
+    TargetBusy,
+    TargetFailed,
+    is_temporary,
+    subfolder,
+    temporary_name,
+)
+from etcdmesos.adapters.backups.targets.calls import (
     ANSWER_BYTES,
     CONTENT,
     Query,
@@ -32,18 +41,9 @@ from etcdmesos.adapters.backups.calls import (
     retried,
     writing,
 )
-from etcdmesos.adapters.backups.refusals import (
+from etcdmesos.adapters.backups.targets.refusals import (
     code_of,
     webhdfs_error,
-)
-from etcdmesos.adapters.backups.target import (
-    ANY_SIZE,
-    SHORT,
-    TargetBusy,
-    TargetFailed,
-    is_temporary,
-    subfolder,
-    temporary_name,
 )
 from etcdmesos.adapters.http.client import Limits, RequestFailed, Response
 from etcdmesos.mesos.json_text import JsonPieces

@@ -33,7 +33,16 @@ from xml.sax.saxutils import escape
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.backups.calls import (
+from etcdmesos.adapters.backups.target import (
+    SHORT,
+    NotThere,
+    TargetBusy,
+    TargetFailed,
+    Withheld,
+    delete_each,
+    subfolder,
+)
+from etcdmesos.adapters.backups.targets.calls import (
     CONTENT,
     Query,
     all_pages,
@@ -43,18 +52,9 @@ from etcdmesos.adapters.backups.calls import (
     retried,
     writing,
 )
-from etcdmesos.adapters.backups.refusals import (
+from etcdmesos.adapters.backups.targets.refusals import (
     may_pass,
     s3_error,
-)
-from etcdmesos.adapters.backups.target import (
-    SHORT,
-    NotThere,
-    TargetBusy,
-    TargetFailed,
-    Withheld,
-    delete_each,
-    subfolder,
 )
 from etcdmesos.adapters.http.client import Limits, Response
 from etcdmesos.backups.manifest import origin_in
