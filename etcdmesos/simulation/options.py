@@ -8,8 +8,8 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.backups.following import Following
-from etcdmesos.adapters.backups.tail import TAIL_BYTES
+from etcdmesos.adapters.backups.change_log.following import Following
+from etcdmesos.adapters.backups.change_log.tail import TAIL_BYTES
 from etcdmesos.adapters.restore.checking import checked
 from etcdmesos.backups.retention import Keep
 from etcdmesos.backups.source import Source

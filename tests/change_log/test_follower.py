@@ -10,9 +10,9 @@ from attrs import evolve
 from pyrage import x25519
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.change_log import ChangeLog
-from etcdmesos.adapters.backups.following import Following
-from etcdmesos.adapters.backups.log_clock import SETTLE, LogClock
+from etcdmesos.adapters.backups.change_log.following import Following
+from etcdmesos.adapters.backups.change_log.log_clock import SETTLE, LogClock
+from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.backups.changes import Change, Missed, Revision, Users

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from attrs import evolve
 
-from etcdmesos.adapters.backups.change_log import ChangeLog
-from etcdmesos.adapters.backups.following import Following
-from etcdmesos.adapters.backups.log_clock import LogClock
+from etcdmesos.adapters.backups.change_log.following import Following
+from etcdmesos.adapters.backups.change_log.log_clock import LogClock
+from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.restore.checking import point_of
 from etcdmesos.backups.changes import Change, Revision, Users

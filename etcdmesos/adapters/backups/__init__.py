@@ -1,5 +1,5 @@
-"""The places where backups lie: one file each, and what they share.
+"""Uploads, lists, checks and rebuilds backups.
 
-A target is spoken to by the scheduler, which has the credentials; an executor only gets a way in
-for one snapshot.  Nothing here decides what is backed up, when, or what may go.
+`target.py` defines what a backup target can do, `targets/` has the built-in ones, and `change_log/`
+stores the revisions between two backups.  No module here decides when to back up or what to delete.
 """

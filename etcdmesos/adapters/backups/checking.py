@@ -11,7 +11,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import CatalogueCache, CatalogueReader, Recheck
-from etcdmesos.adapters.backups.change_log import ChangeLog
+from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.target import SHORT, NotThere, Target, Withheld
 from etcdmesos.backups.changes import BadSegment, Extent, Segment
 from etcdmesos.backups.history import merged

@@ -14,7 +14,7 @@ from attrs import frozen
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import STAMP, CatalogueCache, CatalogueReader
-from etcdmesos.adapters.backups.change_log import ChangeLog
+from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.etcd_files.stored_alarms import noticing_alarms

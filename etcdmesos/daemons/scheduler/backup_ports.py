@@ -7,10 +7,10 @@ from functools import partial
 from pathlib import Path
 
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
+from etcdmesos.adapters.backups.change_log.following import Following
+from etcdmesos.adapters.backups.change_log.following_port import ChangeLogPort, watcher
 from etcdmesos.adapters.backups.checking import Checker, CheckPort
 from etcdmesos.adapters.backups.drill import DrillPort
-from etcdmesos.adapters.backups.following import Following
-from etcdmesos.adapters.backups.following_port import ChangeLogPort, watcher
 from etcdmesos.adapters.backups.forwarding import ForwardingBackupPort
 from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.restore.changes import ChangesPort

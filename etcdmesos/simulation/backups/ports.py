@@ -16,9 +16,9 @@ from attrs import define, evolve, field
 from etcdmesos.adapters.backups.backup_port import BackupPort as RealPort
 from etcdmesos.adapters.backups.backup_port import carry_out
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
+from etcdmesos.adapters.backups.change_log.log_clock import LogClock
 from etcdmesos.adapters.backups.checking import Checker
 from etcdmesos.adapters.backups.checking import CheckPort as RealCheckPort
-from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import SHORT, TargetFailed
 from etcdmesos.adapters.restore.changes import found_at_target, found_in_memory, published_revisions

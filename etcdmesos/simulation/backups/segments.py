@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from attrs import define, field, frozen
 
-from etcdmesos.adapters.backups.change_log import SUSPECT
+from etcdmesos.adapters.backups.change_log.segments import SUSPECT
 from etcdmesos.backups.changes import BadSegment, Change, Extent, Revision, Segment, decode
 
 __all__ = ["Filed", "Segments", "keys_in", "revision_of"]

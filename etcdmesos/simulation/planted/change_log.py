@@ -7,8 +7,8 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.adapters.backups.change_log import ChangeLog
-from etcdmesos.adapters.backups.following import Following
+from etcdmesos.adapters.backups.change_log.following import Following
+from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.restore.checking import checked
 from etcdmesos.backups.changes import Revision
 from etcdmesos.backups.moment import Moment

@@ -9,8 +9,8 @@ from pathlib import Path
 from attrs import Factory, define
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.following import Following
-from etcdmesos.adapters.backups.log_clock import LogClock
+from etcdmesos.adapters.backups.change_log.following import Following
+from etcdmesos.adapters.backups.change_log.log_clock import LogClock
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd_files.bbolt_writer import Writer

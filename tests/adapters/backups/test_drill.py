@@ -8,10 +8,10 @@ from contextlib import closing
 import pytest
 from attrs import evolve
 
+from etcdmesos.adapters.backups.change_log.log_clock import LogClock
+from etcdmesos.adapters.backups.change_log.tail import Tail
 from etcdmesos.adapters.backups.drill import DrillPort, Tools
-from etcdmesos.adapters.backups.log_clock import LogClock
 from etcdmesos.adapters.backups.repository import BackupRepository
-from etcdmesos.adapters.backups.tail import Tail
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.watch import Watch

@@ -11,7 +11,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.backups.backup_port import BackupPort
-from etcdmesos.adapters.backups.change_log import ChangeLog
+from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.target import Target, TargetFailed
 from etcdmesos.backups.changes import Extent, Segment
 from etcdmesos.backups.manifest import Catalogue, Manifest, origin_of

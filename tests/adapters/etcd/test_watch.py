@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.adapters.backups.log_clock import LogClock
-from etcdmesos.adapters.backups.tail import Tail
+from etcdmesos.adapters.backups.change_log.log_clock import LogClock
+from etcdmesos.adapters.backups.change_log.tail import Tail
 from etcdmesos.adapters.certificates.identity import IdentityProvider, of_files
 from etcdmesos.adapters.etcd import etcdrpc, watch
 from etcdmesos.adapters.etcd.client import client_of_one, grpc

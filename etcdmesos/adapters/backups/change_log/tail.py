@@ -11,7 +11,7 @@ import threading
 from collections import deque
 from collections.abc import Sequence
 
-from etcdmesos.adapters.backups.log_clock import LogClock
+from etcdmesos.adapters.backups.change_log.log_clock import LogClock
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.backups.changes import ClockStep, Extent, Revision, Segment, Ttl, Users, by_revision
 from etcdmesos.change_log.model import SEGMENT_BYTES, TailState

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from etcdmesos.adapters.backups.following import Following, StartWatch, Watching
+from etcdmesos.adapters.backups.change_log.following import Following, StartWatch, Watching
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.adapters.etcd.user import EtcdUser

@@ -8,9 +8,9 @@ from typing import Protocol
 
 from attrs import evolve
 
-from etcdmesos.adapters.backups.change_log import ChangeLog
-from etcdmesos.adapters.backups.log_clock import LogClock
-from etcdmesos.adapters.backups.tail import TAIL_BYTES, Tail
+from etcdmesos.adapters.backups.change_log.log_clock import LogClock
+from etcdmesos.adapters.backups.change_log.segments import ChangeLog
+from etcdmesos.adapters.backups.change_log.tail import TAIL_BYTES, Tail
 from etcdmesos.adapters.backups.target import NotThere, Target
 from etcdmesos.adapters.etcd.ttl_queue import TtlQueue
 from etcdmesos.backups.changes import Extent, Missed, Revision, Segment, Users
