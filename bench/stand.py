@@ -25,9 +25,10 @@ from typing import Any
 
 from attrs import frozen
 
-from etcdmesos import apache_mesos, embedded
-from etcdmesos.apache_mesos.control import LocalMesos
-from etcdmesos.embedded import EmbeddedMesos
+from etcdmesos.local_mesos import apache as apache_mesos
+from etcdmesos.local_mesos import embedded
+from etcdmesos.local_mesos.apache.control import LocalMesos
+from etcdmesos.local_mesos.embedded import EmbeddedMesos
 from etcdmesos.mesos.json_text import Decoder
 
 PROJECT = Path(__file__).resolve().parent.parent

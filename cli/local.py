@@ -25,14 +25,12 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos import apache_mesos, embedded
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.secret_file import make_token
-from etcdmesos.apache_mesos.control import VERSION, LocalMesos
 from etcdmesos.backups.timelines import never_ended
 from etcdmesos.cli import (
     flags,
@@ -45,8 +43,11 @@ from etcdmesos.config.master import framework_name
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_warnings import warnings
 from etcdmesos.config.target import TargetConfig, target_access
-from etcdmesos.embedded import EmbeddedMesos
 from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.local_mesos import apache as apache_mesos
+from etcdmesos.local_mesos import embedded
+from etcdmesos.local_mesos.apache.control import VERSION, LocalMesos
+from etcdmesos.local_mesos.embedded import EmbeddedMesos
 from etcdmesos.units import without_seconds
 
 from . import flags as f

@@ -33,6 +33,12 @@ def main() -> None:
         # A package that defines no names follows its modules.
         if (package := module.rpartition(".")[0]) not in there:
             table.setdefault(package, home.rpartition(".")[0])
+    for module, home in sorted(table.items()):
+        # `from old_package import name` looks in the new package, which the module may have left.
+        package, _, name = module.rpartition(".")
+        new = table.get(package)
+        if new and Path(*new.split(".")).is_dir() and f"{new}.{name}" not in there:
+            table.setdefault(f"{new}.{name}", home)
     text = TABLE.read_text()
     rows = "".join(f'    "{old}": "{new}",\n' for old, new in sorted(table.items()))
     begin = text.index("{\n", text.index("MODULES:")) + 2

@@ -2,7 +2,7 @@
 
     python3 -IS real_containerizer.py libmesos.so launch|network-cni-setup [FLAGS]
 
-Unlike `etcdmesos.apache_mesos.containerizer` it can enter an image, but it is slower to start.
+Unlike `etcdmesos.local_mesos.apache.containerizer` it can enter an image, but it starts slower.
 """
 
 import ctypes

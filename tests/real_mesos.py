@@ -20,7 +20,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.apache_mesos import ApacheMesos
+from etcdmesos.local_mesos.apache import ApacheMesos
 from tests.fetching import PROJECT, missing_server
 from tests.free_ports import block_of_ports, free_port
 

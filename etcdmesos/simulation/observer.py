@@ -14,12 +14,12 @@ from attrs import define, evolve
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.state.codec import decode
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.embedded.model.resources import Resources, render
 from etcdmesos.executor.commands import OwnData, RestoreSeed, SendUpdate, StartEtcd
 from etcdmesos.executor.controller import Controller
 from etcdmesos.executor.events import KillAsked, MemberProbed, MessageReceived, ShutdownAsked
 from etcdmesos.executor.model import ExecutorRecord, Model
 from etcdmesos.executor.settings import Settings
+from etcdmesos.local_mesos.model.resources import Resources, render
 from etcdmesos.mesos.resources import Resource, claim_of
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import DOWN, Down

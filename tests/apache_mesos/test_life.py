@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.apache_mesos import ApacheMesos
-from etcdmesos.embedded import process_tree
+from etcdmesos.local_mesos import process_tree
+from etcdmesos.local_mesos.apache import ApacheMesos
 from tests.embedded.scheduler import (
     Scheduler,
     command_task,

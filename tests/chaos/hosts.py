@@ -16,9 +16,9 @@ from pathlib import Path
 
 from attrs import define, field
 
-from etcdmesos.apache_mesos import ApacheMesos
-from etcdmesos.apache_mesos.daemons import Agent
-from etcdmesos.embedded import process_tree
+from etcdmesos.local_mesos import process_tree
+from etcdmesos.local_mesos.apache import ApacheMesos
+from etcdmesos.local_mesos.apache.daemons import Agent
 from tests.chaos.apart import disk
 from tests.free_ports import block_of_ports, free_port
 from tests.real_mesos import LIBRARY

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from etcdmesos.embedded import running
+from etcdmesos.local_mesos.embedded import running
 from tests.embedded.scheduler import get_json
 from tests.real_mesos import mesos
 from tests.waiting import until

@@ -27,7 +27,7 @@ from etcdmesos.cluster.state.events import (
     Subscribed,
     TaskUpdated,
 )
-from etcdmesos.embedded import running
+from etcdmesos.local_mesos.embedded import running
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import take_scalar
 from etcdmesos.mesos.tasks import Task, TaskState, TaskStatus

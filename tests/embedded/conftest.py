@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.embedded import EmbeddedMesos, running
+from etcdmesos.local_mesos.embedded import EmbeddedMesos, running
 
 # Short, so that what waits for a time-out does not make the suite wait.
 QUICK: dict[str, Any] = {

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.embedded import EmbeddedMesos, running
-from etcdmesos.embedded.options import (
+from etcdmesos.local_mesos.embedded import EmbeddedMesos, running
+from etcdmesos.local_mesos.options import (
     Options,
     parse_attributes,
     render_attributes,

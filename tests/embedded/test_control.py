@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.embedded import EmbeddedMesos, running
-from etcdmesos.embedded.server import Endpoints, Listener
+from etcdmesos.local_mesos.embedded import EmbeddedMesos, running
+from etcdmesos.local_mesos.server import Endpoints, Listener
 from tests.embedded.conftest import QUICK, Start
 from tests.embedded.scheduler import (
     Scheduler,

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.embedded.containerizer import Fetcher
-from etcdmesos.embedded.fetching import FetchError
+from etcdmesos.local_mesos.embedded.containerizer import Fetcher
+from etcdmesos.local_mesos.fetching import FetchError
 from tests.quiet_server import QuietServer
 from tests.waiting import LIMIT
 

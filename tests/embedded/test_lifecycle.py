@@ -14,7 +14,8 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.embedded import EmbeddedMesos, process_tree
+from etcdmesos.local_mesos import process_tree
+from etcdmesos.local_mesos.embedded import EmbeddedMesos
 from tests.embedded.conftest import Start
 from tests.embedded.scheduler import (
     Scheduler,
@@ -167,7 +168,7 @@ def test_nothing_outlives_the_embedded_process(
     """SIGKILL of the process that hosts it ends every container, children with them."""
     script = (
         "import sys, time\n"
-        "from etcdmesos.embedded import running\n"
+        "from etcdmesos.local_mesos.embedded import running\n"
         "from tests.embedded.scheduler import *\n"
         f"with running({str(tmp_path)!r}, master_port=0, agent_port=0, agents=1) as mesos:\n"
         "    with Scheduler(mesos.master) as scheduler:\n"

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from etcdmesos.embedded.model import offers, resources, tasks, validation
-from etcdmesos.embedded.model.messages import StatusUpdate, Updates
-from etcdmesos.embedded.model.process import Daemon
-from etcdmesos.embedded.model.resources import Resources, duration
+from etcdmesos.local_mesos.model import offers, resources, tasks, validation
+from etcdmesos.local_mesos.model.messages import StatusUpdate, Updates
+from etcdmesos.local_mesos.model.process import Daemon
+from etcdmesos.local_mesos.model.resources import Resources, duration
 from etcdmesos.mesos import json_text
 from etcdmesos.simulation.clock import Clock
 

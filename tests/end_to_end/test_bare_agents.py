@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdmesos.apache_mesos.containerizer import ROOT
+from etcdmesos.local_mesos.apache.containerizer import ROOT
 from tests import real_mesos
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, file_server
 from tests.end_to_end.clusters import Cluster

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.sandbox.own_data import find
-from etcdmesos.embedded import process_tree
 from etcdmesos.executor.commands import OwnData
+from etcdmesos.local_mesos import process_tree
 from tests import real_mesos
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.images import IMAGE, mesos_with_image

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdmesos.apache_mesos import ApacheMesos
+from etcdmesos.local_mesos.apache import ApacheMesos
 from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.schedulers import Scheduler, Stand, healthy, on

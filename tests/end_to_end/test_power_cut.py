@@ -16,7 +16,7 @@ import pytest
 from kazoo.client import KazooClient
 
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
-from etcdmesos.apache_mesos import ApacheMesos
+from etcdmesos.local_mesos.apache import ApacheMesos
 from tests.end_to_end.schedulers import Stand, healthy, on
 from tests.end_to_end.stand import executor_process, get, until
 from tests.end_to_end.writer import Writer, lost_revisions

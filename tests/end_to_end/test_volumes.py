@@ -12,7 +12,7 @@ from shutil import which
 
 import pytest
 
-from etcdmesos.apache_mesos import ApacheMesos
+from etcdmesos.local_mesos.apache import ApacheMesos
 from tests.end_to_end.operators import drain, post
 from tests.end_to_end.schedulers import Stand, healthy, names, on
 from tests.end_to_end.stand import executor_process, get, until

@@ -19,7 +19,7 @@ import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.sandbox.own_data import in_use
-from etcdmesos.apache_mesos import ApacheMesos
+from etcdmesos.local_mesos.apache import ApacheMesos
 from etcdmesos.protocol.orders import Hold, Order, Seed, TakeSnapshot, Tool, encode
 from tests.embedded.scheduler import Json, Scheduler, get_json
 from tests.executor.test_on_mesos import TASK, etcd_pid, launch, update

@@ -15,7 +15,7 @@ import pytest
 from attrs import frozen
 
 from etcdmesos.adapters.etcd.gateway import Gateway
-from etcdmesos.embedded import running
+from etcdmesos.local_mesos.embedded import running
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import Task, task_info
 from etcdmesos.protocol.member_spec import MemberSpec

@@ -10,12 +10,12 @@ from typing import Protocol
 
 from attrs import field, frozen
 
-from etcdmesos.embedded.calls import Refused, validate_executor_call
-from etcdmesos.embedded.model import agent, tasks
-from etcdmesos.embedded.model.messages import ExitedExecutor
-from etcdmesos.embedded.model.process import Json
-from etcdmesos.embedded.model.resources import Tagged, volume_of
-from etcdmesos.embedded.model.tasks import Executor, Task
+from etcdmesos.local_mesos.calls import Refused, validate_executor_call
+from etcdmesos.local_mesos.model import agent, tasks
+from etcdmesos.local_mesos.model.messages import ExitedExecutor
+from etcdmesos.local_mesos.model.process import Json
+from etcdmesos.local_mesos.model.resources import Tagged, volume_of
+from etcdmesos.local_mesos.model.tasks import Executor, Task
 from etcdmesos.simulation.channel import Channels, End
 from etcdmesos.simulation.hosts import Host
 from etcdmesos.simulation.mesos.master import MASTER, Master, Wire

@@ -34,7 +34,7 @@ from etcdmesos.cluster.state.events import (
     Subscribed,
     TaskUpdated,
 )
-from etcdmesos.embedded.model.process import Json, Like
+from etcdmesos.local_mesos.model.process import Json, Like
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import TaskStatus, task_info

@@ -10,8 +10,6 @@ import base64
 from collections import deque
 from typing import Any
 
-from etcdmesos.embedded.calls import Refused
-from etcdmesos.embedded.model.process import Json
 from etcdmesos.executor.commands import SendMessage, SendUpdate, Subscribe
 from etcdmesos.executor.events import (
     Disconnected,
@@ -24,6 +22,8 @@ from etcdmesos.executor.events import (
     UpdateRefused,
 )
 from etcdmesos.executor.model import Update
+from etcdmesos.local_mesos.calls import Refused
+from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.simulation.channel import Channel
 from etcdmesos.simulation.mesos.agent import AGENT_PORT, Container, ExecutorCall
 from etcdmesos.simulation.network import CallFailure

@@ -10,13 +10,13 @@ from typing import Any
 from attrs import frozen
 
 from etcdmesos.cluster.state import commands
-from etcdmesos.embedded.calls import Refused
-from etcdmesos.embedded.model import books, master
-from etcdmesos.embedded.model.books import AgentRecord, Framework
-from etcdmesos.embedded.model.messages import ExecutorToFramework, RegisterSlave
-from etcdmesos.embedded.model.process import Json, Like, Stream
-from etcdmesos.embedded.model.tasks import Task
-from etcdmesos.embedded.state_endpoint import slave_full
+from etcdmesos.local_mesos.calls import Refused
+from etcdmesos.local_mesos.embedded.state_endpoint import slave_full
+from etcdmesos.local_mesos.model import books, master
+from etcdmesos.local_mesos.model.books import AgentRecord, Framework
+from etcdmesos.local_mesos.model.messages import ExecutorToFramework, RegisterSlave
+from etcdmesos.local_mesos.model.process import Json, Like, Stream
+from etcdmesos.local_mesos.model.tasks import Task
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask, MasterState
 from etcdmesos.mesos.offers import MachineWindow
 from etcdmesos.mesos.possible_offers import only_volumes, possible_offer

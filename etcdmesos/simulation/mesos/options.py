@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from attrs import field, frozen
 
-from etcdmesos.embedded.model.process import AgentSettings, Json, MasterSettings
-from etcdmesos.embedded.model.resources import EVERYBODY, Resources
-from etcdmesos.embedded.options import domain_info, render_attributes
+from etcdmesos.local_mesos.model.process import AgentSettings, Json, MasterSettings
+from etcdmesos.local_mesos.model.resources import EVERYBODY, Resources
+from etcdmesos.local_mesos.options import domain_info, render_attributes
 
 __all__ = ["EVERYBODY", "AgentSpec", "FrameworkInfo", "MesosOptions"]
 

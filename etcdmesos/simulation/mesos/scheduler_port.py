@@ -40,8 +40,8 @@ from etcdmesos.cluster.state.events import (
     MasterStateRead,
     Subscribed,
 )
-from etcdmesos.embedded.calls import Refused
-from etcdmesos.embedded.model.process import Json
+from etcdmesos.local_mesos.calls import Refused
+from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.simulation.channel import Channel, Channels
 from etcdmesos.simulation.clock import Timer

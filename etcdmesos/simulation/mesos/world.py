@@ -12,9 +12,9 @@ from random import Random
 from attrs import frozen
 
 from etcdmesos.cluster.state.events import Event
-from etcdmesos.embedded.model import resources
-from etcdmesos.embedded.model.resources import Resources, volume_of
-from etcdmesos.embedded.model.tasks import Executor, Task
+from etcdmesos.local_mesos.model import resources
+from etcdmesos.local_mesos.model.resources import Resources, volume_of
+from etcdmesos.local_mesos.model.tasks import Executor, Task
 from etcdmesos.mesos.master_state import ListedTask
 from etcdmesos.simulation.channel import Channels
 from etcdmesos.simulation.clock import Clock

@@ -19,7 +19,7 @@ from etcdmesos.adapters.mesos.scheduler import MesosScheduler
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.cluster.state.commands import Subscribe
 from etcdmesos.cluster.state.events import Disconnected, Event, OffersReceived, Subscribed
-from etcdmesos.embedded import running
+from etcdmesos.local_mesos.embedded import running
 from tests import real_zookeeper
 from tests.embedded.scheduler import get_json
 from tests.waiting import TimedOut, until

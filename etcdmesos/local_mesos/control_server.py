@@ -1,0 +1,84 @@
+"""Serves the control API: POST /control/<action> with a JSON body, and GET /control/agents.
+
+Tests and demos use this API to break and repair a local Mesos.  It has its own loopback listener,
+because Mesos has no such API and no daemon under test may use it.  The caller supplies the actions.
+A bad body gets status 400 and one line of text.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from etcdmesos.local_mesos import calls
+from etcdmesos.local_mesos.calls import Refused
+from etcdmesos.local_mesos.server import Endpoints, Listener, answer, answer_json
+
+Json = dict[str, Any]
+
+
+Action = Callable[[Json], Awaitable[Json]]
+
+
+class ControlServer:
+    """`actions` by their path, without /control; `overview` is what GET /control/agents shows."""
+
+    def __init__(
+        self, port: int, overview: Callable[[], Awaitable[Json]], actions: Mapping[str, Action]
+    ) -> None:
+        self._overview = overview
+        endpoints = Endpoints("/control")
+        self._listener = Listener("127.0.0.1", port, endpoints)
+        for path, action in actions.items():
+            endpoints.add(path, self._handler(action))
+        endpoints.add("/agents", self._agents)
+
+    @property
+    def port(self) -> int:
+        """Where it listens."""
+        return self._listener.port
+
+    async def start(self) -> None:
+        """Listen."""
+        await self._listener.open()
+
+    async def stop(self) -> None:
+        """Listen no more."""
+        await self._listener.kill()
+
+    def _handler(self, action: Action) -> Callable[[Request], Awaitable[Response]]:
+        async def handle(request: Request) -> Response:
+            if request.method != "POST":
+                return answer(405, "control calls must use POST\n", {"allow": "POST"})
+            try:
+                body = await request.body()
+                return answer_json(request, await action(calls.parse(body) if body else {}))
+            except Refused as refusal:
+                return answer(refusal.status, refusal.text.strip() + "\n")
+
+        return handle
+
+    async def _agents(self, request: Request) -> Response:
+        return answer_json(request, await self._overview())
+
+
+def agent_meant(body: Json, known: Mapping[str, set[str]]) -> str:
+    """The name of the agent that a body names by one of the words it is known by."""
+    wanted = body.get("agent")
+    if not isinstance(wanted, str):
+        raise Refused(400, "the body must name an 'agent'")
+    for name, words in known.items():
+        if wanted in words:
+            return name
+    raise Refused(400, f"no agent '{wanted}'; there are {', '.join(known)}")
+
+
+def seconds(body: Json, name: str, default: float | None) -> float:
+    """A time given in a body."""
+    value = body.get(name, default)
+    if not isinstance(value, (int, float)) or isinstance(value, bool) or value < 0:
+        raise Refused(400, f"'{name}' must be a number of seconds, 0 or more")
+    return float(value)

@@ -1,0 +1,40 @@
+"""The embedded Mesos: a development stand-in for Apache Mesos, honest about being one.
+
+One master and N agents in one process that speak the v1 scheduler, executor and
+operator APIs (JSON over RecordIO) as Apache Mesos 1.11 does, run real executor
+processes in real sandboxes, and can be broken and healed over a control API.
+What masters and agents decide is in `etcdmesos.local_mesos.model`; this package adds
+their I/O.  Production uses Apache Mesos.  This package must not import the framework's
+adapters or decisions.
+
+    with running(work_dir, master_port=0, agent_port=0, agents=3) as mesos:
+        mesos.master     # "127.0.0.1:PORT"
+        mesos.control    # "http://127.0.0.1:PORT"
+
+What it does not do
+-------------------
+- protobuf bodies: only application/json is spoken (Mesos takes both);
+- authentication, authorization, ACLs, TLS, user switching;
+- isolation: resources are accounted for, not enforced; containers are sessions, as with
+  Mesos' posix launcher; no images, networks or nested containers; LAUNCH_GROUP is
+  a TASK_ERROR, DEFAULT executors never register; no checks or health checks of command
+  tasks and no max_completion_time;
+- quota, weights, revocable resources, oversubscription, maintenance, inverse offers and
+  resource providers: of operations on resources there are RESERVE, UNRESERVE, CREATE and
+  DESTROY by schedulers, whose outcome is told once; ACCEPT_INVERSE_OFFERS,
+  DECLINE_INVERSE_OFFERS, REQUEST, UPDATE_FRAMEWORK, ACKNOWLEDGE_OPERATION_STATUS and
+  RECONCILE_OPERATIONS are answered 202 and do nothing;
+- a replicated registry: masters that contend in ZooKeeper (`zk`, `masters`) are all of one
+  process, which refuses a path where another one's are; without them a fail-over is a new
+  master at the same address;
+- memory across runs: started again on the same work directory it is a new cluster;
+- the executor of a command task is not a process of its own: executor_pid is the
+  command's, and the agent counts no overhead for it;
+- the web UI, /help, the writing half of the operator API but TEARDOWN, and in its readings the
+  offers and resources of frameworks, agents and roles (/state and /slaves have them);
+- /flags and /metrics/snapshot hold a choice of what Mesos shows.
+"""
+
+from etcdmesos.local_mesos.embedded.mesos import EmbeddedMesos, running
+
+__all__ = ["EmbeddedMesos", "running"]

@@ -1,0 +1,327 @@
+"""Sandboxes, processes and persistent volumes of an agent outlive its daemon.
+
+This is what the daemon does on its machine.  When it is done is decided in `model.executors`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import contextlib
+import http.client
+import os
+import pwd
+import shutil
+import threading
+import uuid
+from collections.abc import Callable, Iterable
+from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, Any
+
+from etcdmesos.local_mesos.embedded.launcher import CommandExecutor, Container, Containers
+from etcdmesos.local_mesos.fetching import FetchError, base_name, bring, copy, finish, request, say
+from etcdmesos.local_mesos.model.executors import NEVER_STARTED
+from etcdmesos.local_mesos.model.process import AgentSettings, Stream
+from etcdmesos.local_mesos.model.resources import Tagged, duration, volume_of
+from etcdmesos.local_mesos.model.tasks import AgentDisk, Executor, Task
+
+if TYPE_CHECKING:
+    from etcdmesos.local_mesos.model.agent import Agent
+
+
+FETCH_SECONDS = 60.0
+"""After so long without a word from a server, fetching fails."""
+DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+class Containerizer:
+    """Of one agent (`model.tasks.Machine`)."""
+
+    def __init__(
+        self,
+        work_dir: Path,
+        containers: Containers,
+        disk: AgentDisk,
+        settings: AgentSettings,
+        connect: Callable[[], Stream | None],
+    ) -> None:
+        self.work_dir = work_dir
+        self.daemon: Agent | None = None
+        """The life that runs, if any."""
+        self.connect = connect
+        self._containers = containers
+        self._disk = disk
+        self._settings = settings
+        self._fetcher = Fetcher(work_dir / "fetch", FETCH_SECONDS)
+        self._jobs: set[asyncio.Task[None]] = set()
+
+    def clear(self) -> None:
+        """Delete the volumes of an earlier run: nobody knows them any more."""
+        shutil.rmtree(self.work_dir / "volumes", ignore_errors=True)
+
+    def attach(self, daemon: Agent) -> None:
+        """Another life of the daemon has begun; what Mesos itself runs turns to it."""
+        self.daemon = daemon
+        for executor in self._disk.executors.values():
+            if isinstance(executor.process, CommandExecutor) and executor.process.running:
+                executor.process.subscribe(daemon)
+
+    def stop(self) -> None:
+        """Wait for nothing any more."""
+        self._fetcher.stop()
+        for job in self._jobs:
+            job.cancel()
+        for executor in self._disk.executors.values():
+            if isinstance(executor.process, CommandExecutor):
+                executor.process.stop()
+
+    # Beginning
+
+    def new_uuid(self) -> str:
+        return base64.b64encode(uuid.uuid4().bytes).decode()
+
+    def prepare(self, executor: Executor) -> str:
+        executor.container_id = str(uuid.uuid4())
+        runs = (
+            self.work_dir
+            / f"slaves/{self._disk.agent_id}/frameworks/{executor.framework_id}"
+            / f"executors/{executor.executor_id}/runs"
+        )
+        sandbox = runs / executor.container_id
+        executor.sandbox = str(sandbox)
+        sandbox.mkdir(parents=True)
+        for name in ("stdout", "stderr"):
+            (sandbox / name).touch()
+        latest = runs / "latest"
+        latest.unlink(missing_ok=True)
+        latest.symlink_to(executor.container_id)
+        # Mesos gives the sandbox to the user; here all run as who runs the embedded Mesos.
+        user = executor.info.get("command", {}).get("user", executor.framework_info["user"])
+        try:
+            pwd.getpwnam(user)
+        except KeyError:
+            return (
+                f"Failed to create executor directory '{sandbox}': "
+                f"Failed to chown directory to '{user}': No such user '{user}'"
+            )
+        return ""
+
+    def fetch(self, executor: Executor, done: Callable[[bool], None]) -> None:
+        uris = executor.info.get("command", {}).get("uris", [])
+        loop = asyncio.get_running_loop()
+        if not uris:
+            loop.call_soon(done, True)
+            return
+
+        def fetched(outcome: Future[None]) -> None:
+            complete = not outcome.cancelled() and outcome.exception() is None
+            # A closed loop means that nobody waits any more.
+            with contextlib.suppress(RuntimeError):
+                loop.call_soon_threadsafe(done, complete)
+
+        self._fetcher.fetch(uris, Path(executor.sandbox)).add_done_callback(fetched)
+
+    def start(self, executor: Executor) -> bool:
+        sandbox = Path(executor.sandbox)
+        self._link_volumes(executor, executor.amount().scalars)
+        command = executor.info.get("command", {})
+        value = str(command.get("value", ""))
+        if command.get("shell", True):
+            arguments = ["/bin/sh", "-c", value]
+        else:
+            given = [str(argument) for argument in command.get("arguments", [])]
+            arguments = [value, *given[1:]]
+        try:
+            container = self._containers.start(arguments, self._environment(executor), sandbox)
+        except OSError as error:
+            with open(sandbox / "stderr", "a", encoding="utf-8") as log:
+                log.write(f"Failed to execute command: {error.strerror}\n")
+            return False
+        if executor.command:
+            process = CommandExecutor(self._containers, container, executor, self.new_uuid)
+            executor.process = process
+            self._spawn(self._watch(executor, process.ended))
+            asyncio.get_running_loop().call_soon(self._subscribe, process)
+        else:
+            executor.process = container
+            self._spawn(self._watch(executor, container.exited))
+        return True
+
+    def _subscribe(self, process: CommandExecutor) -> None:
+        if self.daemon is not None:
+            process.subscribe(self.daemon)
+
+    def _environment(self, executor: Executor) -> dict[str, str]:
+        """All that an executor's process finds in its environment; nothing of ours leaks in."""
+        settings, info, sandbox = self._settings, self._disk.info, executor.sandbox
+        host, port = info["hostname"], info["port"]
+        checkpoint = bool(executor.framework_info.get("checkpoint"))
+        variables = {
+            "LIBPROCESS_IP": host,
+            "LIBPROCESS_PORT": "0",
+            "MESOS_AGENT_ENDPOINT": f"{host}:{port}",
+            "MESOS_CHECKPOINT": "1" if checkpoint else "0",
+            "MESOS_DIRECTORY": sandbox,
+            "MESOS_EXECUTOR_ID": executor.executor_id,
+            "MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD": duration(
+                executor.grace_seconds(settings.shutdown_grace)
+            ),
+            "MESOS_FRAMEWORK_ID": executor.framework_id,
+            "MESOS_HTTP_COMMAND_EXECUTOR": "0",
+            "MESOS_SANDBOX": sandbox,
+            "MESOS_SLAVE_ID": self._disk.agent_id,
+            "MESOS_SLAVE_PID": f"slave(1)@{host}:{port}",
+            "PATH": DEFAULT_PATH,
+            "PWD": sandbox,
+        }
+        if checkpoint:
+            variables["MESOS_RECOVERY_TIMEOUT"] = duration(settings.recovery_timeout)
+            variables["MESOS_SUBSCRIPTION_BACKOFF_MAX"] = duration(settings.reregistration_timeout)
+        command = executor.info.get("command", {})
+        for variable in command.get("environment", {}).get("variables", []):
+            variables[variable["name"]] = str(variable.get("value", ""))
+        return variables
+
+    # Ending
+
+    def _spawn(self, work: Any) -> None:
+        job = asyncio.create_task(work)
+        self._jobs.add(job)
+        job.add_done_callback(self._jobs.discard)
+
+    async def _watch(self, executor: Executor, ended: asyncio.Future[int]) -> None:
+        """A daemon that runs notices the end of a container; a later one looks for itself."""
+        wait_status = await asyncio.shield(ended)
+        if self.daemon is not None:
+            self.daemon.do(self.daemon.executors.exited, executor, wait_status)
+
+    def runs(self, executor: Executor) -> bool:
+        return executor.process is not None and executor.process.running
+
+    def kill(self, executor: Executor) -> None:
+        process = executor.process
+        if isinstance(process, CommandExecutor):
+            self._spawn(process.destroy())
+        elif isinstance(process, Container):
+            self._spawn(self._destroy(process))
+        elif self.daemon is not None:
+            # What it needs is still fetched, and nobody waits for that.
+            self.daemon.after(0.0, self.daemon.executors.exited, executor, NEVER_STARTED)
+
+    async def _destroy(self, container: Container) -> None:
+        await self._containers.destroy(container)
+
+    # Volumes
+
+    def mount(self, executor: Executor, task: Task) -> None:
+        self._link_volumes(executor, task.amount.scalars)
+
+    def _link_volumes(self, executor: Executor, kinds: Iterable[str]) -> None:
+        """Mesos' own isolator without images links them into the sandbox, too."""
+        for kind in kinds:
+            if isinstance(kind, Tagged) and volume_of(kind):
+                folder = self._folder(kind)
+                folder.mkdir(parents=True, exist_ok=True)
+                link = Path(executor.sandbox, kind.tags["disk"]["volume"]["container_path"])
+                if not os.path.lexists(link):
+                    link.parent.mkdir(parents=True, exist_ok=True)
+                    link.symlink_to(folder)
+
+    def delete_volume(self, kind: str) -> None:
+        shutil.rmtree(self._folder(kind), ignore_errors=True)
+
+    def _folder(self, kind: str) -> Path:
+        """Where a volume is."""
+        assert isinstance(kind, Tagged)
+        role = str(kind.tags["role"]).replace("/", " ")
+        return self.work_dir / "volumes/roles" / role / volume_of(kind)
+
+
+Json = dict[str, Any]
+
+_FAILURES = (OSError, http.client.HTTPException, FetchError, ValueError)
+
+
+class Fetcher:
+    """Fetches for one agent."""
+
+    def __init__(self, cache_dir: Path, timeout_seconds: float) -> None:
+        self._cache_dir = cache_dir
+        self._timeout_seconds = timeout_seconds
+        self._cached: dict[str, Future[Path]] = {}
+        self._files = 0
+        self._lock = threading.Lock()
+        self._threads = ThreadPoolExecutor(8, thread_name_prefix="fetcher")
+
+    def stop(self) -> None:
+        """Let no download be waited for any more."""
+        self._threads.shutdown(wait=False, cancel_futures=True)
+
+    def fetch(self, uris: Iterable[Json], sandbox: Path) -> Future[None]:
+        """Bring in all URIs, in order; the future raises FetchError for the first bad one."""
+        return self._threads.submit(self._fetch_all, list(uris), sandbox)
+
+    def _fetch_all(self, uris: list[Json], sandbox: Path) -> None:
+        with open(sandbox / "stderr", "a", encoding="utf-8") as log:
+            for uri in uris:
+                value = str(uri.get("value", ""))
+                say(log, f"Fetching URI '{value}'")
+                try:
+                    target = self._fetch_one(uri, value, sandbox, log)
+                except _FAILURES as error:
+                    say(log, f"EXIT with status 1: Failed to fetch '{value}': {error}", "E")
+                    raise FetchError(str(error)) from error
+                say(log, f"Fetched '{value}' to '{target}'")
+            if uris:
+                say(log, f"Successfully fetched all URIs into '{sandbox}'")
+
+    def _fetch_one(self, uri: Json, value: str, sandbox: Path, log: IO[str]) -> Path:
+        name = str(uri.get("output_file") or base_name(value))
+        target = sandbox / name
+        target.parent.mkdir(parents=True, exist_ok=True)
+        cached = self._from_cache(value, log) if uri.get("cache") else None
+        if cached is not None:
+            copy(str(cached), str(target))
+        else:
+            bring(value, str(target), self._timeout_seconds)
+        finish(uri, str(target), str(sandbox))
+        return target
+
+    def _from_cache(self, value: str, log: IO[str]) -> Path | None:
+        """The file in the cache, brought there if need be; None if it cannot be."""
+        with self._lock:
+            future = self._cached.get(value)
+            mine = future is None
+            if future is None:
+                future = self._cached[value] = Future()
+                self._files += 1
+                number = self._files
+        if mine:
+            try:
+                future.set_result(self._fill_cache(value, number))
+            except BaseException as error:
+                # The next one who wants it tries again; those who wait share the failure.
+                with self._lock:
+                    self._cached.pop(value, None)
+                future.set_exception(error)
+        try:
+            return future.result()
+        except _FAILURES as error:
+            text = "Reverting to fetching directly into the sandbox for"
+            say(log, f"{text} '{value}', due to failure to fetch through the cache: {error}", "W")
+            return None
+
+    def _fill_cache(self, value: str, number: int) -> Path:
+        self._cache_dir.mkdir(parents=True, exist_ok=True)
+        target = self._cache_dir / f"c{number}-{base_name(value)}"
+        if value.startswith(("http://", "https://")):
+            # Mesos asks for the size first, to make room in the cache.
+            connection, answer = request("HEAD", value, self._timeout_seconds)
+            size = answer.headers["Content-Length"]
+            answer.close()
+            connection.close()
+            if not size or not size.isdigit() or int(size) == 0:
+                raise FetchError("URI reported content-length: none")
+        bring(value, str(target), self._timeout_seconds)
+        return target

@@ -1,0 +1,348 @@
+"""A daemon that was killed answers nothing more, and one that is stopped does so when it goes on.
+
+Here are the HTTP paths of the master and the agents.  One object is one life of a process.  What
+they decide is in `model.master` and `model.agent`.
+"""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Callable
+from random import Random
+from typing import Any
+from urllib.parse import parse_qs
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from etcdmesos.local_mesos import calls
+from etcdmesos.local_mesos.calls import Refused
+from etcdmesos.local_mesos.contenders import HOST
+from etcdmesos.local_mesos.embedded import state_endpoint
+from etcdmesos.local_mesos.embedded.agent_endpoints import AgentEndpoints
+from etcdmesos.local_mesos.embedded.containerizer import Containerizer
+from etcdmesos.local_mesos.embedded.link import Disturbances
+from etcdmesos.local_mesos.embedded.operator_api import OperatorApi
+from etcdmesos.local_mesos.model import agent, master, resources
+from etcdmesos.local_mesos.model.agent import RECOVERING
+from etcdmesos.local_mesos.model.books import VERSION, Registry
+from etcdmesos.local_mesos.model.process import AgentSettings, Clock, Json, MasterSettings
+from etcdmesos.local_mesos.model.tasks import AgentDisk
+from etcdmesos.local_mesos.options import master_flags
+from etcdmesos.local_mesos.server import (
+    Endpoints,
+    EventStream,
+    Listener,
+    answer,
+    answer_json,
+    only_post,
+)
+
+_ON_ITS_WAY = 0.1
+"""Seconds within which what was sent has arrived."""
+CLUSTER = "embedded"
+"""What --cluster says."""
+
+
+class _SchedulerStream(EventStream):
+    """Events for a scheduler, which the control API may drop or delay."""
+
+    def __init__(self, stream_id: str, disturbances: Disturbances) -> None:
+        super().__init__({"mesos-stream-id": stream_id})
+        self._disturbances = disturbances
+
+    def send(self, event: Json) -> None:
+        kind = event["type"].capitalize()
+        self._disturbances.deliver(kind, "to_scheduler", None, super().send, event)
+
+
+class Master(master.Master):
+    """One leadership."""
+
+    def __init__(
+        self,
+        clock: Clock,
+        random: Random,
+        settings: MasterSettings,
+        registry: Registry,
+        port: int,
+        domain: Json | None,
+        work_dir: str,
+        disturbances: Disturbances,
+    ) -> None:
+        super().__init__(clock, random, settings, str(uuid.uuid4()), registry)
+        self._domain = {"domain": domain} if domain else {}
+        self._work_dir = work_dir
+        self._disturbances = disturbances
+        self._endpoints = Endpoints("/master")
+        self._listener = Listener(HOST, port, self._endpoints)
+        self._install()
+
+    @property
+    def port(self) -> int:
+        """Where it listens."""
+        return self._listener.port
+
+    @property
+    def listening(self) -> bool:
+        """Whether anybody can connect."""
+        return self.running and self._listener.listening
+
+    # Its life
+
+    async def lead(self, recovery: float = 0.0) -> None:
+        """Listen and begin to offer; schedulers are refused for `recovery` seconds."""
+        self.start(recovery)
+        await self._listener.open()
+
+    async def stop(self) -> None:
+        """SIGKILL: all streams end at once, without a word."""
+        self.end()
+        await self._listener.kill()
+
+    def pause(self) -> None:
+        """SIGSTOP: nothing is answered."""
+        super().pause()
+        self._endpoints.gate.clear()
+
+    def resume(self) -> None:
+        """SIGCONT."""
+        super().resume()
+        self._endpoints.gate.set()
+
+    # Schedulers
+
+    async def _scheduler_call(self, request: Request) -> Response:
+        """POST /api/v1/scheduler, JSON over RecordIO."""
+        if self.recovering:
+            return answer(503, "Master has not finished recovery")
+        if request.method != "POST":
+            return only_post(request)
+        headers = request.headers
+        try:
+            calls.check_content_type(headers.get("content-type"))
+            call = calls.read(await request.body(), "scheduler.Call")
+            calls.validate_scheduler_call(call)
+            if call["type"] == "SUBSCRIBE":
+                calls.check_accept(headers.get("accept"))
+                return self._subscribe(call["subscribe"], headers.get("mesos-stream-id"))
+            framework_id = calls.identifier(call["framework_id"])
+            framework = self.caller(framework_id, headers.get("mesos-stream-id"))
+        except Refused as refusal:
+            return answer(refusal.status, refusal.text)
+        self.carry_out(framework, call)
+        return answer(202)
+
+    def _subscribe(self, subscribe: Json, given: str | None) -> Response:
+        if given is not None:
+            raise Refused(400, "Subscribe calls should not include the 'Mesos-Stream-Id' header")
+        stream_id = str(uuid.uuid4())
+        stream = _SchedulerStream(stream_id, self._disturbances)
+        self.frameworks.subscribe(subscribe, stream, stream_id, self.info())
+        return stream
+
+    # Readers
+
+    def _install(self) -> None:
+        books, endpoints = self.books, self._endpoints
+        operator = OperatorApi(self, self.info, self.flags, self.metrics)
+        endpoints.add("/api/v1/scheduler", self._scheduler_call)
+        endpoints.add("/api/v1", operator.handle)
+        # The executor API is the agent's; here that path falls to the operator API.
+        endpoints.add("/api/v1/executor", operator.handle)
+        self._show(
+            "/state", lambda _: state_endpoint.state(books, self._master_info(), self.flags())
+        )
+        self._show("/state-summary", lambda _: state_endpoint.summary(books, HOST, CLUSTER))
+        self._show("/slaves", lambda _: state_endpoint.slaves(books))
+        self._show("/frameworks", lambda _: state_endpoint.frameworks(books))
+        self._show("/tasks", lambda query: state_endpoint.tasks(books, query))
+        self._show("/roles", lambda _: {"roles": state_endpoint.roles(books)})
+        self._show("/flags", lambda _: {"flags": self.flags()})
+        self._show("/version", lambda _: dict(sorted(VERSION.items())))
+        self._show("/metrics/snapshot", lambda _: self.metrics())
+        self._show("/quota", lambda _: {})
+        self._show("/weights", lambda _: [])
+        self._show("/maintenance/status", lambda _: {})
+        self._show("/maintenance/schedule", lambda _: {})
+        endpoints.add("/health", self._health)
+        endpoints.add("/redirect", self._redirect)
+        endpoints.add("/teardown", self._teardown)
+
+    def _show(self, path: str, value: Callable[[dict[str, str]], Any]) -> None:
+        async def handler(request: Request) -> Response:
+            return answer_json(request, value(dict(request.query_params)))
+
+        self._endpoints.add(path, handler)
+
+    def info(self) -> Json:
+        """The MasterInfo of the APIs."""
+        # Mesos gives the address as the number whose bytes in memory are 127, 0, 0, 1.
+        number = int.from_bytes(bytes(int(part) for part in HOST.split(".")), "little")
+        return {
+            "id": self.books.master_id,
+            "ip": number,
+            "port": self.port,
+            "pid": f"master@{HOST}:{self.port}",
+            "hostname": HOST,
+            "version": VERSION["version"],
+            "address": {"hostname": HOST, "ip": HOST, "port": self.port},
+            # The API does not know the third, QUOTA_V2.
+            "capabilities": [{"type": "AGENT_UPDATE"}, {"type": "AGENT_DRAINING"}, {}],
+        }
+
+    def _master_info(self) -> Json:
+        return {**self.info(), **self._domain, "cluster": CLUSTER}
+
+    def flags(self) -> dict[str, str]:
+        """As if it had been started by hand."""
+        return master_flags(
+            port=self.port,
+            host=HOST,
+            cluster=CLUSTER,
+            work_dir=self._work_dir,
+            allocation=self.settings.allocation_interval,
+            ping=self.settings.ping_timeout,
+            pings=self.settings.ping_timeouts_max,
+        )
+
+    def metrics(self) -> dict[str, float]:
+        """The counts that can be known here."""
+        books = self.books
+        agents = list(books.agents.values())
+        whole = resources.total(agent.total for agent in agents)
+        used = resources.total(agent.used() for agent in agents)
+        frameworks = list(books.frameworks.values())
+        states = [task.state for agent in agents for task in agent.tasks.values()]
+        values: dict[str, float] = {
+            "master/elected": 1.0,
+            "master/frameworks_active": sum(one.connected for one in frameworks),
+            "master/frameworks_connected": sum(one.connected for one in frameworks),
+            "master/frameworks_disconnected": sum(not one.connected for one in frameworks),
+            "master/frameworks_inactive": sum(not one.connected for one in frameworks),
+            "master/outstanding_offers": len(books.offers),
+            "master/slaves_active": sum(one.connected for one in agents),
+            "master/slaves_connected": sum(one.connected for one in agents),
+            "master/slaves_disconnected": sum(not one.connected for one in agents),
+            "master/slaves_inactive": sum(not one.connected for one in agents),
+            "master/slaves_unreachable": len(books.registry.unreachable),
+            "master/tasks_running": states.count("TASK_RUNNING"),
+            "master/tasks_staging": states.count("TASK_STAGING"),
+            "master/tasks_starting": states.count("TASK_STARTING"),
+            "master/tasks_killing": states.count("TASK_KILLING"),
+        }
+        for name in ("cpus", "mem", "disk", "gpus"):
+            amount = whole.scalar(name)
+            values[f"master/{name}_total"] = amount
+            values[f"master/{name}_used"] = used.scalar(name)
+            values[f"master/{name}_percent"] = used.scalar(name) / amount if amount else 0.0
+        return {name: float(value) for name, value in sorted(values.items())}
+
+    async def _health(self, _request: Request) -> Response:
+        return answer(200)
+
+    async def _redirect(self, _request: Request) -> Response:
+        return answer(307, "", {"location": f"//{HOST}:{self.port}"})
+
+    async def _teardown(self, request: Request) -> Response:
+        form = parse_qs((await request.body()).decode("utf-8", "replace"))
+        if "frameworkId" not in form:
+            return answer(400, "Missing 'frameworkId' query parameter in the request body")
+        framework = self.books.frameworks.get(form["frameworkId"][0])
+        if framework is None:
+            return answer(400, "No framework found with specified ID")
+        self.frameworks.remove(framework)
+        return answer(200)
+
+
+class Agent(agent.Agent):
+    """One life of one agent daemon."""
+
+    def __init__(
+        self,
+        clock: Clock,
+        random: Random,
+        settings: AgentSettings,
+        disk: AgentDisk,
+        containerizer: Containerizer,
+        master: str,
+        aborted: Callable[[], None],
+    ) -> None:
+        """`aborted` is told when it dies of its own, and has to `stop` it."""
+        super().__init__(clock, random, settings, disk, containerizer)
+        self._containerizer = containerizer
+        self._aborted = aborted
+        self._endpoints = Endpoints("/slave(1)")
+        self._endpoints.before = self._while_recovering
+        self._endpoints.add("/api/v1/executor", self._executor_call)
+        work_dir = str(containerizer.work_dir)
+        AgentEndpoints(self, work_dir, master).install(self._endpoints)
+        self._listener = Listener(disk.info["hostname"], disk.info["port"], self._endpoints)
+
+    async def start(self) -> None:
+        """Listen, recover what a life before left, then register."""
+        self.recovering = True
+        await self._listener.open()
+        # A restarted daemon listens where it listened before.
+        self.disk.info["port"] = self._listener.port
+        self.recovering = False
+        self.begin()
+        self._containerizer.attach(self)
+
+    async def stop(self) -> None:
+        """SIGKILL: connections end, new ones are refused, containers live on."""
+        super().pause()
+        self._containerizer.daemon = None
+        await self._listener.kill()
+        self.kill()
+
+    def pause(self) -> None:
+        """SIGSTOP: nothing is answered."""
+        super().pause()
+        self._endpoints.gate.clear()
+
+    def resume(self) -> None:
+        """SIGCONT."""
+        super().resume()
+        self._endpoints.gate.set()
+
+    def master_is_silent(self) -> None:
+        """Or this process, which is the master's, too, had no time: then a ping is on its way."""
+        self.after(_ON_ITS_WAY, self._still_silent, self.last_ping)
+
+    def _still_silent(self, last_ping: float) -> None:
+        if self.last_ping == last_ping:
+            self.disconnect()
+        else:
+            self._watch_pings()
+
+    def abort(self) -> None:
+        """What it was about to answer is never sent."""
+        self.pause()
+        self._aborted()
+
+    def _while_recovering(self, path: str, _request: Request) -> Response | None:
+        if self.recovering and path not in ("/health", "/api/v1/executor"):
+            return answer(503, RECOVERING)
+        return None
+
+    async def _executor_call(self, request: Request) -> Response:
+        """POST /api/v1/executor, JSON over RecordIO."""
+        if request.method != "POST":
+            return only_post(request)
+        try:
+            headers = request.headers
+            calls.check_content_type(headers.get("content-type"))
+            call = calls.read(await request.body(), "executor.Call")
+            calls.validate_executor_call(call)
+            if call["type"] == "SUBSCRIBE":
+                calls.check_accept(headers.get("accept"))
+            executor = self.calls.caller(call)
+        except Refused as refusal:
+            return answer(refusal.status, refusal.text)
+        if call["type"] == "SUBSCRIBE":
+            stream = EventStream()
+            self.calls.subscribe(executor, call["subscribe"], stream)
+            return stream
+        self.calls.take(executor, call)
+        return answer(202)

@@ -1,0 +1,254 @@
+"""Containers outlive the daemon of their agent, and never the process that runs the embedded Mesos.
+
+They are real processes, in sessions of their own.  One kind is run by Mesos itself: the executor of
+command tasks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdmesos.local_mesos import process_tree
+from etcdmesos.local_mesos.model import tasks
+from etcdmesos.local_mesos.model.process import Json
+from etcdmesos.local_mesos.model.tasks import Executor
+from etcdmesos.local_mesos.process_tree import Watchdog
+
+if TYPE_CHECKING:
+    from etcdmesos.local_mesos.model.agent import Agent
+
+
+class Container:
+    """One started container; `exited` becomes the wait status of its first process."""
+
+    def __init__(self, pid: int, sandbox: Path, exited: asyncio.Future[int]) -> None:
+        self.pid = pid
+        self.sandbox = sandbox
+        self.exited = exited
+
+    @property
+    def running(self) -> bool:
+        """Has its first process not ended?"""
+        return not self.exited.done()
+
+
+class Containers:
+    """All containers of all agents of this process."""
+
+    def __init__(self, work_dir: Path) -> None:
+        self._work_dir = work_dir
+        self._running: dict[int, Container] = {}
+        self._watchdog: Watchdog | None = None
+
+    def start_watchdog(self) -> None:
+        """Start the process that ends the containers if this one is killed."""
+        self._watchdog = Watchdog(str(self._work_dir))
+
+    def start(
+        self, arguments: Sequence[str], environment: Mapping[str, str], sandbox: Path
+    ) -> Container:
+        """Start a process in its sandbox; OSError if there is no such program."""
+        with (
+            open(sandbox / "stdout", "ab") as stdout,
+            open(sandbox / "stderr", "ab") as stderr,
+        ):
+            process = subprocess.Popen(
+                arguments,
+                env=dict(environment),
+                cwd=sandbox,
+                stdin=subprocess.DEVNULL,
+                stdout=stdout,
+                stderr=stderr,
+                start_new_session=True,
+                umask=0o022,
+            )
+        if self._watchdog is not None:
+            self._watchdog.started(process.pid)
+        loop = asyncio.get_running_loop()
+        exited: asyncio.Future[int] = loop.create_future()
+        container = self._running[process.pid] = Container(process.pid, sandbox, exited)
+        watcher = threading.Thread(
+            target=self._wait, args=(process, container, loop), name="container", daemon=True
+        )
+        watcher.start()
+        return container
+
+    def _wait(
+        self,
+        process: subprocess.Popen[bytes],
+        container: Container,
+        loop: asyncio.AbstractEventLoop,
+    ) -> None:
+        # A thread per container: pidfd is not to be had on every kernel and sandbox.
+        code = process.wait()
+        status = -code if code < 0 else code << 8
+        # What is left of the container goes with its first process, as with Mesos.
+        process_tree.kill({process.pid})
+        # A closed loop means that nobody waits any more.
+        with contextlib.suppress(RuntimeError):
+            loop.call_soon_threadsafe(self._ended, container, status)
+
+    def _ended(self, container: Container, status: int) -> None:
+        del self._running[container.pid]
+        if self._watchdog is not None:
+            self._watchdog.ended(container.pid)
+        if not container.exited.done():
+            container.exited.set_result(status)
+
+    async def destroy(self, container: Container) -> int:
+        """SIGKILL the whole container and wait for its end; its wait status."""
+        if container.running:
+            await asyncio.to_thread(process_tree.kill, {container.pid})
+        return await container.exited
+
+    async def destroy_under(self, directory: Path) -> None:
+        """Destroy the containers with a sandbox under this directory."""
+        running = list(self._running.values())
+        chosen = [one for one in running if directory in one.sandbox.parents]
+        await asyncio.gather(*(self.destroy(one) for one in chosen))
+
+    async def stop(self) -> None:
+        """End everything that is left, and the watchdog."""
+        running = list(self._running.values())
+        marks = (f"{self._work_dir}{os.sep}",)
+        await asyncio.to_thread(process_tree.kill, {one.pid for one in running}, marks)
+        for container in running:
+            await container.exited
+        if self._watchdog is not None:
+            await asyncio.to_thread(self._watchdog.stop)
+            self._watchdog = None
+
+
+DEFAULT_KILL_GRACE_SECONDS = 3.0
+
+
+def outcome(wait_status: int) -> str:
+    """How Mesos words the end of a command."""
+    if os.WIFSIGNALED(wait_status):
+        name = signal.strsignal(os.WTERMSIG(wait_status))
+        return f"Command terminated with signal {name}"
+    return f"Command exited with status {os.WEXITSTATUS(wait_status)}"
+
+
+class CommandExecutor:
+    """Runs one command task.  For its agent it is process and stream at once."""
+
+    def __init__(
+        self,
+        containers: Containers,
+        container: Container,
+        executor: Executor,
+        new_uuid: Callable[[], str],
+    ) -> None:
+        self.pid = container.pid
+        self.on_end: Callable[[], None] | None = None
+        self.closed = True
+        self.ended: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._containers = containers
+        self._container = container
+        self._executor = executor
+        self._new_uuid = new_uuid
+        self._task = executor.first.info
+        self._agent: Agent | None = None
+        self._unacknowledged: list[Json] = []
+        self._killed = self._destroyed = self._over = False
+        self._jobs = [asyncio.create_task(self._watch())]
+
+    @property
+    def running(self) -> bool:
+        """Whether it has still something to say."""
+        return not self.ended.done()
+
+    def subscribe(self, agent: Agent) -> None:
+        """Speak to this life of the agent from now on; what the last one did not take, too."""
+        self._agent, self.closed = agent, False
+        updates = [{"status": status} for status in self._unacknowledged]
+        named = {"unacknowledged_tasks": [self._task], "unacknowledged_updates": updates}
+        agent.do(agent.calls.subscribe, self._executor, named, self)
+
+    def send(self, event: Json) -> None:
+        """Take an event of the executor API."""
+        if event["type"] == "LAUNCH":
+            self._say("TASK_STARTING")
+            self._say("TASK_RUNNING")
+        elif event["type"] == "KILL":
+            self._kill(event["kill"].get("kill_policy"))
+        elif event["type"] == "SHUTDOWN":
+            self._kill(None)
+        elif event["type"] == "ACKNOWLEDGED":
+            uuid = event["acknowledged"]["uuid"]
+            self._unacknowledged = [one for one in self._unacknowledged if one["uuid"] != uuid]
+            if self._over and not self._unacknowledged:
+                self._end(0)
+
+    def close(self) -> None:
+        """The agent's daemon is gone, or will hear nothing more."""
+        self.closed = True
+
+    def stop(self) -> None:
+        """Everything stops: wait for nothing any more."""
+        for job in self._jobs:
+            job.cancel()
+
+    async def destroy(self) -> None:
+        """SIGKILL of it and its command: it says no more."""
+        self._destroyed = True
+        self._end(await self._containers.destroy(self._container))
+
+    def _end(self, wait_status: int) -> None:
+        if not self.ended.done():
+            self.ended.set_result(wait_status)
+
+    def _kill(self, policy: Json | None) -> None:
+        if self._killed or self._over:
+            return
+        self._killed = True
+        if tasks.capable(self._executor.framework_info, "TASK_KILLING_STATE"):
+            self._say("TASK_KILLING")
+        period = (policy or self._task.get("kill_policy", {})).get("grace_period")
+        seconds = period["nanoseconds"] / 1e9 if period else DEFAULT_KILL_GRACE_SECONDS
+        self._jobs.append(asyncio.create_task(self._terminate(seconds)))
+
+    async def _terminate(self, grace_seconds: float) -> None:
+        found = await asyncio.to_thread(process_tree.members, {self.pid})
+        # The shell first: after its child it would exit by itself, and tell of that.
+        for pid in sorted(found, key=lambda pid: pid != self.pid):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGTERM)
+        await asyncio.wait([self._container.exited], timeout=grace_seconds)
+        await self._containers.destroy(self._container)
+
+    async def _watch(self) -> None:
+        wait_status = await asyncio.shield(self._container.exited)
+        if self._destroyed:
+            return
+        self._over = True
+        if self._killed:
+            state = "TASK_KILLED"
+        else:
+            state = "TASK_FINISHED" if wait_status == 0 else "TASK_FAILED"
+        self._say(state, outcome(wait_status))
+
+    def _say(self, state: str, message: str | None = None) -> None:
+        status = tasks.status(
+            self._executor.first.id,
+            state,
+            message=message,
+            source="SOURCE_EXECUTOR",
+            executor_id=self._executor.executor_id,
+            timestamp=time.time(),
+            uuid=self._new_uuid(),
+        )
+        self._unacknowledged.append(status)
+        if self._agent is not None and not self.closed:
+            update = {"type": "UPDATE", "update": {"status": status}}
+            self._agent.do(self._agent.calls.take, self._executor, update)

@@ -1,0 +1,217 @@
+"""Which frameworks, tasks and offers a master refuses, and in which words.  Pure."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterable
+from typing import Any
+
+from etcdmesos.local_mesos.model import resources
+from etcdmesos.local_mesos.model.process import Json, Like
+from etcdmesos.local_mesos.model.resources import Resources
+from etcdmesos.local_mesos.model.tasks import capable
+from etcdmesos.mesos.roles import role_error
+from etcdmesos.mesos.tasks import id_error
+
+_TERMS = ("executor_id", "data", "resources", "command", "framework_id", "name", "source")
+# Fields whose text is the name of an enum value and stands without quotes.
+_ENUMS = frozenset({"type", "visibility"})
+# Mesos counts nanoseconds in 64 bits.
+_SECONDS_MAX = 2**63 / 1e9
+
+
+def framework_error(info: Json, suppressed: Iterable[str]) -> str | None:
+    """Why a FrameworkInfo can't subscribe, or None."""
+    multi_role = capable(info, "MULTI_ROLE")
+    if multi_role and "role" in info:
+        return "'FrameworkInfo.role' must not be set when the framework is MULTI_ROLE capable"
+    if not multi_role and info.get("roles"):
+        return "'FrameworkInfo.roles' must not be set when the framework is not MULTI_ROLE capable"
+    roles = list(info.get("roles", [])) if multi_role else [info.get("role", "*")]
+    twice = sorted({role for role in roles if roles.count(role) > 1})
+    if twice:
+        return f"'FrameworkInfo.roles' contains duplicate items: {{ {', '.join(twice)} }}"
+    for error in filter(None, map(role_error, roles)):
+        if multi_role:
+            return f"'FrameworkInfo.roles' contains invalid role: {error}"
+        return f"'FrameworkInfo.role' is not a valid role: {error}"
+    for role in suppressed:
+        if role not in roles:
+            return f"Suppressed role '{role}' is not contained in the list of roles"
+    framework_id = info.get("id", {}).get("value")
+    if framework_id and id_error(framework_id):
+        return id_error(framework_id)
+    timeout = info["failover_timeout"]
+    if abs(timeout) > _SECONDS_MAX:
+        return f"The framework failover_timeout ({timeout:g}) is invalid"
+    return None
+
+
+def task_error(
+    task: Json,
+    *,
+    framework_id: str,
+    agent_id: str,
+    known: bool,
+    existing_executor: Like | None,
+    left: Resources,
+    role: str,
+) -> str | None:
+    """Why a task can't be launched out of `left`, or None.  `task` is normalized; `known` says
+    whether there is one of that id already."""
+    task_id = task["task_id"]["value"]
+    if wrong := id_error(task_id):
+        return wrong
+    if known:
+        return f"Task has duplicate ID: {task_id}"
+    named = task["agent_id"]["value"]
+    if named != agent_id:
+        return f"Task uses invalid agent {named} while agent {agent_id} is expected"
+    period = task.get("kill_policy", {}).get("grace_period", {}).get("nanoseconds", 0)
+    if period < 0:
+        return "Task's 'kill_policy.grace_period' must be non-negative"
+    if task.get("max_completion_time", {}).get("nanoseconds", 0) < 0:
+        return "Task's `max_completion_time` must be non-negative"
+    if ("executor" in task) == ("command" in task):
+        return "Task should have at least one (but not both) of CommandInfo or ExecutorInfo present"
+    if "executor" in task:
+        error = executor_error(task["executor"], framework_id, existing_executor)
+        if error:
+            return error
+    return _resources_error(task, existing_executor, left, role)
+
+
+def _resources_error(
+    task: Json, existing_executor: Like | None, left: Resources, role: str
+) -> str | None:
+    if not task.get("resources"):
+        return "Task uses no resources"
+    for whose, items in (
+        ("task", task["resources"]),
+        ("executor", task.get("executor", {}).get("resources", [])),
+    ):
+        roles = sorted({item["allocation_info"].get("role", role) for item in items})
+        if len(roles) > 1:
+            named = " and ".join(f"'{one}'" for one in roles)
+            return (
+                f"Invalid {whose} resources: The resources have multiple allocation roles "
+                f"({named}) but only one allocation role is allowed"
+            )
+    try:
+        amount = resources.parse(task.get("resources", []))
+        own = resources.parse(task.get("executor", {}).get("resources", []))
+    except ValueError as error:
+        return f"Task uses invalid resources: {error}"
+    wanted = amount if existing_executor is not None else amount + own
+    if not left.contains(wanted):
+        return (
+            f"Total resources {resources.describe(wanted, role)} required by task and its "
+            f"executor is more than available {resources.describe(left, role)}"
+        )
+    return None
+
+
+def executor_error(info: Json, framework_id: str, existing: Like | None) -> str | None:
+    """Why an ExecutorInfo is refused, or None."""
+    if wrong := id_error(info["executor_id"]["value"]):
+        return wrong
+    kind = info.get("type", "CUSTOM")
+    if kind == "DEFAULT" and "command" in info:
+        return "'ExecutorInfo.command' must not be set for 'DEFAULT' executor"
+    if kind == "CUSTOM" and "command" not in info:
+        return "'ExecutorInfo.command' must be set for 'CUSTOM' executor"
+    named = info.get("framework_id", {}).get("value", framework_id)
+    if named != framework_id:
+        return (
+            f"ExecutorInfo has an invalid FrameworkID (Actual: {named} vs Expected: {framework_id})"
+        )
+    period = info.get("shutdown_grace_period", {}).get("nanoseconds", 0)
+    if period < 0:
+        return "ExecutorInfo's 'shutdown_grace_period' must be non-negative"
+    if unset := _variable_error(info.get("command", {})):
+        return f"Executor's `CommandInfo` is invalid: {unset}"
+    if existing is not None and _essence(existing) != _essence(info):
+        line = "-" * 60
+        return (
+            "ExecutorInfo is not compatible with existing ExecutorInfo with same ExecutorID.\n"
+            f"{line}\nExisting ExecutorInfo:\n{protobuf_text(existing)}\n"
+            f"{line}\nExecutorInfo:\n{protobuf_text(info)}\n{line}\n"
+        )
+    return None
+
+
+def _essence(info: Like) -> Json:
+    """What Mesos compares of executors with the same id."""
+    return {name: value for name, value in info.items() if name != "shutdown_grace_period"}
+
+
+def _variable_error(command: Json) -> str | None:
+    for variable in command.get("environment", {}).get("variables", []):
+        kind = variable.get("type", "VALUE")
+        if kind.lower() not in variable:
+            return (
+                f"Environment variable '{variable['name']}' of type '{kind}' "
+                f"must have a {kind.lower()} set"
+            )
+    return None
+
+
+def normalized_task(task: Json, framework_id: str, role: str) -> Json:
+    """A TaskInfo as the master passes it on: allocation, framework id and type filled in."""
+    result = dict(task)
+    result["resources"] = resources.allocated_to(task.get("resources", []), role)
+    if "executor" in task:
+        executor = dict(task["executor"])
+        executor.setdefault("framework_id", {"value": framework_id})
+        if "resources" in executor:
+            executor["resources"] = resources.allocated_to(executor["resources"], role)
+        result["executor"] = executor
+    return result
+
+
+def offers_error(offer_ids: list[str], offers: dict[str, str]) -> str | None:
+    """Why a list of offers can't be accepted; `offers` maps those of the framework to agents."""
+    seen: set[str] = set()
+    agent: str | None = None
+    first = ""
+    for offer_id in offer_ids:
+        if offer_id not in offers:
+            return f"Offer {offer_id} is no longer valid"
+        if offer_id in seen:
+            return f"Duplicate offer {offer_id} in offer list"
+        seen.add(offer_id)
+        if agent is not None and offers[offer_id] != agent:
+            return (
+                "Aggregated offers must belong to one single agent. "
+                f"Offer {offer_id} uses agent {offers[offer_id]} and "
+                f"offer {first} uses agent {agent}"
+            )
+        agent, first = offers[offer_id], offer_id
+    return None
+
+
+def protobuf_text(value: Like, indent: str = "") -> str:
+    """A message in protobuf's text form, as it stands in Mesos' error messages."""
+    names = sorted(value, key=lambda name: _TERMS.index(name) if name in _TERMS else 9)
+    lines = []
+    for name in names:
+        items = value[name] if isinstance(value[name], list) else [value[name]]
+        for item in items:
+            if isinstance(item, dict):
+                lines.append(f"{indent}{name} {{\n{protobuf_text(item, indent + '  ')}{indent}}}\n")
+            else:
+                lines.append(f"{indent}{name}: {_scalar_text(name, item)}\n")
+    return "".join(lines)
+
+
+def _scalar_text(name: str, item: Any) -> str:
+    if isinstance(item, bool):
+        return "true" if item else "false"
+    if isinstance(item, (int, float)):
+        return resources.number(item)
+    if name in _ENUMS:
+        return str(item)
+    if name == "data":
+        item = base64.b64decode(item).decode("latin-1")
+    escaped = str(item).replace("\\", "\\\\").replace('"', '\\"')
+    return f'"{escaped}"'

@@ -1,0 +1,301 @@
+"""What can't work is refused before anything starts, in one line.
+
+Here are the options of an embedded Mesos, and the flags that equal daemons would have.  Pure.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, fields
+from typing import Any
+
+from etcdmesos.local_mesos.model import offers, resources
+from etcdmesos.local_mesos.model.process import AgentSettings, MasterSettings
+from etcdmesos.local_mesos.model.resources import Resources, duration
+
+AGENTS_MAX = 200
+MASTERS_MAX = 5
+PORTS_PER_AGENT = 100
+
+
+@dataclass(frozen=True, kw_only=True)
+class Options:
+    """How many of what, where; times in seconds.
+
+    Ports: 0 asks for a free one. `control_port` None is `master_port` + 1 (free if that is
+    0). Agent n offers the n-th hundred of ports from `first_port` on. `attributes` are as
+    mesos-agent takes them, where `%n` stands for the number of the agent; `domains` are
+    `region/zone`. Of several, agents take each in turn. The master is in the first domain.
+    With `zk`, as mesos-master takes it, `masters` contend there and the first one leads.
+    """
+
+    master_port: int = 5050
+    control_port: int | None = None
+    zk: str = ""
+    masters: int = 1
+    agents: int = 5
+    agent_port: int = 5051
+    cpus: float = 4
+    mem: float = 4096
+    disk: float = 8192
+    first_port: int = 31000
+    attributes: Sequence[str] = ("rack:r1;node:n%n", "rack:r0;node:n%n")
+    domains: Sequence[str] = ()
+    heartbeat_interval: float = 15.0
+    allocation_interval: float = 1.0
+    ping_timeout: float = 15.0
+    ping_timeouts_max: int = 5
+    reregister_timeout: float = 600.0
+    executor_registration_timeout: float = 60.0
+    executor_reregistration_timeout: float = 2.0
+    executor_shutdown_grace_period: float = 5.0
+    recovery_timeout: float = 900.0
+    update_retry: float = 10.0
+    registration_backoff: float = 0.5
+    seed: int | None = None
+
+    def __post_init__(self) -> None:
+        """Refuse, in one line, what can't work."""
+        for name in ("master_port", "control_port", "agent_port"):
+            port = getattr(self, name)
+            if port is not None and not 0 <= port <= 65535:
+                raise ValueError(f"{name} must be between 0 and 65535, not {port}")
+        if not 0 <= self.agents <= AGENTS_MAX:
+            raise ValueError(f"agents must be between 0 and {AGENTS_MAX}, not {self.agents}")
+        if self.control_port and self.control_port == self.master_port:
+            raise ValueError(f"control_port and master_port are both {self.master_port}")
+        if not 1 <= self.masters <= MASTERS_MAX:
+            raise ValueError(f"masters must be between 1 and {MASTERS_MAX}, not {self.masters}")
+        if self.zk:
+            servers_and_path(self.zk)
+        elif self.masters > 1:
+            raise ValueError(
+                f"{self.masters} masters need zk=zk://host:port/mesos to elect a leader"
+            )
+        last_port = self.first_port + self.agents * PORTS_PER_AGENT - 1
+        if self.first_port < 1 or last_port > 65535:
+            raise ValueError(f"agents would offer ports {self.first_port} to {last_port}")
+        positive = [one.name for one in fields(self) if one.type == "float"]
+        for name in [*positive, "ping_timeouts_max"]:
+            value = getattr(self, name)
+            if not value > 0:
+                raise ValueError(f"{name} must be more than 0, not {value}")
+        for number in range(1, self.agents + 1):
+            self.agent_info(number)
+
+    def effective_control_port(self) -> int:
+        """Where the control API listens."""
+        if self.control_port is not None:
+            return self.control_port
+        return self.master_port + 1 if self.master_port else 0
+
+    def master_settings(self) -> MasterSettings:
+        """The master's part."""
+        return MasterSettings(
+            heartbeat_interval=self.heartbeat_interval,
+            allocation_interval=self.allocation_interval,
+            ping_timeout=self.ping_timeout,
+            ping_timeouts_max=self.ping_timeouts_max,
+            reregister_timeout=self.reregister_timeout,
+            region=offers.region({"domain": self.domain(1) or {}}),
+        )
+
+    def agent_settings(self) -> AgentSettings:
+        """The part of all agents."""
+        return AgentSettings(
+            registration_timeout=self.executor_registration_timeout,
+            reregistration_timeout=self.executor_reregistration_timeout,
+            shutdown_grace=self.executor_shutdown_grace_period,
+            recovery_timeout=self.recovery_timeout,
+            update_retry=self.update_retry,
+            registration_backoff=self.registration_backoff,
+        )
+
+    def agent_info(self, number: int) -> Json:
+        """The AgentInfo of the agent with this number, counted from 1."""
+        info: Json = {
+            "hostname": f"127.0.0.{10 + number}",
+            "port": self.agent_port,
+            "resources": resources.render(self.total(number)),
+        }
+        if self.attributes:
+            text = self.attributes[(number - 1) % len(self.attributes)]
+            info["attributes"] = render_attributes(
+                parse_attributes(text.replace("%n", str(number)))
+            )
+        domain = self.domain(number)
+        return {**info, "domain": domain} if domain else info
+
+    def total(self, number: int) -> Resources:
+        """All that this agent has."""
+        first = self.first_port + (number - 1) * PORTS_PER_AGENT
+        amounts = {"cpus": self.cpus, "mem": self.mem, "disk": self.disk}
+        scalars = {name: round(amount * 1000) for name, amount in amounts.items()}
+        return Resources(scalars, {"ports": ((first, first + PORTS_PER_AGENT - 1),)})
+
+    def domain(self, number: int) -> Json | None:
+        """Of the agent with this number; the master is in that of the first."""
+        if not self.domains:
+            return None
+        return domain_info(self.domains[(number - 1) % len(self.domains)])
+
+
+_COMMON = {
+    "authenticate_http_readonly": "false",
+    "authenticate_http_readwrite": "false",
+    "help": "false",
+    "hostname_lookup": "true",
+    "initialize_driver_logging": "true",
+    "logbufsecs": "0",
+    "logging_level": "INFO",
+    "memory_profiling": "false",
+    "quiet": "false",
+    "version": "false",
+    "zk_session_timeout": "10secs",
+}
+
+
+def master_flags(
+    *, port: int, host: str, cluster: str, work_dir: str, allocation: float, ping: float, pings: int
+) -> dict[str, str]:
+    """The flags an equal mesos-master would have been started with."""
+    return dict(
+        sorted(
+            {
+                **_COMMON,
+                "agent_ping_timeout": duration(ping),
+                "agent_reregister_timeout": "10mins",
+                "allocation_interval": duration(allocation),
+                "allocator": "hierarchical",
+                "authenticate_agents": "false",
+                "authenticate_frameworks": "false",
+                "authenticate_http_frameworks": "false",
+                "authenticators": "crammd5",
+                "authorizers": "local",
+                "cluster": cluster,
+                "framework_sorter": "drf",
+                "hostname": host,
+                "http_authenticators": "basic",
+                "ip": host,
+                "max_agent_ping_timeouts": str(pings),
+                "max_completed_frameworks": "50",
+                "max_completed_tasks_per_framework": "1000",
+                "min_allocatable_resources": "cpus:0.01|mem:32",
+                "port": str(port),
+                "registry": "in_memory",
+                "role_sorter": "drf",
+                "root_submissions": "true",
+                "work_dir": work_dir,
+            }.items()
+        )
+    )
+
+
+def agent_flags(
+    *,
+    port: int,
+    host: str,
+    master: str,
+    work_dir: str,
+    resources: str,
+    attributes: str,
+    domain: str,
+    durations: dict[str, float],
+) -> dict[str, str]:
+    """The flags an equal mesos-agent would have been started with."""
+    return dict(
+        sorted(
+            {
+                **_COMMON,
+                "attributes": attributes,
+                "authenticatee": "crammd5",
+                "authorizer": "local",
+                "containerizers": "mesos",
+                "default_role": "*",
+                **({"domain": domain} if domain else {}),
+                "fetcher_cache_dir": f"{work_dir}/fetch",
+                "hostname": host,
+                "http_command_executor": "false",
+                "ip": host,
+                "isolation": "posix/cpu,posix/mem",
+                "launcher": "posix",
+                "master": master,
+                "port": str(port),
+                "recover": "reconnect",
+                "resources": resources,
+                "strict": "true",
+                "switch_user": "false",
+                "work_dir": work_dir,
+                **{name: duration(seconds) for name, seconds in durations.items()},
+            }.items()
+        )
+    )
+
+
+def servers_and_path(url: str) -> tuple[str, str]:
+    """(h1:2181,h2:2181 and /mesos) of zk://h1:2181,h2:2181/mesos.  Raises ValueError."""
+    servers, slash, path = url.removeprefix("zk://").partition("/")
+    if not url.startswith("zk://") or not servers or "@" in url or not (slash and path.strip("/")):
+        raise ValueError("zk must be zk://host:port,host:port/path, without credentials")
+    return servers, "/" + path.strip("/")
+
+
+Json = dict[str, Any]
+
+_RANGES = re.compile(r"\[(\d+-\d+(?:,\s*\d+-\d+)*)\]")
+_SET = re.compile(r"\{(.*)\}")
+
+
+def parse_attributes(text: str) -> dict[str, str]:
+    """`name:value;name:value`, as mesos-agent's --attributes. Raises ValueError."""
+    found = {}
+    for part in filter(None, (part.strip() for part in text.split(";"))):
+        name, colon, value = part.partition(":")
+        if not (name.strip() and colon and value.strip()):
+            raise ValueError(f"attribute '{part}' must be name:value")
+        found[name.strip()] = value.strip()
+    return found
+
+
+def render_attributes(attributes: dict[str, str]) -> list[Json]:
+    """As in AgentInfo and in offers; Mesos guesses the type from the value."""
+    return [{"name": name, **_typed(value)} for name, value in attributes.items()]
+
+
+def _typed(value: str) -> Json:
+    if match := _RANGES.fullmatch(value):
+        pairs = [pair.strip().split("-") for pair in match[1].split(",")]
+        shown = [{"begin": int(begin), "end": int(end)} for begin, end in pairs]
+        return {"type": "RANGES", "ranges": {"range": shown}}
+    if match := _SET.fullmatch(value):
+        return {"type": "SET", "set": {"item": [item.strip() for item in match[1].split(",")]}}
+    if re.fullmatch(r"[+-]?\d+(\.\d*)?", value):
+        return {"type": "SCALAR", "scalar": {"value": float(value)}}
+    return {"type": "TEXT", "text": {"value": value}}
+
+
+def short_attributes(rendered: list[Json]) -> Json:
+    """As the object that /state shows: numbers as such, all else as text."""
+    return {one["name"]: _SHORT[one["type"]](one) for one in rendered}
+
+
+def _short_ranges(one: Json) -> str:
+    pairs = [f"{pair['begin']}-{pair['end']}" for pair in one["ranges"]["range"]]
+    return f"[{', '.join(pairs)}]"
+
+
+_SHORT: dict[str, Callable[[Json], Any]] = {
+    "RANGES": _short_ranges,
+    "SET": lambda one: "{" + ", ".join(one["set"]["item"]) + "}",
+    "SCALAR": lambda one: one["scalar"]["value"],
+    "TEXT": lambda one: one["text"]["value"],
+}
+
+
+def domain_info(text: str) -> Json:
+    """A DomainInfo from `region/zone`. Raises ValueError."""
+    region, slash, zone = text.partition("/")
+    if not (region and slash and zone):
+        raise ValueError(f"domain '{text}' must be region/zone")
+    return {"fault_domain": {"region": {"name": region}, "zone": {"name": zone}}}
