@@ -1,5 +1,6 @@
-"""What a backup is called, what is known of it, which ones may go: pure.
+"""Data types and rules for backups and the change log, without I/O.
 
-Where backups lie and how they get there is in `etcdmesos.adapters.backups`, when one is taken in
-`etcdmesos.cluster.backups`.
+This package names backups, defines their stored formats, plans restores, and decides which backups
+may be deleted.  `etcdmesos.adapters.backups` reads and writes the files, and
+`etcdmesos.cluster.backups` decides when to take a backup.
 """

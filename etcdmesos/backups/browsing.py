@@ -1,6 +1,6 @@
-"""Reads a period of the change log, oldest first, across reseeds and restores.
+"""Read a period of the change log, oldest first, across reseeds and restores.
 
-One segment is in memory at a time.
+Only one segment is in memory at a time.
 """
 
 from __future__ import annotations
@@ -12,40 +12,44 @@ from attrs import frozen
 
 from etcdmesos.backups.changes import BadSegment, Revision, extent_order
 from etcdmesos.backups.log import Log, Mark, path_of
-from etcdmesos.backups.log_folders import Filed, Part
+from etcdmesos.backups.log_folders import LogListing, SegmentRef
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.repository import RepositoryView
 
 
 @frozen(kw_only=True)
 class Period:
-    """Both ends are included; None is open."""
+    """A range of times or revisions.  Both ends are included, and None leaves an end open."""
 
     since: Moment | None = None
     until: Moment | None = None
 
     def begins_after(self, revision: int, at: float) -> bool:
+        """Return whether `revision`, written at the Unix time `at`, is before the period."""
         since = self.since
         if since is None:
             return False
         return revision < since.revision if since.revision else at < (since.time or math.inf)
 
     def ends_before(self, revision: int, at: float) -> bool:
+        """Return whether `revision`, written at the Unix time `at`, is after the period."""
         until = self.until
         if until is None:
             return False
         return revision > until.revision if until.revision else at > (until.time or math.inf)
 
     def has(self, revision: int, at: float) -> bool:
+        """Return whether `revision`, written at the Unix time `at`, is within the period."""
         return not (self.begins_after(revision, at) or self.ends_before(revision, at))
 
 
 @frozen(kw_only=True)
 class Start:
-    """A cluster's log begins: the oldest that is kept, or that of a reseed or restore."""
+    """The point at which a cluster's log begins."""
 
     mark: Mark
     first: bool
+    """True for the oldest log that is kept, and False for one that a reseed or restore began."""
 
 
 @frozen(kw_only=True)
@@ -55,7 +59,7 @@ class Gap:
     after: Mark
     last: Mark
     damage: str
-    """Which segment is damaged; "" if there is none for these revisions."""
+    """The path and fault of the damaged segment; "" if no segment has these revisions."""
 
 
 @frozen(kw_only=True)
@@ -63,7 +67,7 @@ class Excerpt:
     """The part of one timeline's log that a period needs."""
 
     log: Log
-    segments: Sequence[Filed]
+    segments: Sequence[SegmentRef]
     start: Mark
     """Where the log begins, or any point before the period."""
     end: Mark
@@ -71,63 +75,72 @@ class Excerpt:
 
 
 def excerpts(repository: RepositoryView, origin: str, period: Period) -> list[Excerpt]:
-    """Of that installation and of those that it was restored from, oldest first."""
-    found: list[Excerpt] = []
+    """Return the parts of the log that cover `period`, oldest first.
+
+    They come from the installation `origin`, and from the installations that it was restored from.
+    """
+    oldest_first: list[Excerpt] = []
     for timeline in repository.lineage(origin):
         log = repository.log(timeline)
-        backups, segments = _part(log, period)
+        backups, segments = _listing_for(log, period)
         if not segments:
             continue
         start = min(
             *(Mark(backup.revision, backup.taken_at) for backup in backups),
             *(Mark(extent.after, extent.since) for extent, _ in segments),
         )
-        found.insert(0, Excerpt(log=log, segments=segments, start=start, end=log.end()))
+        oldest_first.insert(0, Excerpt(log=log, segments=segments, start=start, end=log.end()))
         if period.since is not None and start.at < period.since.time:
             break
-    return found
+    return oldest_first
 
 
-def _part(log: Log, period: Period) -> Part:
+def _listing_for(log: Log, period: Period) -> LogListing:
+    """List the backups and segments that `period` needs, by revision or else by time."""
     since, until = period.since, period.until or END
     if (since or until).revision:
         return log.by_revision(since.revision - 1 if since else 0, until.revision or math.inf)
-    first = -math.inf if since is None else since.time or math.inf
-    return log.by_time(first, max(first, until.time or math.inf))
+    start_time = -math.inf if since is None else since.time or math.inf
+    return log.by_time(start_time, max(start_time, until.time or math.inf))
 
 
 def browse(excerpt: Excerpt, period: Period, *, first: bool) -> Iterator[Revision | Gap | Start]:
-    """What `excerpt` has in `period`.  Raises TargetFailed and NoKey."""
+    """Yield the revisions that `excerpt` has in `period`, with the log's start and its gaps.
+
+    `first` says whether this is the oldest excerpt.  A damaged segment is reported as a gap, unless
+    an overlapping segment has its revisions.  Raises TargetFailed and NoKey.
+    """
     if period.has(excerpt.start.revision, excerpt.start.at):
         yield Start(mark=excerpt.start, first=first)
-    done, damage = excerpt.start, ""
-    for filed in sorted(excerpt.segments, key=lambda filed: extent_order(filed.extent)):
-        extent = filed.extent
+    read_up_to, damage = excerpt.start, ""
+    for ref in sorted(excerpt.segments, key=lambda ref: extent_order(ref.extent)):
+        extent = ref.extent
         start = Mark(revision=extent.after, at=extent.since)
         end = Mark(revision=extent.last, at=extent.until)
-        outside = period.begins_after(end.revision, end.at) or period.ends_before(
+        outside_period = period.begins_after(end.revision, end.at) or period.ends_before(
             start.revision + 1, start.at
         )
         revisions: Iterator[Revision] = iter(())
-        if end.revision > max(start.revision, done.revision) and not outside:
+        if end.revision > max(start.revision, read_up_to.revision) and not outside_period:
             try:
-                revisions = iter(excerpt.log.read(filed).revisions)
+                revisions = iter(excerpt.log.read(ref).revisions)
             except BadSegment as error:
-                damage = damage or f"{path_of(filed.folder, extent)} {error}"
+                damage = damage or f"{path_of(ref.folder, extent)} {error}"
                 continue
-        yield from _gap(done, start, damage, period)
-        for one in revisions:
-            if one.number > done.revision and period.has(one.number, one.at):
-                yield one
-        if end.revision > done.revision:
+        yield from _gap_between(read_up_to, start, damage, period)
+        for revision in revisions:
+            if revision.number > read_up_to.revision and period.has(revision.number, revision.at):
+                yield revision
+        if end.revision > read_up_to.revision:
             damage = ""
-        done = max(done, end)
-    yield from _gap(done, excerpt.end, damage, period)
+        read_up_to = max(read_up_to, end)
+    yield from _gap_between(read_up_to, excerpt.end, damage, period)
 
 
-def _gap(after: Mark, last: Mark, damage: str, period: Period) -> Iterator[Gap]:
-    outside = period.begins_after(last.revision, last.at) or period.ends_before(
+def _gap_between(after: Mark, last: Mark, damage: str, period: Period) -> Iterator[Gap]:
+    """Yield a Gap if there are revisions between `after` and `last`, and `period` touches them."""
+    outside_period = period.begins_after(last.revision, last.at) or period.ends_before(
         after.revision + 1, after.at
     )
-    if after.revision < last.revision and not outside:
+    if after.revision < last.revision and not outside_period:
         yield Gap(after=after, last=last, damage=damage)

@@ -1,7 +1,7 @@
-"""How the scheduler sends revisions of the change log to an executor.
+"""The format in which the scheduler sends revisions of the change log to an executor.
 
-The stream is a series of segments, each with its own hash.  Before each stand the revisions that it
-covers and its length.  Neither side holds more than one segment in memory.
+The stream is a series of segments, each with its own hash.  A header before each segment gives its
+revisions and its length.  Neither side holds more than one segment in memory.
 """
 
 from __future__ import annotations
@@ -19,48 +19,55 @@ from etcdmesos.backups.changes import (
     encode,
 )
 
-_HEAD = struct.Struct(">QQQ")
-"""The revision before the segment, its last revision, and its length in bytes."""
-_PART_BYTES = 1024 * 1024
-"""A segment ends with the revision that takes it above this."""
+_HEADER = struct.Struct(">QQQ")
+"""The header has the revision before the segment, its last revision, and its length in bytes."""
+_SEGMENT_BYTES = 1024 * 1024
+"""A segment ends with the revision that makes it reach this size."""
 
 
 def encode_stream(cluster_id: str, revisions: Iterable[Revision]) -> Iterator[bytes]:
-    """The blocks to send for these consecutive revisions."""
-    part: list[Revision] = []
+    """Yield the blocks to send for these consecutive revisions, one block per segment."""
+    batch: list[Revision] = []
     size = 0
     for revision in revisions:
-        part.append(revision)
+        batch.append(revision)
         size += revision.size
-        if size >= _PART_BYTES:
-            yield _encoded(cluster_id, part)
-            part, size = [], 0
-    if part:
-        yield _encoded(cluster_id, part)
+        if size >= _SEGMENT_BYTES:
+            yield _encode_block(cluster_id, batch)
+            batch, size = [], 0
+    if batch:
+        yield _encode_block(cluster_id, batch)
 
 
-def _encoded(cluster_id: str, part: list[Revision]) -> bytes:
-    extent = _extent(part[0].number - 1, part[-1].number)
-    data = encode(Segment(cluster_id=cluster_id, extent=extent, revisions=tuple(part)))
-    return _HEAD.pack(extent.after, extent.last, len(data)) + data
+def _encode_block(cluster_id: str, revisions: list[Revision]) -> bytes:
+    """Encode `revisions` as one segment, preceded by its header."""
+    extent = _untimed_extent(revisions[0].number - 1, revisions[-1].number)
+    data = encode(Segment(cluster_id=cluster_id, extent=extent, revisions=tuple(revisions)))
+    return _HEADER.pack(extent.after, extent.last, len(data)) + data
 
 
-def _extent(after: int, last: int) -> Extent:
+def _untimed_extent(after: int, last: int) -> Extent:
+    """Return an extent without times, which the stream does not need."""
     return Extent(after=after, last=last, since=0.0, until=0.0)
 
 
 def decode_stream(cluster_id: str, blocks: Iterable[bytes]) -> Iterator[Revision]:
-    """The revisions in these blocks, which must be of that cluster.  Raises BadSegment."""
+    """Yield the revisions in `blocks`, which may be split at any byte.
+
+    Raises BadSegment if the stream is damaged, is cut off, or belongs to another cluster.
+    """
     pending = bytearray()
     for block in blocks:
         pending += block
-        while len(pending) >= _HEAD.size:
-            after, last, length = _HEAD.unpack_from(pending)
+        while len(pending) >= _HEADER.size:
+            after, last, length = _HEADER.unpack_from(pending)
             if length > LARGEST_BYTES:
                 raise BadSegment("is damaged: its length is wrong")
-            if len(pending) < (end := _HEAD.size + length):
+            if len(pending) < (end := _HEADER.size + length):
                 break
-            segment = decode(bytes(pending[_HEAD.size : end]), cluster_id, _extent(after, last))
+            segment = decode(
+                bytes(pending[_HEADER.size : end]), cluster_id, _untimed_extent(after, last)
+            )
             del pending[:end]
             yield from segment.revisions
     if pending:

@@ -1,8 +1,8 @@
-"""The change log's values, and the format of its segments.
+"""The data types of the change log, and the file format of its segments.
 
-A segment holds consecutive revisions of one cluster.  Its file is a line of JSON, the revisions,
-and the SHA-256 of all before it.  Its name says which revisions and times it covers, so a listing
-is enough to plan a restore.
+A segment holds consecutive revisions of one cluster.  Its file has a line of JSON, then the
+revisions, then the SHA-256 of both.  The file name gives the revisions and times that the segment
+covers, so a listing is enough to plan a restore.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Change(NamedTuple):
 
     deleted: bool
     entry: bytes
-    """The KeyValue message as etcd stores it; for a delete it has the key alone."""
+    """The KeyValue message as etcd stores it.  For a delete, it has only the key."""
 
 
 class Revision(NamedTuple):
@@ -35,18 +35,18 @@ class Revision(NamedTuple):
 
     number: int
     at: float
-    """When it reached the scheduler, in Unix time."""
+    """The Unix time at which the revision reached the scheduler."""
     changes: tuple[Change, ...]
     leases: tuple[tuple[int, int], ...] = ()
     """The ID (unsigned) of each lease that its puts use, and its TTL in seconds; 0 if unknown."""
 
     @property
     def size(self) -> int:
-        """About how many bytes of memory it takes."""
+        """Estimate how many bytes of memory the revision takes."""
         return 200 + sum(100 + len(change.entry) for change in self.changes)
 
     def with_ttls(self, ttls: Mapping[int, int]) -> Revision:
-        """With these TTLs, by lease, in place of unknown ones."""
+        """Return a copy whose unknown TTLs are filled in from `ttls` (seconds by lease ID)."""
         leases = tuple((lease, ttl or ttls.get(lease, 0)) for lease, ttl in self.leases)
         return self._replace(leases=leases)
 
@@ -60,55 +60,62 @@ class Ttl(NamedTuple):
 
 
 def by_revision(ttls: Iterable[Ttl]) -> dict[int, dict[int, int]]:
-    """The seconds by revision and lease."""
-    found: dict[int, dict[int, int]] = {}
+    """Group the TTLs as {revision: {lease ID: seconds}}."""
+    grouped: dict[int, dict[int, int]] = {}
     for revision, lease, seconds in ttls:
-        found.setdefault(revision, {})[lease] = seconds
-    return found
+        grouped.setdefault(revision, {})[lease] = seconds
+    return grouped
 
 
 class ClockStep(NamedTuple):
-    """From `since` in the log's time, the system clock was ahead of that by `seconds`."""
+    """A jump of the scheduler's system clock, which the log's timestamps do not follow.
+
+    From the log's time `since`, the system clock was ahead of the log's time by `seconds`.
+    """
 
     since: float
     seconds: float
 
 
 SEGMENT = ".seg"
+"""The suffix of a segment's file."""
 LARGEST_BYTES = 512 * 1024 * 1024
-"""No segment is larger, so a larger one is not read into memory."""
+"""No valid segment is larger than this, so a larger file is not read into memory."""
 _NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,15})-(\d{1,15})(-resumed)?(-closed)?\.seg")
 
 
 @frozen(kw_only=True, order=True)
 class Extent:
-    """What a segment covers.  At `since` the cluster had revision `after` or a newer one, and at
-    `until` it had `last`."""
+    """The revisions and times that a segment covers: those above `after`, up to `last`.
+
+    At `since` the cluster had revision `after` or a newer one, and at `until` it had `last`.
+    """
 
     after: int
     last: int
     since: float
     until: float
-    """Unix times, to the millisecond."""
+    """`since` and `until` are Unix times, precise to the millisecond."""
     closed: bool = False
-    """The cluster was stopped for good at `last`."""
+    """Whether the cluster was closed at `last`, so that it accepts no later writes."""
     resumed: bool = False
-    """The revisions just before it were never stored, so no segment is missing there."""
+    """Whether the preceding revisions were never stored.  Such a gap is not a lost segment."""
 
     @property
     def file(self) -> str:
+        """Return the name of the segment's file."""
         times = f"{round(self.since * 1000)}-{round(self.until * 1000)}"
-        marks = "-resumed" * self.resumed + "-closed" * self.closed
-        return f"{self.after}-{self.last}-{times}{marks}{SEGMENT}"
+        flags = "-resumed" * self.resumed + "-closed" * self.closed
+        return f"{self.after}-{self.last}-{times}{flags}{SEGMENT}"
 
     @classmethod
     def of_file(cls, file: str) -> Extent | None:
-        """None if that is not the name of a segment."""
+        """Parse a segment's file name.  Return None if `file` is not a valid one."""
         match = _NAME.fullmatch(file)
         if match is None:
             return None
         after, last, since, until = map(int, match.groups()[:4])
-        found = cls(
+        extent = cls(
             after=after,
             last=last,
             since=since / 1000,
@@ -116,8 +123,8 @@ class Extent:
             resumed=bool(match[5]),
             closed=bool(match[6]),
         )
-        plausible = after <= last and found.since <= found.until < YEAR_10000
-        return found if plausible and found.file == file else None
+        plausible = after <= last and extent.since <= extent.until < YEAR_10000
+        return extent if plausible and extent.file == file else None
 
 
 extent_order = attrgetter(*fields_dict(Extent))
@@ -132,16 +139,16 @@ class Segment:
     extent: Extent
     revisions: Sequence[Revision] = ()
     users: tuple[tuple[float, Users], ...] = ()
-    """Since when the users have been in which state, oldest first."""
+    """Each state of etcd's users, with the Unix time at which it began, oldest first."""
     unwatched: tuple[tuple[float, float], ...] = ()
-    """From when to when no member answered, if revisions arrived afterwards.  Those may have been
-    written at any time in between."""
+    """The periods (start, end) in which no member answered, if revisions arrived afterwards.  Those
+    revisions may have been written at any time in the period."""
     late_ttls: tuple[Ttl, ...] = ()
-    """For revisions of earlier segments."""
+    """TTLs for revisions that earlier segments have stored without them."""
     awaits_ttls: int = 0
     """The oldest revision for which a later segment may have a TTL; 0 if there is none."""
     clock_step: ClockStep | None = None
-    """The step that lasted when the segment was made."""
+    """The jump of the system clock that was in effect when the segment was made, if any."""
 
 
 class Missed(EtcdMesosError):
@@ -149,20 +156,24 @@ class Missed(EtcdMesosError):
 
 
 class BadSegment(EtcdMesosError):
-    """The file is not the segment that its name says; the rest of a sentence about it."""
+    """A file is not the segment that its name says.
+
+    The message continues a sentence that begins with the file's name, such as "is damaged: ...".
+    """
 
 
 FORMAT = 1
 _REVISION = struct.Struct(">dII")
-"""Time, number of changes, number of leases."""
+"""A revision begins with its time, its number of changes, and its number of leases."""
 _CHANGE = struct.Struct(">?I")
-"""Whether it is a delete, length of the entry."""
+"""A change begins with whether it is a delete, and the length of its entry."""
 _LEASE = struct.Struct(">QQ")
+"""A lease is stored as its ID and its TTL in seconds."""
 _HASH_BYTES = hashlib.sha256().digest_size
 
 
 def encode(segment: Segment) -> bytes:
-    """`segment` as it is stored."""
+    """Return the content of the segment's file."""
     header = {
         "format": FORMAT,
         "cluster_id": segment.cluster_id,
@@ -188,7 +199,11 @@ def encode(segment: Segment) -> bytes:
 
 
 def decode(data: bytes, cluster_id: str, extent: Extent) -> Segment:
-    """The segment in `data`, which must be of that cluster and extent.  Raises BadSegment."""
+    """Parse a segment's file.  Its revisions are decoded only when they are used.
+
+    Raises BadSegment if `data` is damaged, has a newer format, or is not the segment of this
+    cluster and extent.
+    """
     if hashlib.sha256(memoryview(data)[:-_HASH_BYTES]).digest() != data[-_HASH_BYTES:]:
         raise BadSegment("is damaged: its checksum does not match")
     try:
@@ -198,17 +213,19 @@ def decode(data: bytes, cluster_id: str, extent: Extent) -> Segment:
             raise BadSegment("was written by a newer version")
         if (header["cluster_id"], header["file"]) != (cluster_id, extent.file):
             raise BadSegment("is damaged: it holds another segment")
-        offsets = _offsets(data, start, extent.last - extent.after)
+        offsets = _revision_offsets(data, start, extent.last - extent.after)
         step = header.get("clock_step")
         return Segment(
             cluster_id=cluster_id,
             extent=extent,
-            revisions=_Stored(data, range(extent.after + 1, extent.last + 1), offsets),
+            revisions=_LazyRevisions(data, range(extent.after + 1, extent.last + 1), offsets),
             users=tuple(
                 (float(at), Users(int(revision), None if enabled is None else bool(enabled)))
                 for at, revision, enabled in header["users"]
             ),
-            unwatched=tuple((float(a), float(b)) for a, b in header.get("unwatched", ())),
+            unwatched=tuple(
+                (float(since), float(until)) for since, until in header.get("unwatched", ())
+            ),
             late_ttls=tuple(Ttl(*map(int, ttl)) for ttl in header.get("late_ttls", ())),
             awaits_ttls=int(header.get("awaits_ttls", 0)),
             clock_step=ClockStep(*map(float, step)) if step else None,
@@ -217,25 +234,31 @@ def decode(data: bytes, cluster_id: str, extent: Extent) -> Segment:
         raise BadSegment("is damaged: it cannot be read") from None
 
 
-def _offsets(data: bytes, at: int, count: int) -> list[int]:
-    """Where each revision begins.  Raises ValueError and struct.error."""
+def _revision_offsets(data: bytes, offset: int, count: int) -> list[int]:
+    """Return the offset in `data` of each of the `count` revisions that begin at `offset`.
+
+    Raises ValueError or struct.error if the revisions do not end exactly at the checksum.
+    """
     offsets = []
     for _ in range(count):
-        offsets.append(at)
-        _, changes, leases = _REVISION.unpack_from(data, at)
-        at += _REVISION.size
-        while changes:
-            at += _CHANGE.size + _CHANGE.unpack_from(data, at)[1]
-            changes -= 1
-        at += leases * _LEASE.size
-    if at != len(data) - _HASH_BYTES:
+        offsets.append(offset)
+        _, change_count, lease_count = _REVISION.unpack_from(data, offset)
+        offset += _REVISION.size
+        while change_count:
+            offset += _CHANGE.size + _CHANGE.unpack_from(data, offset)[1]
+            change_count -= 1
+        offset += lease_count * _LEASE.size
+    if offset != len(data) - _HASH_BYTES:
         raise ValueError("its length is wrong")
     return offsets
 
 
-class _Stored(Sequence[Revision]):
-    """Revisions that are decoded when they are used.  As a tuple they would take more memory, and
-    keep the garbage collector busy for an eighth of a restore."""
+class _LazyRevisions(Sequence[Revision]):
+    """A segment's revisions, which are decoded only when they are used.
+
+    As a tuple they would take more memory, and keep the garbage collector busy for an eighth of a
+    restore.
+    """
 
     def __init__(self, data: bytes, numbers: range, offsets: list[int]) -> None:
         self._data, self._numbers, self._offsets = data, numbers, offsets
@@ -252,28 +275,31 @@ class _Stored(Sequence[Revision]):
     @overload
     def __getitem__(self, index: int) -> Revision: ...
     @overload
-    def __getitem__(self, index: slice) -> _Stored: ...
-    def __getitem__(self, index: int | slice) -> Revision | _Stored:
+    def __getitem__(self, index: slice) -> _LazyRevisions: ...
+    def __getitem__(self, index: int | slice) -> Revision | _LazyRevisions:
         if isinstance(index, slice):
-            return _Stored(self._data, self._numbers[index], self._offsets[index])
+            return _LazyRevisions(self._data, self._numbers[index], self._offsets[index])
         position = range(len(self))[index]
         return next(iter(self[position : position + 1]))
 
     def __iter__(self) -> Iterator[Revision]:
-        data, new = self._data, tuple.__new__  # a NamedTuple's own constructor is much slower
-        revision_at, change_at = _REVISION.unpack_from, _CHANGE.unpack_from
+        """Decode the revisions one at a time.  A restore runs this loop for every change."""
+        data, new_tuple = self._data, tuple.__new__  # a NamedTuple's own constructor is much slower
+        unpack_revision, unpack_change = _REVISION.unpack_from, _CHANGE.unpack_from
         revision_size, change_size = _REVISION.size, _CHANGE.size
-        for number, at in zip(self._numbers, self._offsets, strict=True):
-            time, change_count, lease_count = revision_at(data, at)
-            at += revision_size
+        for number, offset in zip(self._numbers, self._offsets, strict=True):
+            time, change_count, lease_count = unpack_revision(data, offset)
+            offset += revision_size
             changes = []
             while change_count:
-                deleted, length = change_at(data, at)
-                start = at + change_size
-                at = start + length
-                changes.append(new(Change, (deleted, data[start:at])))
+                deleted, length = unpack_change(data, offset)
+                start = offset + change_size
+                offset = start + length
+                changes.append(new_tuple(Change, (deleted, data[start:offset])))
                 change_count -= 1
             leases: tuple[tuple[int, int], ...] = ()
             if lease_count:
-                leases = tuple(_LEASE.iter_unpack(data[at : at + lease_count * _LEASE.size]))
-            yield new(Revision, (number, time, tuple(changes), leases))
+                leases = tuple(
+                    _LEASE.iter_unpack(data[offset : offset + lease_count * _LEASE.size])
+                )
+            yield new_tuple(Revision, (number, time, tuple(changes), leases))

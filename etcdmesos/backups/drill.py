@@ -1,4 +1,7 @@
-"""The result of a restore drill.  It is stored beside the backup, whose manifest never changes."""
+"""The result of a restore drill, which restores a backup into a scratch etcd to test it.
+
+The result has its own file next to the backup, because a manifest never changes.
+"""
 
 from __future__ import annotations
 
@@ -12,20 +15,20 @@ from etcdmesos.errors import EtcdMesosError
 from etcdmesos.units import YEAR_10000, iso
 
 DRILL = ".drill"
-"""The suffix of its file."""
+"""The suffix of the file with a drill's result."""
 
 
 class NotRestorable(EtcdMesosError):
-    """The snapshot is at fault; the text is the rest of a sentence that begins with its name."""
+    """The snapshot cannot be restored.  The message continues a sentence that names the backup."""
 
 
 class NotTried(EtcdMesosError):
-    """This machine cannot try the snapshot now, which says nothing about the snapshot."""
+    """This machine cannot test the snapshot now.  The snapshot itself may be intact."""
 
 
 @frozen(kw_only=True)
 class Drill:
-    """A backup was restored into a scratch etcd."""
+    """The result of restoring one backup into a scratch etcd."""
 
     backup: str
     at: float = field(validator=[validators.ge(0.0), validators.lt(YEAR_10000)])
@@ -35,13 +38,14 @@ class Drill:
     hash_compared: bool = False
     """Whether the restored data had the hash that a majority of the members had reported."""
     failure: str = ""
-    """Why it failed, as the rest of a sentence that begins with the backup's name."""
+    """Why the drill failed, to follow the backup's name in a sentence; "" if it passed."""
     log_revision: int = 0
     """The revision that the change log extended the backup to; 0 if it added none."""
     log_failure: str = ""
-    """What is wrong with the change log.  The snapshot may still be sound."""
+    """What is wrong with the change log, or "".  The snapshot may still be intact."""
     log_matches: bool | None = None
-    """Whether the snapshot with its log had a majority's later hash; None if not compared."""
+    """Whether the snapshot plus its log had the hash that a majority of the members reported at a
+    later revision; None if that was not compared."""
 
     @property
     def passed(self) -> bool:
@@ -49,24 +53,24 @@ class Drill:
 
     @property
     def flawless(self) -> bool:
-        """Whether it passed, and its change log is sound, too."""
+        """Return whether the drill passed, and found no fault in the change log either."""
         return self.passed and not self.log_failure
 
     @property
     def result(self) -> str:
-        """The rest of a sentence that begins with the backup's name."""
+        """Describe the result, to follow the backup's name in a sentence."""
         if not self.passed:
             return f"failed its restore drill because it {self.failure}"
-        hashed = "has the members' hash" if self.hash_compared else "its hash was not compared"
-        hashed = "has the members' hash after the backup" if self.log_matches else hashed
-        logged = f" with its change log up to revision {self.log_revision}"
-        said = f"passed its restore drill{logged if self.log_revision else ''}"
-        but = f"; but {self.log_failure}" if self.log_failure else ""
-        return f"{said} in {self.seconds:.1f} s, and {hashed}{but}"
+        hash_text = "has the members' hash" if self.hash_compared else "its hash was not compared"
+        hash_text = "has the members' hash after the backup" if self.log_matches else hash_text
+        log_text = f" with its change log up to revision {self.log_revision}"
+        outcome = f"passed its restore drill{log_text if self.log_revision else ''}"
+        log_warning = f"; but {self.log_failure}" if self.log_failure else ""
+        return f"{outcome} in {self.seconds:.1f} s, and {hash_text}{log_warning}"
 
 
 def described(drill: Drill | None) -> dict[str, Any] | None:
-    """`drill` as the HTTP API and etcd-mesos-ctl show it."""
+    """Return `drill` as the HTTP API and etcd-mesos-ctl show it."""
     if drill is None:
         return None
     return {**asdict(drill), "at": iso(drill.at), "passed": drill.passed}
@@ -76,12 +80,15 @@ _converter = cattrs.Converter()
 
 
 def encode(drill: Drill) -> bytes:
-    """`drill` as it is stored."""
+    """Return the content of the file that stores `drill`."""
     return json.dumps(_converter.unstructure(drill), sort_keys=True, indent=2).encode() + b"\n"
 
 
 def decode(data: bytes, backup: str) -> Drill | None:
-    """The result for `backup` in `data`; None if there is none, so that the drill is repeated."""
+    """Parse the stored drill result of `backup`.
+
+    Return None if `data` is damaged or is for another backup, so that the drill is repeated.
+    """
     try:
         drill = _converter.structure(json.loads(data), Drill)
     except (ValueError, TypeError, RecursionError, cattrs.BaseValidationError):

@@ -1,4 +1,8 @@
-"""What the change log can restore, judged by the names of its segments alone."""
+"""Work out what the change log can restore, from the file names of its segments alone.
+
+A run is a series of segments without a gap, described by one Extent.  A window is the part of a run
+that can be restored, because a backup lies within the run.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from etcdmesos.units import iso, iso_ms
 
 
 def merged(extents: Iterable[Extent]) -> tuple[Extent, ...]:
-    """The runs without a gap, oldest first.  Segments may overlap."""
+    """Merge segments, which may overlap, into runs without a gap.  Return the oldest first."""
     runs: list[list[Extent]] = []
     last = -1
     for extent in sorted(extents, key=extent_order):
@@ -24,23 +28,27 @@ def merged(extents: Iterable[Extent]) -> tuple[Extent, ...]:
             runs.append([])
         runs[-1].append(extent)
         last = max(last, extent.last)
-    return tuple(map(_joined, runs))
+    return tuple(map(_join_run, runs))
 
 
-def _joined(run: Sequence[Extent]) -> Extent:
+def _join_run(run: Sequence[Extent]) -> Extent:
+    """Return one extent that covers all segments of `run`, which is sorted."""
     if len(run) == 1:
         return run[0]
-    end, since = max(run, key=attrgetter("last", "until")), min(extent.since for extent in run)
-    return evolve(end, after=run[0].after, since=since, resumed=run[0].resumed)
+    last_segment, since = (
+        max(run, key=attrgetter("last", "until")),
+        min(extent.since for extent in run),
+    )
+    return evolve(last_segment, after=run[0].after, since=since, resumed=run[0].resumed)
 
 
 def run_from(extents: Iterable[Extent], revision: int) -> Extent | None:
-    """The run that continues a snapshot of `revision`; None if there is none."""
+    """Return the run without a gap that continues a snapshot of `revision`, or None."""
     return next((run for run in merged(extents) if run.after <= revision <= run.last), None)
 
 
 def reach(extents: Iterable[Extent], revision: int) -> int:
-    """The newest revision that a snapshot of `revision` can be extended to."""
+    """Return the newest revision to which `extents` can extend a snapshot of `revision`."""
     run = run_from(extents, revision)
     return revision if run is None else run.last
 
@@ -53,7 +61,7 @@ class Window:
     until: float
     first: int
     last: int
-    """Revisions."""
+    """`first` and `last` are the oldest and the newest revision that can be restored."""
     cluster_id: str
     closed: bool = False
 
@@ -62,7 +70,7 @@ class Window:
         return f"{times} (revisions {self.first} to {self.last})"
 
     def described(self) -> dict[str, Any]:
-        """As the API has it.  The times are whole seconds inside the window."""
+        """Return the window as the HTTP API shows it, with times rounded inwards to seconds."""
         return {
             "since": iso(min(self.since + 0.999, self.until)),
             "until": iso(self.until),
@@ -74,23 +82,29 @@ class Window:
 
 
 class Coverage:
-    """One cluster's backups and log.  Its windows take time only for each run of the log."""
+    """One cluster's backups and log, prepared so that its windows are cheap to compute.
+
+    The cost of `windows` depends on the number of runs, and not on the number of segments.
+    """
 
     def __init__(self, bases: Iterable[Manifest], extents: Iterable[Extent]) -> None:
-        """A window may begin at any of the `bases`."""
+        """`bases` are the backups at which a window may begin."""
         self.runs = merged(extents)
         self._bases = sorted(bases, key=attrgetter("revision"))
         # A backup's date is too late if the clock was ahead then, so later backups limit it.
         dates = (base.taken_at for base in reversed(self._bases))
         self._dates = list(accumulate(dates, min))[::-1]
 
-    def windows(self, more: Iterable[Extent] = ()) -> Iterator[Window]:
-        """Oldest first, with `more` segments."""
-        for run in merged((*self.runs, *more)):
-            first = bisect_left(self._bases, run.after, key=attrgetter("revision"))
-            if first < len(self._bases) and (base := self._bases[first]).revision <= run.last:
+    def windows(self, extra_extents: Iterable[Extent] = ()) -> Iterator[Window]:
+        """Yield the restorable windows, oldest first, counting `extra_extents` as stored too.
+
+        Each run that contains a backup has one window, from its oldest backup to its end.
+        """
+        for run in merged((*self.runs, *extra_extents)):
+            index = bisect_left(self._bases, run.after, key=attrgetter("revision"))
+            if index < len(self._bases) and (base := self._bases[index]).revision <= run.last:
                 yield Window(
-                    since=min(max(run.since, self._dates[first]), run.until),
+                    since=min(max(run.since, self._dates[index]), run.until),
                     until=run.until,
                     first=base.revision,
                     last=run.last,
@@ -102,27 +116,34 @@ class Coverage:
 def coverage(
     backups: Iterable[Manifest], logs: Mapping[str, Sequence[Extent]], failed: Collection[str] = ()
 ) -> dict[str, Coverage]:
-    """By cluster ID, oldest first.  `backups` are of one framework, and `logs` are by backup.  No
-    window begins at a backup that is named in `failed`, but its segments count."""
+    """Return the Coverage of each cluster ID, oldest cluster first.
+
+    `backups` belong to one framework, and `logs` has their segments by backup name.  No window
+    begins at a backup that is named in `failed`, but its segments still count.
+    """
     clusters: dict[str, list[Manifest]] = {}
     for backup in sorted(backups, key=attrgetter("generation", "revision", "taken_at")):
         if not backup.leftover:
             clusters.setdefault(backup.cluster_id, []).append(backup)
     return {
         cluster_id: Coverage(
-            (backup for backup in related if backup.name not in failed),
-            (extent for backup in related for extent in logs.get(backup.name, ())),
+            (backup for backup in cluster_backups if backup.name not in failed),
+            (extent for backup in cluster_backups for extent in logs.get(backup.name, ())),
         )
-        for cluster_id, related in clusters.items()
+        for cluster_id, cluster_backups in clusters.items()
     }
 
 
-_SHOWN = 3
+_MAX_WINDOWS_SHOWN = 3
 
 
-def described(found: Sequence[Window]) -> str:
-    """What can be restored, as a clause for messages."""
-    if not found:
+def described(windows: Sequence[Window]) -> str:
+    """Describe the newest restorable windows, as a clause for a message."""
+    if not windows:
         return "there is no change log, so only whole backups can be restored"
-    earlier = f", and {len(found) - _SHOWN} earlier windows" if len(found) > _SHOWN else ""
-    return f"the change log covers {' and '.join(map(str, found[-_SHOWN:]))}{earlier}"
+    omitted = (
+        f", and {len(windows) - _MAX_WINDOWS_SHOWN} earlier windows"
+        if len(windows) > _MAX_WINDOWS_SHOWN
+        else ""
+    )
+    return f"the change log covers {' and '.join(map(str, windows[-_MAX_WINDOWS_SHOWN:]))}{omitted}"

@@ -11,21 +11,23 @@ import zlib
 from collections.abc import Mapping
 
 INDEX = "manifests.gz"
+"""The name of the index file."""
 FORMAT = 1
 LARGEST_BYTES = 128 * 1024 * 1024
-_GZIP = 16 + zlib.MAX_WBITS
+_GZIP_WBITS = 16 + zlib.MAX_WBITS
 
 
 def encode(files: Mapping[str, bytes]) -> bytes:
-    """The index of `files`, which are contents by name.  gzip adds the checksum."""
+    """Return the index of `files`, which maps names to contents.  gzip adds the checksum."""
     texts = {name: content.decode("latin-1") for name, content in files.items()}
     document = json.dumps({"format": FORMAT, "files": texts}, sort_keys=True)
     return gzip.compress(document.encode(), compresslevel=6, mtime=0)
 
 
 def decode(data: bytes) -> dict[str, bytes]:
-    """The files in the index; none if it is damaged or has another format."""
-    stream = zlib.decompressobj(_GZIP)
+    """Return the contents in the index by file name, or {} if it is damaged or of another
+    format."""
+    stream = zlib.decompressobj(_GZIP_WBITS)
     try:
         document = json.loads(stream.decompress(data, LARGEST_BYTES))
         if not stream.eof or document["format"] != FORMAT:

@@ -1,4 +1,4 @@
-"""One framework's part of a catalogue, arranged so that no question has to search it."""
+"""The backups of one installation (one framework ID), indexed so that queries need no search."""
 
 from __future__ import annotations
 
@@ -9,13 +9,15 @@ from etcdmesos.backups.timelines import timelines
 
 
 class Installation:
-    """The backups of the framework `origin`.  Everything is newest first."""
+    """The backups and drills of the framework `origin`.  All sequences are newest first."""
 
     def __init__(self, catalogue: Catalogue, origin: str) -> None:
-        ours = tuple(backup for backup in catalogue.backups if origin_in(backup.name) == origin)
-        self.by_name = {backup.name: backup for backup in ours}
-        """Only this includes the backups of former members."""
-        self.backups = tuple(backup for backup in ours if not backup.leftover)
+        own_backups = tuple(
+            backup for backup in catalogue.backups if origin_in(backup.name) == origin
+        )
+        self.by_name = {backup.name: backup for backup in own_backups}
+        """This is the only attribute that includes the backups of former members."""
+        self.backups = tuple(backup for backup in own_backups if not backup.leftover)
         self.newest = next(iter(self.backups), None)
         self.with_logs = tuple(backup.name for backup in self.backups if not backup.survivor)
         """The backups that may have a folder of segments."""
@@ -23,9 +25,12 @@ class Installation:
         self.last_drill = next(iter(drills), None)
         self.last_passed = next((drill.backup for drill in drills if drill.passed), "")
         self.failed = frozenset(drill.backup for drill in drills if not drill.passed)
-        self._timelines = {t.cluster_id: t for t in timelines(evolve(catalogue, backups=ours))}
+        self._timelines = {
+            timeline.cluster_id: timeline
+            for timeline in timelines(evolve(catalogue, backups=own_backups))
+        }
 
     def of_cluster(self, cluster_id: str) -> tuple[Manifest, ...]:
-        """The backups in the timeline of that cluster."""
+        """Return the backups of the etcd cluster with this ID, newest first."""
         timeline = self._timelines.get(cluster_id)
         return () if timeline is None else timeline.backups

@@ -1,6 +1,7 @@
-"""Which keys of a living cluster are not as a backup has them, and which of them are put back.
+"""Compare the keys of a running cluster with a backup, and choose the keys to restore.
 
-Pure.  Keys come in their order, from both sides, and none is kept: there may be millions.
+Both sides are streams that are sorted by key.  They are never held in memory, because there may be
+millions of keys.
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ class Entry:
     key: bytes
     value: bytes = field(repr=False)
     lease: int = 0
-    """The lease that it ends with; 0 for none."""
+    """The ID of the key's lease; 0 if it has none."""
     revision: int = 0
-    """When it was last written."""
+    """The revision at which the key was last written."""
     created: int = field(default=0, eq=False)
-    """The revision at which it was created."""
+    """The revision at which the key was created."""
 
 
 class Kind(enum.Enum):
@@ -38,12 +39,12 @@ class Kind(enum.Enum):
 
 @frozen(kw_only=True)
 class Difference:
-    """One key, in the backup and in the cluster."""
+    """One key's entry in the backup, and its entry in the cluster."""
 
     wanted: Entry | None
-    """As the backup has it; None if it does not."""
+    """The entry in the backup; None if the backup lacks the key."""
     present: Entry | None
-    """As the cluster has it; None if it does not."""
+    """The entry in the cluster; None if the cluster lacks the key."""
 
     @property
     def key(self) -> bytes:
@@ -53,79 +54,87 @@ class Difference:
 
     @property
     def kind(self) -> Kind:
+        """Return what has happened to the key since the backup."""
         if self.wanted is None:
             return Kind.NEW
         return Kind.DELETED if self.present is None else Kind.CHANGED
 
     @property
     def revision(self) -> int:
-        """When the key was last written; 0 if there is none."""
+        """Return the revision at which the cluster last wrote the key; 0 if it lacks the key."""
         return self.present.revision if self.present is not None else 0
 
     @property
     def lease(self) -> int:
-        """The lease to put the key back with: the one that it has, if it had one then, too.
+        """Return the lease to restore the key with, or 0 for none.
 
-        A lease of the backup's may have ended, and nobody would keep it alive.
+        The key keeps its current lease if it also had a lease in the backup.  The backup's own
+        lease is never used: it may have expired, and no client would keep it alive.
         """
-        had = self.wanted is not None and self.wanted.lease
-        return self.present.lease if had and self.present is not None else 0
+        had_lease = self.wanted is not None and self.wanted.lease
+        return self.present.lease if had_lease and self.present is not None else 0
 
     @property
     def leased(self) -> bool:
-        """Whether the key had a lease in the backup, or has one now."""
+        """Return whether the key had a lease in the backup, or has one now."""
         return any(entry is not None and entry.lease for entry in (self.wanted, self.present))
 
     @property
     def loses_lease(self) -> bool:
-        """Whether it had a lease, and is put back without one."""
+        """Return whether the key had a lease in the backup, and is restored without one."""
         return self.wanted is not None and self.wanted.lease != 0 and not self.lease
 
 
 def as_wanted(wanted: Entry | None, present: Entry | None) -> bool:
-    """Whether the cluster has the key as the backup does, as far as that can be."""
+    """Return whether the cluster's entry `present` needs no restore to match the backup's `wanted`.
+
+    The values must be equal, and the key must not have gained a lease.  Other differences in the
+    lease are ignored, because the backup's lease cannot be restored.
+    """
     if wanted is None or present is None:
         return wanted is present
     return wanted.value == present.value and (wanted.lease != 0 or present.lease == 0)
 
 
 def differences(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Difference | None]:
-    """The keys that are not as they were; None for each that is."""
+    """Yield a Difference for each key that differs from the backup, and None for each other key."""
     for pair in pairs(backup, cluster):
         yield None if as_wanted(pair.wanted, pair.present) else pair
 
 
 def pairs(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Difference]:
-    """Every key of either side, even if it is unchanged.
+    """Merge two sorted streams, and yield both entries of every key, even if they are equal.
 
-    Of `cluster` no more is taken than is needed for the next one.
+    `cluster` is read no further than the next pair requires.
     """
-    ours, theirs = iter(backup), iter(cluster)
-    wanted, present = next(ours, None), next(theirs, None)
+    backup_entries, cluster_entries = iter(backup), iter(cluster)
+    wanted, present = next(backup_entries, None), next(cluster_entries, None)
     while wanted is not None or present is not None:
         if present is None or (wanted is not None and wanted.key < present.key):
             yield Difference(wanted=wanted, present=None)
-            wanted = next(ours, None)
+            wanted = next(backup_entries, None)
         elif wanted is None or present.key < wanted.key:
             yield Difference(wanted=None, present=present)
-            present = next(theirs, None)
+            present = next(cluster_entries, None)
         else:
             yield Difference(wanted=wanted, present=present)
-            wanted, present = next(ours, None), next(theirs, None)
+            wanted, present = next(backup_entries, None), next(cluster_entries, None)
 
 
 BATCH_KEYS = 100
-"""In one transaction; etcd takes 128 by default."""
+"""The most keys in one transaction.  etcd accepts 128 by default."""
 BATCH_BYTES = 512 * 1024
-"""Of values in one transaction, unless a single one is larger; etcd takes 1.5 MiB by default."""
-MOST_NAMES = 1000
+"""The most bytes of values in one transaction, unless a single value is larger.  etcd accepts 1.5
+MiB by default."""
+MAX_KEYS_REMEMBERED = 1000
+"""The most keys of each kind that a result remembers."""
 MOST_NAMED = 20
-"""Keys that are printed of each kind; JSON and YAML have more."""
+"""The most keys of each kind that are printed as text.  JSON and YAML have more."""
 
 
 @frozen(kw_only=True)
 class Wanted:
-    """What is to be done."""
+    """The operator's options for a restore of some keys."""
 
     prefix: bytes
     exact: bool = False
@@ -139,7 +148,7 @@ class Wanted:
     dry_run: bool = False
 
     def protects(self, difference: Difference) -> bool:
-        """Whether the key is skipped because it may be a lock."""
+        """Return whether the key must be skipped, because its lease suggests that it is a lock."""
         if difference.present is not None and difference.present.lease:
             return not self.overwrite_leased
         return difference.loses_lease and self.skip_leased
@@ -147,91 +156,98 @@ class Wanted:
 
 @define
 class Names:
-    """Keys that people have to know of: how many there are, and the first of them."""
+    """A set of keys to report to the operator: their number, and the first few of them."""
 
     count: int = 0
     first: list[bytes] = Factory(list)
 
     def add(self, key: bytes) -> None:
+        """Count `key`, and remember it unless the list is full."""
         self.count += 1
-        if len(self.first) < MOST_NAMES:
+        if len(self.first) < MAX_KEYS_REMEMBERED:
             self.first.append(key)
 
 
 def names_of(names: Names) -> dict[str, Any]:
+    """Return the count and the first keys in a form for JSON."""
     return {"count": names.count, "first": [shown(key) for key in names.first]}
 
 
 def shown(key: bytes) -> str:
+    """Return `key` as text, with escapes for bytes that are not UTF-8."""
     return key.decode(errors="backslashreplace")
 
 
 @define
 class Progress:
-    """What was done; in a dry run, what would be."""
+    """What a restore of some keys has done so far, or would do in a dry run."""
 
     same: int = 0
-    """Keys that are as they were."""
+    """The number of keys that already match the backup."""
     written: dict[Kind, Names] = Factory(lambda: {kind: Names() for kind in Kind})
-    """Keys put back, and newer ones deleted, by what had happened to them since the backup."""
+    """The keys that were restored or deleted, by what had happened to them since the backup."""
     newer: int = 0
-    """Keys that the backup does not have, and that stay."""
+    """The number of keys that the backup does not have, and that are kept."""
     unleased: Names = Factory(Names)
-    """Keys put back without the lease that they had."""
+    """Keys that were restored without the lease that they had."""
     skipped: Names = Factory(Names)
-    """Keys that had or have a lease, and are left as they are."""
+    """Keys that were skipped because they had or have a lease."""
     left: Names = Factory(Names)
-    """Keys that somebody changed while this was done, and that are left as they are."""
+    """Keys that were skipped because a client changed them during the restore."""
     too_large: Names = Factory(Names)
-    """Keys that are left as they are, as etcd takes no value so large."""
+    """Keys that were skipped because etcd rejects a value of their size."""
 
     @property
     def done(self) -> Counter[Kind]:
-        """How many keys of each kind were written."""
+        """Return how many keys of each kind were written."""
         return Counter({kind: names.count for kind, names in self.written.items() if names.count})
 
     @property
     def seen(self) -> int:
-        """How many keys were looked at."""
-        left = self.skipped.count + self.left.count + self.too_large.count
-        return self.same + self.done.total() + self.newer + left
+        """Return how many keys have been handled so far."""
+        not_written = self.skipped.count + self.left.count + self.too_large.count
+        return self.same + self.done.total() + self.newer + not_written
 
 
 def due(
     backup: Iterable[Entry],
     cluster: Iterable[Entry],
-    wanted: Wanted,
+    options: Wanted,
     progress: Progress,
-    since: int,
+    start_revision: int,
 ) -> Iterator[Difference]:
-    """The keys to be put back or deleted; all others are noted in `progress`.
+    """Yield the keys to restore or delete, and count all other keys in `progress`.
 
-    `since` is the revision at which this began: what was written later is left alone.
+    A key that was written after `start_revision`, at which the restore began, is left alone.
     """
-    for one in differences(backup, cluster):
-        if one is None:
+    for difference in differences(backup, cluster):
+        if difference is None:
             progress.same += 1
-        elif one.kind is Kind.NEW and not wanted.delete_newer:
+        elif difference.kind is Kind.NEW and not options.delete_newer:
             progress.newer += 1
-        elif wanted.protects(one):
-            progress.skipped.add(one.key)
-        elif one.revision > since:
-            progress.left.add(one.key)
+        elif options.protects(difference):
+            progress.skipped.add(difference.key)
+        elif difference.revision > start_revision:
+            progress.left.add(difference.key)
         else:
-            yield one
+            yield difference
 
 
 def batches(keys: Iterable[Difference]) -> Iterator[list[Difference]]:
-    """As many at once as etcd takes in one transaction."""
+    """Group `keys` into batches that each fit into one etcd transaction."""
     batch: list[Difference] = []
-    size = 0
-    for one in keys:
+    batch_bytes = 0
+    for difference in keys:
         # etcd also loads the present value, to compare its revision.
-        more = max(len(entry.value) for entry in (one.wanted, one.present) if entry is not None)
-        if batch and (len(batch) == BATCH_KEYS or size + more > BATCH_BYTES):
+        value_bytes = max(
+            len(entry.value)
+            for entry in (difference.wanted, difference.present)
+            if entry is not None
+        )
+        if batch and (len(batch) == BATCH_KEYS or batch_bytes + value_bytes > BATCH_BYTES):
             yield batch
-            batch, size = [], 0
-        batch.append(one)
-        size += more
+            batch, batch_bytes = [], 0
+        batch.append(difference)
+        batch_bytes += value_bytes
     if batch:
         yield batch

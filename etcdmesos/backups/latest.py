@@ -1,7 +1,8 @@
-"""Which of an owner's installations does `latest` mean?
+"""Decide which installation `latest` means, if one framework name has had several framework IDs.
 
-Revisions of two installations cannot be compared, and the later one may be a mistake.  So an
-installation is left out only for one of the reasons below.  If several remain, it is ambiguous.
+Revisions of two installations cannot be compared, and the later installation may be a mistake.  So
+an installation is ruled out only for one of the reasons below.  If several remain, `latest` is
+ambiguous.
 """
 
 from __future__ import annotations
@@ -18,39 +19,50 @@ from etcdmesos.backups.timelines import Ending, Timeline
 
 @frozen(kw_only=True, eq=False)
 class _Candidate:
-    last: Timeline
+    """An installation that `latest` may mean."""
+
+    last_timeline: Timeline
+    """Its newest timeline."""
     branch: Branch | None
-    """Of its first timeline."""
+    """The reseed or restore that its oldest timeline began with, if any."""
     end: Mark
+    """The newest revision that it is known to have had, and when."""
     closed: bool
     written: bool
     """Whether a client may have written to it."""
 
     @property
     def uninstalled(self) -> bool:
-        return self.last.ending is Ending.UNINSTALLED
+        return self.last_timeline.ending is Ending.UNINSTALLED
 
-    def comes_from(self, other: _Candidate) -> bool:
-        source = origin_in(self.branch.backup) if self.branch else ""
-        return other is not self and source == other.last.origin
+    def was_restored_from(self, other: _Candidate) -> bool:
+        """Return whether this installation was restored from a backup of `other`."""
+        source_origin = origin_in(self.branch.backup) if self.branch else ""
+        return other is not self and source_origin == other.last_timeline.origin
 
 
 def contenders(repository: RepositoryView, origins: Sequence[str]) -> list[str]:
-    """The `origins` that may have the owner's newest data."""
+    """Return those of `origins` that may have the owner's newest data.
+
+    The rules are applied in order.  A rule that would leave no candidate is ignored.
+    """
     if len(origins) < 2:
         return list(origins)
-    found = [_candidate(repository, origin) for origin in origins]
-    for left_out in (_is_empty, _is_unused_copy, _was_continued, _was_outlived):
-        found = [candidate for candidate in found if not left_out(candidate, found)] or found
-    return [candidate.last.origin for candidate in found]
+    remaining = [_make_candidate(repository, origin) for origin in origins]
+    for is_ruled_out in (_is_empty, _is_unused_copy, _was_continued, _was_outlived):
+        remaining = [
+            candidate for candidate in remaining if not is_ruled_out(candidate, remaining)
+        ] or remaining
+    return [candidate.last_timeline.origin for candidate in remaining]
 
 
-def _candidate(repository: RepositoryView, origin: str) -> _Candidate:
+def _make_candidate(repository: RepositoryView, origin: str) -> _Candidate:
+    """Collect the facts about the installation `origin` that the rules need."""
     timelines = repository.of_origin(origin)
     log, branch = repository.log(timelines[0]), timelines[-1].branch
     end, first_revision = log.end(), branch.first_revision if branch else 1
     return _Candidate(
-        last=timelines[0],
+        last_timeline=timelines[0],
         branch=branch,
         end=end,
         closed=log.closed_at(end.revision),
@@ -58,27 +70,41 @@ def _candidate(repository: RepositoryView, origin: str) -> _Candidate:
     )
 
 
-def _is_empty(candidate: _Candidate, among: Sequence[_Candidate]) -> bool:
-    """It never had a key.  If none had, the last one remains."""
-    best = max(among, key=lambda other: (other.written or bool(other.branch), other.end.at))
+def _is_empty(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
+    """Return whether the installation never had a key: it was neither restored nor written to.
+
+    If that is true of all candidates, the one that ran last does not count as empty.
+    """
+    best = max(candidates, key=lambda other: (other.written or bool(other.branch), other.end.at))
     return not (candidate.written or candidate.branch) and candidate is not best
 
 
-def _is_unused_copy(candidate: _Candidate, among: Sequence[_Candidate]) -> bool:
-    """It has no write of its own, and was removed again, or its source kept running."""
+def _is_unused_copy(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
+    """Return whether the installation is a restored copy that was never used, as in a rehearsal.
+
+    Such a copy has no writes of its own, and no other candidate was restored from it.  Either it
+    was uninstalled again, or its source kept running after the restore.
+    """
     branch = candidate.branch
-    if branch is None or candidate.written or any(other.comes_from(candidate) for other in among):
+    if (
+        branch is None
+        or candidate.written
+        or any(other.was_restored_from(candidate) for other in candidates)
+    ):
         return False
-    sources = filter(candidate.comes_from, among)
+    sources = filter(candidate.was_restored_from, candidates)
     return any(candidate.uninstalled or source.end.at > branch.at for source in sources)
 
 
-def _was_continued(candidate: _Candidate, among: Sequence[_Candidate]) -> bool:
-    """It has stopped, and one that was restored from it has all its data, or was put to use."""
-    for other in among:
-        if other.branch is not None and other.comes_from(candidate):
+def _was_continued(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
+    """Return whether the installation has stopped, and one restored from it has taken its place.
+
+    The successor must have all of its data, or else have writes of its own and still be installed.
+    """
+    for other in candidates:
+        if other.branch is not None and other.was_restored_from(candidate):
             stopped = candidate.end.at <= other.branch.at
-            if _took_all(other.branch, candidate):
+            if _restored_everything(other.branch, candidate):
                 if stopped or candidate.closed or candidate.uninstalled:
                     return True
             elif stopped and other.written and not other.uninstalled:
@@ -86,16 +112,22 @@ def _was_continued(candidate: _Candidate, among: Sequence[_Candidate]) -> bool:
     return False
 
 
-def _took_all(branch: Branch, source: _Candidate) -> bool:
+def _restored_everything(branch: Branch, source: _Candidate) -> bool:
+    """Return whether the restore `branch` included all the data that `source` is known to have."""
     if not branch.revision:  # earlier versions stored only the backup's name
-        return not is_newer(source.last.backups[0].name, branch.backup)
-    taken = generation_in(branch.backup), branch.revision
-    return taken >= (source.last.generation, source.end.revision)
+        return not is_newer(source.last_timeline.backups[0].name, branch.backup)
+    restored_up_to = generation_in(branch.backup), branch.revision
+    return restored_up_to >= (source.last_timeline.generation, source.end.revision)
 
 
-def _was_outlived(candidate: _Candidate, among: Sequence[_Candidate]) -> bool:
-    """It was uninstalled, and its source or an installation in use ran after that."""
-    later = (other for other in among if other.end.at > candidate.end.at)
+def _was_outlived(candidate: _Candidate, candidates: Sequence[_Candidate]) -> bool:
+    """Return whether the installation was uninstalled, and a relevant one ran after it.
+
+    Relevant are the installation that it was restored from, and any that has writes and is still
+    installed.
+    """
+    ran_later = (other for other in candidates if other.end.at > candidate.end.at)
     return candidate.uninstalled and any(
-        candidate.comes_from(other) or (other.written and not other.uninstalled) for other in later
+        candidate.was_restored_from(other) or (other.written and not other.uninstalled)
+        for other in ran_later
     )

@@ -1,4 +1,4 @@
-"""Which leased keys a restore of the whole cluster would change.  Pure.
+"""Find the leased keys that a restore of the whole cluster would change.
 
 Applications keep their locks and the results of their elections in such keys.
 """
@@ -21,7 +21,11 @@ EFFECTS = {
 def leased_changes(
     backup: Iterable[Entry], cluster: Iterable[Entry], *, without_leased: bool
 ) -> dict[str, Names]:
-    """The keys that have a lease on either side and would change, by their effect."""
+    """Return the leased keys that a restore would change, grouped by their entry in EFFECTS.
+
+    A key counts if it has a lease in the backup or in the cluster.  With `without_leased`, the
+    restore omits the backup's leased keys.
+    """
     changes = {effect: Names() for effect in EFFECTS}
     for pair in pairs(backup, cluster):
         omitted = without_leased and pair.wanted is not None and pair.wanted.lease
@@ -36,7 +40,7 @@ def leased_changes(
 
 
 def describe(changes: Mapping[str, Names]) -> Iterator[str]:
-    """The result of `leased_changes` for an operator."""
+    """Yield the lines that show the result of `leased_changes` to an operator."""
     if not any(names.count for names in changes.values()):
         yield "no leased key would change"
     for effect, names in changes.items():

@@ -1,4 +1,8 @@
-"""The change log of one timeline: how far it goes, and what it says about a moment."""
+"""Read the change log of one timeline: how far it goes, and what the cluster had at a moment.
+
+Segments may overlap, be damaged or be missing.  A restore must never skip a revision silently, so a
+revision that cannot be read raises LogBroken.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ from etcdmesos.backups.changes import (
     extent_order,
 )
 from etcdmesos.backups.history import Window
-from etcdmesos.backups.log_folders import Filed, LogFolders, Part
+from etcdmesos.backups.log_folders import LogFolders, LogListing, SegmentRef
 from etcdmesos.backups.manifest import LOG, Manifest, NoKey
 from etcdmesos.backups.source import Unsound
 from etcdmesos.backups.suspect import SuspectLog
@@ -29,18 +33,18 @@ from etcdmesos.units import iso_ms
 
 
 class Segments(Protocol):
-    """Where segments are stored.  A folder has the name of its backup."""
+    """Read access to the stored segments.  A folder has the name of its backup."""
 
     def folders(self) -> Collection[str]:
-        """All folders, as far as the target can tell."""
+        """Return all folders, as far as the backup target can list them."""
         ...
 
     def listings(self, folders: Sequence[str]) -> Iterable[Sequence[Extent]]:
-        """The segments in each of these folders."""
+        """Return the extents of the segments in each of these folders."""
         ...
 
     def read(self, folder: str, cluster_id: str, extent: Extent, /) -> Segment:
-        """Raises BadSegment and NoKey."""
+        """Read one segment.  Raises BadSegment and NoKey."""
         ...
 
 
@@ -48,26 +52,29 @@ class LogBroken(Unsound):
     """A segment is damaged or missing; `last` is the newest revision before it."""
 
     def __init__(self, name: str, fault: str, last: int, at: float) -> None:
-        offer = f"the last restorable point before it is revision {last}, as of {iso_ms(at)}"
-        super().__init__(name, f"{fault}; {offer}")
+        advice = f"the last restorable point before it is revision {last}, as of {iso_ms(at)}"
+        super().__init__(name, f"{fault}; {advice}")
         self.fault = fault
         self.last = last
 
 
 class Mark(NamedTuple):
-    """The cluster had this revision at this Unix time."""
+    """A point in a cluster's history: it had `revision` at the Unix time `at`."""
 
     revision: int
     at: float
 
 
 def path_of(folder: str, extent: Extent) -> str:
-    """Where that segment is, in the repository."""
+    """Return the path of a segment, relative to the repository."""
     return f"{folder}{LOG}/{extent.file}"
 
 
 class Log:
-    """Reads only what a question needs.  Every call may raise the errors of `segments`."""
+    """The change log of one timeline.  It lists and reads only what a query needs.
+
+    Every method may raise the errors of `segments`.
+    """
 
     def __init__(
         self,
@@ -78,238 +85,307 @@ class Log:
         recent: Segment | None = None,
         suspect: Sequence[SuspectLog] = (),
     ) -> None:
-        """`backups` are newest first, and `orphans` are folders without a backup.  `recent` is what
-        the scheduler has in memory.  Stored segments in `suspect` are skipped."""
+        """`backups` are newest first, and `orphans` are the folders without a backup.
+
+        `recent` is the part of the log in the scheduler's memory.  Stored segments that `suspect`
+        covers are skipped.
+        """
         self.cluster_id = cluster_id
         self.backups = backups
-        self._folders = LogFolders(backups, orphans, self._trusted)
+        self._folders = LogFolders(backups, orphans, self._list_trusted)
         self._segments = segments
         self._recent = recent if recent is not None and recent.cluster_id == cluster_id else None
         self._suspect = suspect
-        self._last_read: tuple[Filed, Segment] | None = None
-        self._headers: dict[Filed, Segment | None] = {}
-        """Segments without their revisions; None for those that cannot be read."""
+        self._last_read: tuple[SegmentRef, Segment] | None = None
+        self._headers: dict[SegmentRef, Segment | None] = {}
+        """Cached segments without their revisions; None for a segment that cannot be read."""
 
     def note_idle(self, revision: int, until: float) -> None:
-        """The cluster still had `revision` at `until`, which no stored segment may say yet."""
-        ends = self.ending_at(revision)
-        since = max((extent.until for extent, _ in ends), default=until)
+        """Extend the log in memory to say that the cluster still had `revision` at `until`.
+
+        An idle cluster stores segments rarely, so the stored log may end earlier.
+        """
+        last_segments = self.ending_at(revision)
+        since = max((extent.until for extent, _ in last_segments), default=until)
         if since < until:
             extent = Extent(after=revision, last=revision, since=since, until=until)
-            before = next(self._headers_of(end for end in ends if end.extent.until == since), None)
-            step = None if before is None else before.clock_step
+            previous = next(
+                self._headers_of(ref for ref in last_segments if ref.extent.until == since), None
+            )
+            step = None if previous is None else previous.clock_step
             self._recent = Segment(cluster_id=self.cluster_id, extent=extent, clock_step=step)
 
-    # What is listed
+    # Queries that only list segments
 
-    def by_revision(self, after: int, until: float = math.inf) -> Part:
-        """At least the segments with revisions above `after`, up to `until`."""
-        return self._with_memory(self._folders.by_revision(after, until))
+    def by_revision(self, after: int, until: float = math.inf) -> LogListing:
+        """List at least the segments with revisions above `after`, up to `until`."""
+        return self._with_recent(self._folders.by_revision(after, until))
 
-    def by_time(self, since: float, until: float) -> Part:
-        """At least the segments of that period."""
-        return self._with_memory(self._folders.by_time(since, until))
+    def by_time(self, since: float, until: float) -> LogListing:
+        """List at least the segments between the Unix times `since` and `until`."""
+        return self._with_recent(self._folders.by_time(since, until))
 
-    def _with_memory(self, part: Part) -> Part:
-        recent = [] if self._recent is None else [Filed(self._recent.extent, "")]
-        return Part(part.backups, recent + part.segments)
+    def _with_recent(self, listing: LogListing) -> LogListing:
+        """Add the segment that is in memory, if there is one, to `listing`."""
+        recent = [] if self._recent is None else [SegmentRef(self._recent.extent, "")]
+        return LogListing(listing.backups, recent + listing.segments)
 
-    def _trusted(self, folders: Sequence[str]) -> Iterator[Sequence[Extent]]:
+    def _list_trusted(self, folders: Sequence[str]) -> Iterator[Sequence[Extent]]:
+        """Yield the extents in each folder, without those in a suspect part of the log."""
         for extents in self._segments.listings(folders):
             trusted = extents
-            for part in self._suspect:
-                trusted = [extent for extent in trusted if not part.covers(self.cluster_id, extent)]
+            for suspect in self._suspect:
+                trusted = [
+                    extent for extent in trusted if not suspect.covers(self.cluster_id, extent)
+                ]
             yield trusted
 
-    def windows(self, unusable: Collection[str] = (), newest: int = 0) -> tuple[Window, ...]:
-        """What can be restored, oldest first: from so many of the `newest` backups, or from all."""
-        backups, segments = self._with_memory(self._folders.newest(newest or len(self.backups)))
+    def windows(self, unusable: Collection[str] = (), max_backups: int = 0) -> tuple[Window, ...]:
+        """Return the restorable windows, oldest first.
+
+        No window begins at a backup that is named in `unusable`.  `max_backups` limits the search
+        to the newest backups; 0 means all.
+        """
+        backups, segments = self._with_recent(
+            self._folders.newest(max_backups or len(self.backups))
+        )
         return _windows([backup for backup in backups if backup.name not in unusable], segments)
 
     def reach(self, after: int, until: float = math.inf) -> int:
-        """How far the log extends a snapshot of revision `after`, looking as far as `until`."""
+        """Return the newest revision to which the log extends a snapshot of revision `after`.
+
+        Segments beyond the revision `until` may be ignored.
+        """
         segments = self.by_revision(after, until).segments
         return history.reach((extent for extent, _ in segments), after)
 
     def end(self) -> Mark:
-        """The newest that is known of the cluster, also beyond a gap."""
+        """Return the newest revision that the cluster is known to have had, even beyond a gap."""
         marks = [Mark(backup.revision, backup.taken_at) for backup in self.backups[:1]]
         newest = max(marks, default=Mark(0, 0.0))
         segments = self.by_revision(newest.revision).segments
         return max([newest, *(Mark(extent.last, extent.until) for extent, _ in segments)])
 
-    def due(self, after: int) -> int:
-        """The revision that the log must extend a snapshot of `after` to: its end, or the start of
-        a gap that the follower has left.  Any other gap is a missing segment."""
-        reach = self.reach(after)
-        beyond = [filed for filed in self.by_revision(after).segments if filed.extent.after > reach]
-        if not beyond:
-            return reach
-        first = min(beyond, key=lambda f: (f.extent.after, not f.folder, f.extent.since))
-        intended = first.extent.resumed or not first.folder
-        return reach if intended else max(extent.last for extent, _ in beyond)
+    def expected_end(self, after: int) -> int:
+        """Return the revision up to which a restore of a snapshot of `after` must apply the log.
 
-    def ending_at(self, revision: int) -> list[Filed]:
-        """The last segments that end at `revision`."""
+        That is the end of the log, or the start of a gap that the follower never stored.  Any other
+        gap means that a segment was lost.  The result then lies beyond that gap, so that the
+        restore fails instead of silently losing writes.
+        """
+        reachable = self.reach(after)
+        beyond_gap = [
+            ref for ref in self.by_revision(after).segments if ref.extent.after > reachable
+        ]
+        if not beyond_gap:
+            return reachable
+        first = min(
+            beyond_gap, key=lambda ref: (ref.extent.after, not ref.folder, ref.extent.since)
+        )
+        never_stored = first.extent.resumed or not first.folder
+        return reachable if never_stored else max(extent.last for extent, _ in beyond_gap)
+
+    def ending_at(self, revision: int) -> list[SegmentRef]:
+        """Return the latest segments whose last revision is `revision`."""
         segments = self.by_revision(revision, revision).segments
-        return [filed for filed in segments if filed.extent.last == revision]
+        return [ref for ref in segments if ref.extent.last == revision]
 
     def closed_at(self, revision: int) -> bool:
-        """Whether the cluster was stopped for good at `revision`."""
+        """Return whether the stored log says that the cluster was closed at `revision`."""
         stored = [extent for extent, folder in self.ending_at(revision) if folder]
         return bool(stored) and max(stored, key=lambda extent: extent.until).closed
 
-    def gap_after(self, after: int, until: int, fault: str = "is missing") -> LogBroken:
-        """The error for the segments that should follow revision `after`, up to `until`."""
-        later = (f for f in self.by_revision(after, until).segments if f.extent.after > after)
-        first = min(later, key=lambda filed: filed.extent, default=None)
-        before = self._backup_before(after)
-        folder = (first and first.folder) or (before.name if before else "*")
-        name = f"{folder}{LOG}/{after}-{first.extent.after if first else until}-*{SEGMENT}"
-        return LogBroken(name, fault, after, self._last_seen(after))
+    def gap_error(self, after: int, until: int, fault: str = "is missing") -> LogBroken:
+        """Return the error for the missing segments between the revisions `after` and `until`.
+
+        The error names them with a file pattern, because their exact names are unknown.
+        """
+        later = (ref for ref in self.by_revision(after, until).segments if ref.extent.after > after)
+        next_segment = min(later, key=lambda ref: ref.extent, default=None)
+        backup = self._backup_before(after)
+        folder = (next_segment and next_segment.folder) or (backup.name if backup else "*")
+        name = f"{folder}{LOG}/{after}-{next_segment.extent.after if next_segment else until}-*{SEGMENT}"
+        return LogBroken(name, fault, after, self._last_seen_at(after))
 
     def _backup_before(self, revision: int) -> Manifest | None:
+        """Return the newest backup at or before `revision`, or None."""
         return next((backup for backup in self.backups if backup.revision <= revision), None)
 
-    def _last_seen(self, revision: int) -> float:
-        before = self._backup_before(revision)
-        ends = (extent.until for extent, _ in self.ending_at(revision))
-        return max(ends, default=before.taken_at if before else 0.0)
+    def _last_seen_at(self, revision: int) -> float:
+        """Return the last Unix time at which the cluster is known to have had `revision`.
 
-    # Revisions
+        If no segment ends at that revision, return the date of the preceding backup, or else 0.
+        """
+        backup = self._backup_before(revision)
+        end_times = (extent.until for extent, _ in self.ending_at(revision))
+        return max(end_times, default=backup.taken_at if backup else 0.0)
 
-    def read(self, filed: Filed) -> Segment:
-        """Raises BadSegment."""
-        extent, folder = filed
+    # Reading revisions
+
+    def read(self, ref: SegmentRef) -> Segment:
+        """Read a segment from memory or the target, and cache the last one.  Raises BadSegment."""
+        extent, folder = ref
         if not folder:
             assert self._recent is not None
             return self._recent
-        if self._last_read is None or self._last_read[0] != filed:
-            self._last_read = filed, self._segments.read(folder, self.cluster_id, extent)
+        if self._last_read is None or self._last_read[0] != ref:
+            self._last_read = ref, self._segments.read(folder, self.cluster_id, extent)
         return self._last_read[1]
 
     def revisions(self, after: int, until: int) -> Iterator[Revision]:
-        """The revisions above `after`, up to `until`.  Where segments overlap, any sound one will
-        do.  Raises LogBroken."""
+        """Yield the revisions above `after`, up to `until`, with any TTLs that were stored later.
+
+        Where segments overlap, any intact one is used.  Raises LogBroken at a revision that no
+        intact segment has.
+        """
         segments = self.by_revision(after, until).segments
-        waiting = sorted(segments, key=lambda filed: extent_order(filed.extent), reverse=True)
-        begun: list[Filed] = []
+        upcoming = sorted(segments, key=lambda ref: extent_order(ref.extent), reverse=True)
+        candidates: list[SegmentRef] = []
         while after < until:
-            while waiting and waiting[-1].extent.after <= after:
-                begun.append(waiting.pop())
-            begun = [filed for filed in begun if filed.extent.last > after]
-            if not begun:
-                raise self.gap_after(after, until)
-            segment = self._any_sound(begun, after)
-            first = segment.extent.after
-            late = by_revision(self._late_ttls(segment, [*begun, *waiting]))
-            for revision in segment.revisions[after - first : until - first]:
-                ttls = late.get(revision.number)
+            while upcoming and upcoming[-1].extent.after <= after:
+                candidates.append(upcoming.pop())
+            candidates = [ref for ref in candidates if ref.extent.last > after]
+            if not candidates:
+                raise self.gap_error(after, until)
+            segment = self._read_first_intact(candidates, after)
+            segment_start = segment.extent.after
+            late_ttls = by_revision(self._late_ttls(segment, [*candidates, *upcoming]))
+            for revision in segment.revisions[after - segment_start : until - segment_start]:
+                ttls = late_ttls.get(revision.number)
                 yield revision.with_ttls(ttls) if ttls else revision
             after = segment.extent.last
 
-    def _late_ttls(self, segment: Segment, segments: list[Filed]) -> Iterator[Ttl]:
-        """The TTLs that arrived after `segment` was stored, also after the moment to restore."""
+    def _late_ttls(self, segment: Segment, segments: list[SegmentRef]) -> Iterator[Ttl]:
+        """Yield the TTLs for revisions of `segment` that later `segments` have stored.
+
+        This includes segments after the moment to restore.  The search stops at the first segment
+        that awaits no more of these TTLs.
+        """
         extent = segment.extent
         if not 0 < segment.awaits_ttls <= extent.last:
             return
-        later = (filed for filed in segments if _end(filed) > (extent.last, extent.until))
-        for header in self._headers_of(sorted(later, key=_end)):
+        later = (ref for ref in segments if _end_mark(ref) > (extent.last, extent.until))
+        for header in self._headers_of(sorted(later, key=_end_mark)):
             yield from (
                 ttl for ttl in header.late_ttls if extent.after < ttl.revision <= extent.last
             )
             if not 0 < header.awaits_ttls <= extent.last:
                 return
 
-    def _any_sound(self, choices: list[Filed], after: int) -> Segment:
+    def _read_first_intact(self, choices: list[SegmentRef], after: int) -> Segment:
+        """Read the first intact segment of `choices`, preferring memory and then the newest end.
+
+        If all are damaged, raise LogBroken with `after` as the last restorable revision.
+        """
         faults = []
-        for filed in sorted(choices, key=lambda filed: (bool(filed.folder), -filed.extent.last)):
+        for ref in sorted(choices, key=lambda ref: (bool(ref.folder), -ref.extent.last)):
             try:
-                return self.read(filed)
+                return self.read(ref)
             except BadSegment as error:
-                faults.append((path_of(filed.folder, filed.extent), str(error)))
-        raise LogBroken(*faults[0], after, self._last_seen(after))
+                faults.append((path_of(ref.folder, ref.extent), str(error)))
+        raise LogBroken(*faults[0], after, self._last_seen_at(after))
 
-    def _sound(self, choices: Iterable[Filed]) -> Iterator[Segment]:
-        for filed in choices:
+    def _read_intact(self, choices: Iterable[SegmentRef]) -> Iterator[Segment]:
+        """Yield the segments of `choices` that can be read, and skip the others."""
+        for ref in choices:
             try:
-                yield self.read(filed)
+                yield self.read(ref)
             except (BadSegment, NoKey):
-                continue  # if it is needed, `revisions` names it
+                continue  # `revisions` reports the error if a restore needs this segment.
 
-    def _headers_of(self, choices: Iterable[Filed]) -> Iterator[Segment]:
-        for filed in choices:
-            if filed not in self._headers:
-                segment = next(self._sound([filed]), None)
-                self._headers[filed] = segment and evolve(segment, revisions=())
-            if (header := self._headers[filed]) is not None:
+    def _headers_of(self, choices: Iterable[SegmentRef]) -> Iterator[Segment]:
+        """Yield the readable segments of `choices` without their revisions, from a cache."""
+        for ref in choices:
+            if ref not in self._headers:
+                segment = next(self._read_intact([ref]), None)
+                self._headers[ref] = segment and evolve(segment, revisions=())
+            if (header := self._headers[ref]) is not None:
                 yield header
 
-    # Times
+    # Converting between times and revisions
 
     def revision_at(self, at: float) -> Mark | None:
-        """The newest revision that had arrived by `at`, and until when it is known to have been the
-        newest; None if no window has that time.  Raises LogBroken."""
+        """Return the newest revision that had reached the scheduler by the Unix time `at`.
+
+        The mark's time says until when that revision is known to have been the newest.  It is
+        before `at` if no member answered then.  Return None if no window includes `at`.  Raises
+        LogBroken if the segments that cover `at` are damaged.
+        """
         backups, segments = self.by_time(at, at)
         if not any(window.since <= at <= window.until for window in _windows(backups, segments)):
             return None
-        begun = [filed for filed in segments if filed.extent.since <= at]
-        found = max([Mark(0, 0.0), *(_end(filed) for filed in begun if filed.extent.until <= at)])
-        across = [f for f in begun if f.extent.until > at and f.extent.last >= found.revision]
-        sound = [*self._sound(filed for filed in across if filed.extent.after < filed.extent.last)]
-        for segment in sound:
-            arrived = sum(revision.at <= at for revision in segment.revisions)
-            known = next((since for since, until in segment.unwatched if since < at < until), at)
-            found = max(found, Mark(segment.extent.after + arrived, known))
-        for extent, _ in across:
+        started = [ref for ref in segments if ref.extent.since <= at]
+        mark = max([Mark(0, 0.0), *(_end_mark(ref) for ref in started if ref.extent.until <= at)])
+        spanning = [
+            ref for ref in started if ref.extent.until > at and ref.extent.last >= mark.revision
+        ]
+        intact = [*self._read_intact(ref for ref in spanning if ref.extent.after < ref.extent.last)]
+        for segment in intact:
+            arrived_count = sum(revision.at <= at for revision in segment.revisions)
+            known_until = next(
+                (since for since, until in segment.unwatched if since < at < until), at
+            )
+            mark = max(mark, Mark(segment.extent.after + arrived_count, known_until))
+        for extent, _ in spanning:
             if extent.after == extent.last:
-                found = max(found, Mark(extent.last, at))
-        if across and not sound and found.at < at:  # all that cover the moment are damaged
-            self._any_sound(across, min(across).extent.after)
-        return found
+                mark = max(mark, Mark(extent.last, at))
+        if spanning and not intact and mark.at < at:
+            # All segments that cover the moment are damaged, so this raises LogBroken.
+            self._read_first_intact(spanning, min(spanning).extent.after)
+        return mark
 
-    def is_ambiguous(self, at: float, found: Mark) -> bool:
-        """Whether a clock was changed, so that `at` may mean another revision than `found`."""
+    def is_ambiguous(self, at: float, mark: Mark) -> bool:
+        """Return whether a clock jumped, so that `at` may mean another revision than `mark`."""
         segments = self.by_time(at, at).segments
-        twice = times.occurs_twice([extent for extent, _ in segments], at, found.revision)
-        return twice or times.during_step(self._final(segments), at, found.at)
+        covered_twice = times.occurs_twice([extent for extent, _ in segments], at, mark.revision)
+        return covered_twice or times.during_step(self._final_headers(segments), at, mark.at)
 
-    def is_stepped(self, mark: Mark) -> bool:
-        """Whether its time is uncertain, because the scheduler's clock was stepped."""
-        later = (filed for filed in self._near(mark) if filed.extent.last >= mark.revision)
-        return times.during_step(self._final(later), mark.at)
+    def is_time_uncertain(self, mark: Mark) -> bool:
+        """Return whether the time of `mark` is uncertain, because the scheduler's clock jumped."""
+        later = (ref for ref in self._segments_near(mark) if ref.extent.last >= mark.revision)
+        return times.during_step(self._final_headers(later), mark.at)
 
     def time_of(self, revision: int) -> float:
-        """When `revision` arrived; 0 if no sound segment has it."""
+        """Return the Unix time at which `revision` arrived, or 0 if no intact segment has it."""
         segments = self.by_revision(revision - 1, revision).segments
-        having = (filed for filed in segments if filed.extent.after < revision <= filed.extent.last)
-        segment = next(self._sound(sorted(having, key=lambda filed: filed.extent.since)), None)
+        containing = (ref for ref in segments if ref.extent.after < revision <= ref.extent.last)
+        segment = next(
+            self._read_intact(sorted(containing, key=lambda ref: ref.extent.since)), None
+        )
         return segment.revisions[revision - segment.extent.after - 1].at if segment else 0.0
 
     def users_at(self, mark: Mark) -> Users | None:
-        """None if they are not known."""
-        around = (f for f in self._near(mark) if f.extent.after <= mark.revision <= f.extent.last)
-        begun = (filed for filed in around if filed.extent.since <= mark.at)
-        newest_first = self._headers_of(sorted(begun, key=lambda filed: -filed.extent.since))
+        """Return the state of etcd's users at `mark`, or None if the log does not have it."""
+        containing = (
+            ref
+            for ref in self._segments_near(mark)
+            if ref.extent.after <= mark.revision <= ref.extent.last
+        )
+        started = (ref for ref in containing if ref.extent.since <= mark.at)
+        newest_first = self._headers_of(sorted(started, key=lambda ref: -ref.extent.since))
         header = next((header for header in newest_first if header.users), None)
-        known = [users for since, users in header.users if since <= mark.at] if header else []
-        return known[-1] if known else None
+        states = [users for since, users in header.users if since <= mark.at] if header else []
+        return states[-1] if states else None
 
-    def _near(self, mark: Mark) -> list[Filed]:
-        """An idle cluster has one revision in many folders, so the time is needed too."""
+    def _segments_near(self, mark: Mark) -> list[SegmentRef]:
+        """Return the segments around both the time and the revision of `mark`.
+
+        The revision is not enough, because an idle cluster has the same one in many folders.
+        """
         by_time = self.by_time(mark.at, mark.at).segments if mark.at else []
         return by_time + self.by_revision(mark.revision, mark.revision).segments
 
-    def _final(self, segments: Iterable[Filed]) -> Iterator[Segment]:
-        """The headers of the `final_extents`."""
+    def _final_headers(self, segments: Iterable[SegmentRef]) -> Iterator[Segment]:
+        """Return the headers of the segments that no other continues by the same clock."""
         folders = dict(segments)
         final = sorted(times.final_extents(folders))
-        return self._headers_of(Filed(extent, folders[extent]) for extent in final)
+        return self._headers_of(SegmentRef(extent, folders[extent]) for extent in final)
 
 
-def _end(filed: Filed) -> Mark:
-    return Mark(filed.extent.last, filed.extent.until)
+def _end_mark(ref: SegmentRef) -> Mark:
+    """Return the last revision and time that a segment covers."""
+    return Mark(ref.extent.last, ref.extent.until)
 
 
-def _windows(backups: Sequence[Manifest], segments: Iterable[Filed]) -> tuple[Window, ...]:
+def _windows(backups: Sequence[Manifest], segments: Iterable[SegmentRef]) -> tuple[Window, ...]:
     return tuple(history.Coverage(backups, (extent for extent, _ in segments)).windows())

@@ -1,8 +1,8 @@
-"""Which folders of a timeline's change log must be listed for a question?
+"""Decide which folders of a timeline's change log must be listed to answer a query.
 
 Each backup has a folder with the segments that were stored until the next backup.  Segments lag
-behind, so the folders next to it are listed too.  A folder whose backup is missing or damaged
-counts as a part of the previous backup's.
+behind, so the neighbouring folders are listed too.  An orphan, which is a folder whose backup is
+missing or damaged, counts as a part of the previous backup's folder.
 """
 
 from __future__ import annotations
@@ -15,86 +15,107 @@ from typing import NamedTuple
 from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.manifest import Manifest, sequence_of
 
-NEIGHBOURS = 2
-EMPTY_FOLDERS = 8
-"""After so many empty folders, there is no log in that direction."""
+NEIGHBOUR_FOLDERS = 2
+"""A query also lists this many folders on each side of its range."""
+MAX_EMPTY_FOLDERS = 8
+"""After this many empty folders in a row, the search assumes that the log ends there."""
 
 
-class Filed(NamedTuple):
-    """A segment, and the name of the backup in whose folder it is; "" if it is in memory."""
+class SegmentRef(NamedTuple):
+    """A reference to a segment: what it covers, and where it is."""
 
     extent: Extent
     folder: str
+    """The name of the backup whose folder has the segment; "" if it is only in memory."""
 
 
-class Part(NamedTuple):
-    """Some backups, oldest first, and the segments in their folders."""
+class LogListing(NamedTuple):
+    """A selection of backups, oldest first, and the segments in their folders."""
 
     backups: Sequence[Manifest]
-    segments: list[Filed]
+    segments: list[SegmentRef]
 
 
 class LogFolders:
-    """Lists each folder at most once."""
+    """The folders of one timeline's change log.  Each is listed on demand, and at most once."""
 
     def __init__(
         self,
         backups: Iterable[Manifest],
         orphans: Iterable[str],
-        listings: Callable[[Sequence[str]], Iterable[Iterable[Extent]]],
+        list_folders: Callable[[Sequence[str]], Iterable[Iterable[Extent]]],
     ) -> None:
-        """`orphans` are the folders without a backup.  `listings` lists folders."""
-        self._backups = sorted(backups, key=lambda b: (b.revision, sequence_of(b.name)))
+        """`orphans` are the folders without a backup.  `list_folders` returns each one's
+        extents."""
+        self._backups = sorted(
+            backups, key=lambda backup: (backup.revision, sequence_of(backup.name))
+        )
         self._revisions = [backup.revision for backup in self._backups]
-        self._folders = _by_backup(self._backups, orphans)
-        self._listings = listings
-        self._listed: dict[str, list[Filed]] = {}
+        self._folders = _folders_by_backup(self._backups, orphans)
+        self._list_folders = list_folders
+        self._listed: dict[str, list[SegmentRef]] = {}
 
-    def by_revision(self, after: int, until: float = math.inf) -> Part:
-        """At least the segments with revisions above `after`, up to `until`."""
+    def by_revision(self, after: int, until: float = math.inf) -> LogListing:
+        """List at least the segments with revisions above `after`, up to `until`."""
         first = bisect_right(self._revisions, after)
         last = max(first, bisect_left(self._revisions, until))
-        return self._part(range(first - NEIGHBOURS, last + NEIGHBOURS))
+        return self._listing(range(first - NEIGHBOUR_FOLDERS, last + NEIGHBOUR_FOLDERS))
 
-    def by_time(self, since: float, until: float) -> Part:
-        """At least the segments of that period.  Dates are out of order if a clock has jumped."""
+    def by_time(self, since: float, until: float) -> LogListing:
+        """List at least the segments between the Unix times `since` and `until`.
+
+        The backups' dates are out of order if a clock has jumped, so every folder is checked
+        against the dates of the backups around it.
+        """
         dates = [-math.inf, *(backup.taken_at for backup in self._backups), math.inf]
-        spans = (dates[index : index + 2 * NEIGHBOURS] for index in range(len(self._folders)))
-        return self._part(
+        spans = (
+            dates[index : index + 2 * NEIGHBOUR_FOLDERS] for index in range(len(self._folders))
+        )
+        return self._listing(
             index for index, span in enumerate(spans) if min(span) <= until and since <= max(span)
         )
 
-    def newest(self, count: int) -> Part:
-        """The folders of so many backups."""
-        return self._part(range(len(self._folders) - count, len(self._folders)))
+    def newest(self, count: int) -> LogListing:
+        """List the segments of the newest `count` backups."""
+        return self._listing(range(len(self._folders) - count, len(self._folders)))
 
-    def _part(self, indexes: Iterable[int]) -> Part:
+    def _listing(self, indexes: Iterable[int]) -> LogListing:
+        """List the folders of the backups at `indexes`, ignoring indexes that are out of range.
+
+        If a folder at the edge of the selection is empty, the selection grows in that direction
+        until it has segments, by at most MAX_EMPTY_FOLDERS.
+        """
         existing = range(len(self._folders))
         chosen = {index for index in indexes if index in existing}
-        for step in (-1, 1):
-            for edge in [index for index in sorted(chosen) if index + step not in chosen]:
-                for index in range(edge, edge + step * EMPTY_FOLDERS, step):
-                    if index + step not in existing or self._segments([index]):
+        for direction in (-1, 1):
+            for edge in [index for index in sorted(chosen) if index + direction not in chosen]:
+                for index in range(edge, edge + direction * MAX_EMPTY_FOLDERS, direction):
+                    if index + direction not in existing or self._segments([index]):
                         break
-                    chosen.add(index + step)
+                    chosen.add(index + direction)
         backups = [backup for index, backup in enumerate(self._backups) if index in chosen]
-        return Part(backups, self._segments(sorted(chosen, reverse=True)))
+        return LogListing(backups, self._segments(sorted(chosen, reverse=True)))
 
-    def _segments(self, indexes: Iterable[int]) -> list[Filed]:
+    def _segments(self, indexes: Iterable[int]) -> list[SegmentRef]:
+        """Return the segments of the backups at `indexes`, and cache each new listing."""
         folders = [folder for index in indexes for folder in self._folders[index]]
-        new = [folder for folder in folders if folder not in self._listed]
-        for folder, extents in zip(new, self._listings(new), strict=True):
-            self._listed[folder] = [Filed(extent, folder) for extent in extents]
-        return [filed for folder in folders for filed in self._listed[folder]]
+        unlisted = [folder for folder in folders if folder not in self._listed]
+        for folder, extents in zip(unlisted, self._list_folders(unlisted), strict=True):
+            self._listed[folder] = [SegmentRef(extent, folder) for extent in extents]
+        return [ref for folder in folders for ref in self._listed[folder]]
 
 
-def _by_backup(backups: Sequence[Manifest], orphans: Iterable[str]) -> list[list[str]]:
-    """The folders of each backup.  A store may have archived thousands before the first."""
+def _folders_by_backup(backups: Sequence[Manifest], orphans: Iterable[str]) -> list[list[str]]:
+    """Return the folders of each backup: its own, and the orphans that follow it.
+
+    Of the orphans before the first backup, only the last few are kept, because a store may have
+    archived thousands of backups.
+    """
     folders = [[] if backup.survivor else [backup.name] for backup in backups] or [[]]
-    taken = sorted((sequence_of(backup.name), index) for index, backup in enumerate(backups))
-    earlier: list[str] = []
+    by_sequence = sorted((sequence_of(backup.name), index) for index, backup in enumerate(backups))
+    before_first: list[str] = []
     for orphan in sorted(orphans, key=sequence_of):
-        position = bisect_left(taken, (sequence_of(orphan), 0))
-        (folders[taken[position - 1][1]] if position else earlier).append(orphan)
-    folders[0] += earlier[-EMPTY_FOLDERS:]
+        position = bisect_left(by_sequence, (sequence_of(orphan), 0))
+        (folders[by_sequence[position - 1][1]] if position else before_first).append(orphan)
+    folders[0] += before_first[-MAX_EMPTY_FOLDERS:]
     return folders

@@ -1,8 +1,8 @@
-"""Which writes does a former member have that the cluster lacks?
+"""Find the writes that a former member has and the cluster lacks.
 
-Both had the same keys at the revision `base`, from which the new cluster started.  What
-either has written since has a higher revision.  Only the present keys are compared, so it does not
-matter whether one of them has compacted its history.  Pure.
+Both had the same keys at the revision `base`, from which the new cluster started.  Whatever either
+has written since has a higher revision.  Only the current keys are compared, so it does not matter
+whether either has compacted its history.
 """
 
 from __future__ import annotations
@@ -16,23 +16,28 @@ from etcdmesos.backups.keys import Difference, Entry, differences
 
 @frozen(kw_only=True)
 class LostWrite:
-    """The last put or deletion of one key."""
+    """The former member's last put or deletion of one key."""
 
     difference: Difference
     changed: bool
-    """The cluster has written or deleted the key, too."""
+    """Whether the cluster has also written or deleted the key since `base`."""
 
 
 def lost_writes(
     former: Iterable[Entry], cluster: Iterable[Entry], base: int
 ) -> Iterator[LostWrite]:
-    """The keys that `former` has changed after `base`, and that `cluster` does not have like that.
-    Both come in the order of their keys."""
-    for one in filter(None, differences(former, cluster)):
-        wanted, present = one.wanted, one.present
-        if wanted is None:
-            if present is not None and present.created <= base:
-                yield LostWrite(difference=one, changed=present.revision > base)
-        elif wanted.revision > base:
-            changed = wanted.created <= base if present is None else present.revision > base
-            yield LostWrite(difference=one, changed=changed)
+    """Yield the keys that the former member changed after `base`, and that differ in the cluster.
+
+    `former` and `cluster` must both be sorted by key.
+    """
+    for difference in filter(None, differences(former, cluster)):
+        in_former, in_cluster = difference.wanted, difference.present
+        if in_former is None:
+            # If the key existed at `base`, the former member has deleted it.
+            if in_cluster is not None and in_cluster.created <= base:
+                yield LostWrite(difference=difference, changed=in_cluster.revision > base)
+        elif in_former.revision > base:
+            changed = (
+                in_former.created <= base if in_cluster is None else in_cluster.revision > base
+            )
+            yield LostWrite(difference=difference, changed=changed)

@@ -1,8 +1,8 @@
-"""A cluster's backups: their names and manifests, and which is the newest.
+"""The names and manifests of a cluster's backups, and their order from newest to oldest.
 
-A backup is a snapshot and a manifest beside it, in a folder that is called like the cluster.  Its
-name says when it was taken, of which framework, generation and scheduler; a file with any other
-name is never listed, read or deleted.
+A backup is a snapshot and a manifest, in a folder that is named after the cluster.  The backup's
+name gives its time, framework, generation and scheduler epoch.  A file with any other name is never
+listed, read or deleted.
 """
 
 from __future__ import annotations
@@ -35,22 +35,29 @@ _NAME = re.compile(
 
 @frozen(kw_only=True)
 class NameParts:
-    """What a backup's name says."""
+    """The parts of a backup's name."""
 
     stamp: str
-    """When it was begun, in UTC, by the clock of the scheduler's host."""
+    """When the backup began, in UTC, by the clock of the scheduler's host."""
     origin: str
+    """The hash of the framework ID; see `origin_of`."""
     generation: int
+    """The cluster's generation, which each reseed and restore increases."""
     epoch: int
+    """Each active scheduler has a higher epoch than the one before."""
 
 
 def origin_of(framework_id: str) -> str:
-    """8 hex digits that tell one framework's backups from another's of the same cluster name."""
+    """Return the framework's origin: 8 hex digits that identify it in the names of its backups.
+
+    They keep apart the backups of two frameworks that use the same cluster name.
+    """
     return hashlib.sha256(framework_id.encode()).hexdigest()[:8]
 
 
 def name_of(stamp: str, origin: str, generation: int, epoch: int) -> str:
-    """A backup's name; `stamp` is the time in UTC as 20261122T204500Z.  Names sort by time."""
+    """Build a backup's name.  `stamp` is a UTC time such as 20261122T204500Z, so names sort by
+    time."""
     name = f"{stamp}-{origin}-g{generation}-e{epoch}"
     if not is_name(name):
         raise ValueError(f"not the name of a backup: {name!r}")
@@ -58,13 +65,13 @@ def name_of(stamp: str, origin: str, generation: int, epoch: int) -> str:
 
 
 def is_name(text: str) -> bool:
-    """Whether `text` is what a backup may be called."""
+    """Return whether `text` is a valid name for a backup."""
     return _NAME.fullmatch(text) is not None
 
 
 @lru_cache(maxsize=4096)
 def parts_of(name: str) -> NameParts:
-    """What the name says; of another text that it is of nobody, and of no time."""
+    """Split a backup's name into its parts.  All parts are empty or 0 if the name is invalid."""
     match = _NAME.fullmatch(name)
     if match is None:
         return NameParts(stamp="", origin="", generation=0, epoch=0)
@@ -77,23 +84,20 @@ def parts_of(name: str) -> NameParts:
 
 
 def origin_in(name: str) -> str:
-    """Whose backup the name says it is; "" when it is no name."""
+    """Return the origin (the framework's hash) in a backup's name, or "" if the name is invalid."""
     return parts_of(name).origin
 
 
 def generation_in(name: str) -> int:
-    """Of which generation of its cluster the backup says it is; 0 when it is no name."""
+    """Return the cluster's generation in a backup's name, or 0 if the name is invalid."""
     return parts_of(name).generation
 
 
 def stem(file: str, suffix: str) -> str:
-    """The backup that a file of this suffix belongs to; "" when it is no file of ours."""
+    """Return the backup that `file` belongs to, or "" unless it is a backup's name plus
+    `suffix`."""
     name = file.removesuffix(suffix)
     return name if file.endswith(suffix) and is_name(name) else ""
-
-
-# What is known of one backup: the small object beside the snapshot, whose presence says that the
-# snapshot is whole and was read back.
 
 
 FORMAT = 1
@@ -101,9 +105,9 @@ ENCRYPTED_FORMAT = 2
 """Versions without encryption cannot read such a manifest, so they neither restore nor delete its
 backup."""
 NEEDS_KEY = "is encrypted and needs a private key"
-"""In every error about a missing or wrong key."""
+"""Every error about a missing or wrong key contains this text."""
 MISSING = "is missing at the backup target, which may not be mounted"
-"""In every error about a backup that is known to exist."""
+"""Every error about a missing backup that is known to exist contains this text."""
 
 
 class NoKey(EtcdMesosError):
@@ -111,7 +115,7 @@ class NoKey(EtcdMesosError):
 
 
 class BadManifest(EtcdMesosError):
-    """What lies there is no manifest that this version understands."""
+    """A file is not a manifest that this version can read."""
 
 
 @frozen(kw_only=True)
@@ -121,9 +125,9 @@ class Encryption:
     recipients: tuple[str, ...]
     """The public keys that it was encrypted for."""
     size: int
-    """Of the stored file, in bytes."""
+    """The size of the encrypted file, in bytes."""
     sha256: str
-    """Of the stored file, in hex."""
+    """The hash of the encrypted file, in hex."""
 
 
 @frozen(kw_only=True)
@@ -133,16 +137,19 @@ class Branch:
     backup: str = ""
     """The name of the backup that was restored; "" for a member's data or another file."""
     revision: int = 0
-    """The last revision that was taken over; 0 if that is not known."""
+    """The last revision that the new cluster inherited; 0 if that is not known."""
     first_revision: int = 0
     """The new cluster's revision before its first write; 0 if that is not known."""
     at: float
-    """Unix time."""
+    """The Unix time of the reseed or restore."""
 
 
 @frozen(kw_only=True)
 class Manifest:
-    """One verified backup."""
+    """The description of one backup, stored in a small file next to its snapshot.
+
+    A manifest exists only if the snapshot is complete and has been read back.
+    """
 
     format: int = field(default=FORMAT, validator=validators.in_((FORMAT, ENCRYPTED_FORMAT)))
     name: str
@@ -153,44 +160,46 @@ class Manifest:
     cluster_id: str
     generation: int
     member: str
-    """Of whose etcd it is a snapshot."""
+    """The member whose data is in the snapshot."""
     taken_at: float = field(validator=[validators.ge(0.0), validators.lt(YEAR_10000)])
-    """When it was begun, in seconds of Unix time."""
+    """The Unix time at which the backup began."""
     revision: int
-    """The newest that is certainly in it; there may be newer ones."""
+    """The newest revision that the snapshot certainly has.  It may have newer ones."""
     term: int
-    """raft's, then."""
+    """The raft term at that time."""
     etcd_version: str
     size: int
-    """Of the snapshot, in bytes."""
+    """The size of the snapshot, in bytes."""
     sha256: str
-    """Of the whole snapshot, in hex."""
+    """The hash of the whole snapshot, in hex."""
     encryption: Encryption | None = None
-    """None if the snapshot is stored as it is.  `size` and `sha256` describe the plaintext."""
+    """None if the snapshot is not encrypted.  `size` and `sha256` always describe the plaintext."""
     tool: str
-    """What took it, and its version."""
+    """The name and version of the program that took the backup."""
     survivor: bool = False
-    """Of a member without quorum, before a reseed: acknowledged writes may be missing, and others
-    be in it that never were."""
+    """Whether it was taken from a member without quorum, before a reseed.  It may then lack
+    acknowledged writes, and have writes that were never acknowledged."""
     leftover: bool = False
-    """Of a former member that returned after a reseed or restore, or that a rollback stopped.  It
-    has writes that the cluster lacks, and lacks all newer ones, so it is used only by name."""
+    """Whether it was taken from a former member that returned after a reseed or restore, or that a
+    rollback stopped.  It then has writes that the cluster lacks, and lacks all newer ones, so it is
+    restored only by name."""
     before_restore: bool = False
-    """Taken before a restore of some keys, so it has the mistake that was being repaired."""
+    """Whether it was taken before a restore of some keys, so that it has the mistake which that
+    restore repaired."""
     reason: str = ""
     """Why it was taken, as in `purpose.py`; "" in manifests of earlier versions, and where one of
     the three fields above gives the reason."""
     restored_from: str = ""
-    """The backup of another framework that the cluster was once made from; "" for none."""
+    """The backup of another framework that the cluster was once restored from; "" if none."""
     branch: Branch | None = None
-    """None after a bootstrap, and in manifests of earlier versions."""
+    """How the timeline began; None after a bootstrap, and in manifests of earlier versions."""
     unchanged_from: int = 0
-    """If nothing was written since a reseed: the former cluster's revision that this has.  Else
-    0."""
+    """The former cluster's revision that this backup has, if nothing was written since a reseed.
+    Otherwise 0."""
     data_hash: DataHash | None = None
-    """What a majority of the members reported just before; None if they were not compared."""
+    """The hash that a majority of the members reported just before; None if not compared."""
     users: Users | None = None
-    """The users just before, as the follower of the change log saw them; None if it did not."""
+    """The state of etcd's users just before, as the change log's follower saw it, or None."""
     protections: Mapping[str, Any] = field(default={}, hash=False)
     """The cluster's protections as JSON; empty in manifests of earlier versions."""
     origin_flags: tuple[str, ...] = ()
@@ -198,12 +207,12 @@ class Manifest:
 
     @property
     def public_keys(self) -> tuple[str, ...]:
-        """The keys that the snapshot is encrypted for."""
+        """Return the keys that the snapshot is encrypted for; () if it is not encrypted."""
         return self.encryption.recipients if self.encryption else ()
 
 
 def encrypted(manifest: Manifest, encryption: Encryption) -> Manifest:
-    """`manifest` for a snapshot that is stored encrypted."""
+    """Return a copy of `manifest` for a snapshot that is stored encrypted."""
     return evolve(manifest, format=ENCRYPTED_FORMAT, encryption=encryption)
 
 
@@ -211,16 +220,19 @@ _converter = cattrs.Converter()
 
 
 def encode(manifest: Manifest) -> bytes:
-    """`manifest` as it is stored; people may read it, too."""
+    """Return the content of the manifest's file, which is JSON that people can read too."""
     return json.dumps(_converter.unstructure(manifest), sort_keys=True, indent=2).encode() + b"\n"
 
 
 def decode(data: bytes, cluster: str, name: str) -> Manifest:
-    """The manifest in `data` of that cluster's backup `name`.  Raises BadManifest."""
+    """Parse the manifest of the backup `name` of `cluster`.
+
+    Raises BadManifest if `data` is unreadable, is inconsistent, or describes another backup.
+    """
     try:
         manifest = _converter.structure(json.loads(data), Manifest)
     except Exception as error:
-        # cattrs raises an ExceptionGroup of anything; whatever it is, nobody can go by it.
+        # cattrs can raise an ExceptionGroup of any errors.  All make the manifest unusable.
         raise BadManifest(f"the manifest of {name} cannot be read") from error
     if (manifest.format == ENCRYPTED_FORMAT) != (manifest.encryption is not None):
         raise BadManifest(f"the manifest of {name} has a format that does not match its encryption")
@@ -231,20 +243,20 @@ def decode(data: bytes, cluster: str, name: str) -> Manifest:
 
 @frozen(kw_only=True)
 class Catalogue:
-    """What lies at the target, of one cluster."""
+    """A listing of one cluster's backups at the backup target."""
 
     backups: tuple[Manifest, ...] = ()
-    """Those that count, newest first."""
+    """The complete backups, newest first."""
     unfinished: tuple[tuple[str, float], ...] = ()
-    """Names of snapshots without a manifest, and when they were begun (Unix time)."""
+    """The name and Unix start time of each snapshot that has no manifest."""
     broken: tuple[str, ...] = ()
-    """Names of manifests that cannot be understood, or that have no snapshot."""
+    """The names of manifests that cannot be read, or that have no snapshot."""
     drills: Mapping[str, Drill] = {}
-    """By backup: the result of its restore drill, if it has had one."""
+    """The results of restore drills, by backup name."""
     uninstalled: frozenset[str] = frozenset()
     """The origins of the frameworks that an operator has removed or given up."""
     read_at: float
-    """Unix time, by the clock that stamped the names."""
+    """The Unix time of the listing, by the same clock as the times in the backups' names."""
 
     def lacks(self, name: str) -> bool:
         """Return whether the backup `name` has left no file, and no later backup replaces it.
@@ -260,14 +272,13 @@ class Catalogue:
         )
 
 
-# Which of several backups is the newest: the one that has most.  Dates are those of the hosts'
-# clocks, and a clock may jump.  Of one framework's backups a later generation is newer, and within
-# a generation a higher revision.  A reseeded cluster that no client wrote to ranks as its seed.
-# Frameworks are listed by date, but only `latest.py` chooses between them.
-
-
 def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
-    """`backups` in order; those of one framework stand together, and leftovers come last."""
+    """Sort `backups` newest first, grouped by framework, with former members' backups last.
+
+    The newest backup is the one with the most data, because dates come from clocks that may jump.
+    Within a framework, a later generation is newer, and within a generation, a higher revision.
+    The frameworks are ordered by date, but only `latest.py` chooses between them.
+    """
     by_framework: dict[str, list[Manifest]] = {}
     leftovers: list[Manifest] = []
     for manifest in backups:
@@ -275,44 +286,52 @@ def newest_first(backups: Iterable[Manifest]) -> tuple[Manifest, ...]:
             leftovers.append(manifest)
         else:
             by_framework.setdefault(origin_in(manifest.name), []).append(manifest)
-    leftovers.sort(key=partial(_content, set()), reverse=True)
-    for ours in by_framework.values():
-        generations = {manifest.generation for manifest in ours}
-        ours.sort(key=partial(_content, generations), reverse=True)
-    in_order = sorted(by_framework.values(), key=lambda ours: _date(ours[0]), reverse=True)
-    return tuple(manifest for ours in (*in_order, leftovers) for manifest in ours)
+    leftovers.sort(key=partial(_data_order, set()), reverse=True)
+    for group in by_framework.values():
+        generations = {manifest.generation for manifest in group}
+        group.sort(key=partial(_data_order, generations), reverse=True)
+    groups = sorted(by_framework.values(), key=lambda group: _date_order(group[0]), reverse=True)
+    return tuple(manifest for group in (*groups, leftovers) for manifest in group)
 
 
 def is_blank(manifest: Manifest) -> bool:
-    """Whether no client had written to its cluster since that was started or reseeded."""
+    """Return whether the backup was taken before any write since the bootstrap or reseed."""
     return bool(manifest.unchanged_from) or manifest.revision <= 1
 
 
-def _content(generations: set[int], manifest: Manifest) -> tuple[int, int, bool, float, str]:
+def _data_order(generations: set[int], manifest: Manifest) -> tuple[int, int, bool, float, str]:
+    """Return the key that sorts one framework's backups by their data, oldest first.
+
+    A reseeded cluster that no client wrote to has only the data of its seed.  Its backup therefore
+    ranks in the preceding one of `generations`, at the seed's revision.
+    """
     generation, revision = manifest.generation, manifest.revision
     if manifest.unchanged_from:
-        earlier = (one for one in generations if one < manifest.generation)
+        earlier = (other for other in generations if other < manifest.generation)
         generation, revision = max(earlier, default=generation), manifest.unchanged_from
         if generation == manifest.generation:
             revision = manifest.revision
-    # Of two with the same revision, the one that a quorum vouched for.
-    return (generation, revision, not manifest.survivor, *_date(manifest))
+    # At the same revision, a backup that was taken with a quorum ranks higher.
+    return (generation, revision, not manifest.survivor, *_date_order(manifest))
 
 
-def _date(manifest: Manifest) -> tuple[float, str]:
+def _date_order(manifest: Manifest) -> tuple[float, str]:
     return manifest.taken_at, manifest.name
 
 
 def is_newer(name: str, than: str) -> bool:
-    """The same of two backups of which only the names are known.  They do not say the revision, but
-    every scheduler has a higher epoch than the one before."""
-    one, other = parts_of(name), parts_of(than)
-    if one.origin != other.origin:
-        return one.stamp > other.stamp
+    """Return whether the backup `name` is newer than the backup `than`, judging by names alone.
+
+    A name has no revision, but each scheduler has a higher epoch than the one before.  Backups of
+    different frameworks are compared by date.
+    """
+    parts, other_parts = parts_of(name), parts_of(than)
+    if parts.origin != other_parts.origin:
+        return parts.stamp > other_parts.stamp
     return sequence_of(name) > sequence_of(than)
 
 
 def sequence_of(name: str) -> tuple[int, int, str]:
-    """Sorts the names of one framework's backups, oldest first."""
+    """Return the key that sorts the names of one framework's backups, oldest first."""
     parts = parts_of(name)
     return parts.generation, parts.epoch, parts.stamp

@@ -9,8 +9,10 @@ from etcdmesos.units import as_unix_time, iso, iso_ms
 
 @frozen(kw_only=True)
 class Moment:
-    """A time or a revision; neither is the end of the change log.  With both, the revision decides
-    on the keys, and the time on the users."""
+    """A time or a revision.  With neither, it means the end of the change log.
+
+    With both, the revision selects the keys, and the time selects the users.
+    """
 
     time: float = 0.0
     """Unix time."""
@@ -23,7 +25,8 @@ class Moment:
 
     @property
     def unix_time_hint(self) -> str:
-        """The end of a message about an unknown revision, if its number looks like a Unix time."""
+        """Return a hint to append to an error if the revision looks like a Unix time, or else
+        ""."""
         seconds = as_unix_time(self.revision)
         return f"; for the Unix time {iso(seconds)}, write @{seconds}" if seconds else ""
 

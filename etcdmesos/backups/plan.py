@@ -1,7 +1,8 @@
-"""Turns a request into a restore plan, or into a refusal that lists the candidates.
+"""Turn a restore request into a plan, or into a refusal that lists the candidates.
 
-This is the only place that chooses what to restore.  `adapters/backups/rebuild.py` carries a plan
-out.
+A restore must not silently use older data or another framework's data.  So a damaged backup or
+segment is an error until the request says to skip it, and an ambiguous request is refused.  This is
+the only place that chooses what to restore.  `adapters/backups/rebuild.py` carries out the plan.
 """
 
 from __future__ import annotations
@@ -23,35 +24,39 @@ from etcdmesos.backups.source import NO_WHOLE, NoSuchBackup, Source, Unsound
 from etcdmesos.backups.timelines import Timeline
 from etcdmesos.units import iso
 
-SHOWN_BACKUPS = 48
-"""A refusal lists the log of so many backups of a timeline."""
-SHOWN_CANDIDATES = 5
+MAX_BACKUPS_SHOWN = 48
+"""A refusal lists the windows of at most this many backups per timeline."""
+MAX_CANDIDATES_SHOWN = 5
+"""A refusal suggests at most this many backups."""
 
 
 @frozen(kw_only=True)
 class Request:
-    """What is to be restored, and for whom."""
+    """What to restore, and for which framework."""
 
     source: Source = field(factory=Source)
-    """A backup that is named is used whoever owns it."""
+    """A backup that is given by name is used regardless of its owner."""
     origin: str = ""
-    """The installation that asks; "" if it has no cluster yet, or reads another repository."""
+    """The requesting installation; "" if it has no cluster yet, or reads another repository."""
     owner: str = ""
     """The framework's name; "" if it is not known."""
     any_owner: bool = False
-    """The operator has named the repository: if `owner` has nothing there, another will do."""
+    """Whether another owner's backups may be used if `owner` has none.  It is set if the operator
+    has named the repository."""
     refused: tuple[str, ...] = ()
-    """Damaged backups to skip.  With a segment among them, the log ends before the first damage."""
+    """Damaged files to skip.  If a segment is among them, the log is used up to its first
+    damage."""
     with_log: bool = True
-    """False: without a moment, the newest backup is used as it is."""
+    """Whether the newest backup is extended with its log if the source gives no moment."""
     living: bool = False
-    """Skip backups that were taken before a restore of some keys, if their cluster has others.
-    Otherwise repeating that restore would restore the mistake."""
+    """Whether the restore goes into a running cluster.  Without the log, it then skips backups that
+    were taken before a restore of some keys, if their cluster has others.  Otherwise repeating that
+    restore would restore the mistake."""
 
 
 @frozen(kw_only=True)
 class Plan:
-    """How to get to a moment."""
+    """The backup to start from, and the revision to bring it to with the change log."""
 
     base: Manifest
     log: Log = field(eq=False, repr=False)
@@ -66,49 +71,65 @@ class Plan:
     closed: bool = False
     """Whether the cluster was stopped for good at that revision."""
     stepped: bool = False
-    """Whether `at` is uncertain, because the scheduler's clock was stepped."""
+    """Whether `at` is uncertain, because the scheduler's clock jumped."""
 
 
 def plan_restore(repository: RepositoryView, request: Request) -> Plan:
-    """Raises NoSuchBackup, and Unsound if what is meant is known to be damaged."""
-    name, at = request.source.name, request.source.at
-    if at is not None and at != END:
-        return _to_moment(repository, request, at)
-    with_log = at == END or (request.with_log and not name)
-    base = _named(repository, name) if name else _newest(repository, request, with_log)
+    """Choose the backup and the revision that `request` means.
+
+    Raises NoSuchBackup if there is no such backup or the request is ambiguous, and Unsound if the
+    backup or its log is known to be damaged.
+    """
+    name, moment = request.source.name, request.source.at
+    if moment is not None and moment != END:
+        return _plan_to_moment(repository, request, moment)
+    with_log = moment == END or (request.with_log and not name)
+    base = (
+        _backup_by_name(repository, name) if name else _newest_backup(repository, request, with_log)
+    )
     log = _log_after(repository, base)
     if not with_log:
         return Plan(base=base, log=log, at=base.taken_at)
-    return _to_end(base, log, lenient=any(file.endswith(SEGMENT) for file in request.refused))
+    return _plan_to_log_end(
+        base, log, stop_at_damage=any(file.endswith(SEGMENT) for file in request.refused)
+    )
 
 
-# Whose
+# Choosing the installation
 
 
 def latest_origin(repository: RepositoryView, request: Request) -> str:
-    """The origin that `latest` means; "" if there is none.  Raises NoSuchBackup if several may."""
-    origins = _origins(repository, request)
+    """Return the installation that `latest` means, or "".  Raises NoSuchBackup if it is
+    ambiguous."""
+    origins = _candidate_origins(repository, request)
     if len(origins) > 1:
-        raise _ambiguous(repository, request, origins)
+        raise _ambiguous_error(repository, request, origins)
     return origins[0] if origins else ""
 
 
-def _origins(repository: RepositoryView, request: Request) -> list[str]:
+def _candidate_origins(repository: RepositoryView, request: Request) -> list[str]:
+    """Return the installations that may have the newest data for `request`.
+
+    Raises NoSuchBackup if the eligible backups belong to several owners.
+    """
     if request.origin:
         return [request.origin]
     timelines = repository.timelines
-    if not request.any_owner or any(line.owner == request.owner for line in timelines):
-        timelines = tuple(line for line in timelines if line.may_belong_to(request.owner))
+    if not request.any_owner or any(timeline.owner == request.owner for timeline in timelines):
+        timelines = tuple(
+            timeline for timeline in timelines if timeline.may_belong_to(request.owner)
+        )
     origins = list(dict.fromkeys(timeline.origin for timeline in timelines))
     if len({timeline.owner for timeline in timelines} - {""}) > 1:
-        raise _ambiguous(repository, request, origins)
+        raise _ambiguous_error(repository, request, origins)
     return contenders(repository, origins)
 
 
-# A backup, and the end of its log
+# Restoring a backup, or the end of its log
 
 
-def _named(repository: RepositoryView, name: str) -> Manifest:
+def _backup_by_name(repository: RepositoryView, name: str) -> Manifest:
+    """Return the manifest of the backup `name`.  Raises Unsound or NoSuchBackup."""
     if name in repository.catalogue.broken:
         raise Unsound(name, NO_WHOLE)
     for backup in repository.catalogue.backups:
@@ -117,53 +138,83 @@ def _named(repository: RepositoryView, name: str) -> Manifest:
     raise NoSuchBackup(f"there is no backup {name}")
 
 
-def _newest(repository: RepositoryView, request: Request, with_log: bool) -> Manifest:
-    """A damaged backup is not skipped until it is refused: nobody would know what is missing."""
+def _newest_backup(repository: RepositoryView, request: Request, with_log: bool) -> Manifest:
+    """Return the backup that `latest` means.  Raises NoSuchBackup if there is none.
+
+    Raises Unsound if that backup failed its drill, or if a damaged one may be newer.  A damaged
+    backup is skipped only if it is in `request.refused`, or writes would be lost unnoticed.
+    """
     origin = latest_origin(repository, request)
-    base = _best(repository, request, origin, with_log)
+    base = _newest_of_installation(repository, request, origin, with_log)
     if base is None and not request.origin:
-        earlier = (timeline.origin for timeline in repository.lineage(origin))
-        base = next(filter(None, (_best(repository, request, o, with_log) for o in earlier)), None)
-    others = {timeline.origin for timeline in repository.timelines} - {origin}
+        ancestors = (timeline.origin for timeline in repository.lineage(origin))
+        base = next(
+            filter(
+                None,
+                (
+                    _newest_of_installation(repository, request, ancestor, with_log)
+                    for ancestor in ancestors
+                ),
+            ),
+            None,
+        )
+    other_origins = {timeline.origin for timeline in repository.timelines} - {origin}
     for name in sorted(repository.catalogue.broken, reverse=True):
-        ours = origin_in(name) == origin if request.origin else origin_in(name) not in others
-        if ours and name not in request.refused and not (base and is_newer(base.name, name)):
+        relevant = (
+            origin_in(name) == origin if request.origin else origin_in(name) not in other_origins
+        )
+        if relevant and name not in request.refused and not (base and is_newer(base.name, name)):
             raise Unsound(name, NO_WHOLE)
     if base is None:
-        raise _nothing(repository, request)
+        raise _no_backup_error(repository, request)
     if drill := repository.failed.get(base.name):
         raise Unsound(base.name, drill.result)
     return base
 
 
-def _best(
+def _newest_of_installation(
     repository: RepositoryView, request: Request, origin: str, with_log: bool
 ) -> Manifest | None:
-    ranked: dict[Manifest, Manifest] = {}
+    """Return the backup with the newest data in the installation `origin`, or None.
+
+    Each timeline contributes its newest eligible backup.
+    """
+    by_rank: dict[Manifest, Manifest] = {}
     for timeline in repository.of_origin(origin):
         backups = [backup for backup in timeline.backups if backup.name not in request.refused]
         if request.living and not with_log:
             backups = [backup for backup in backups if not backup.before_restore] or backups
         for backup in backups[:1]:
-            # A backup without a write of its own ranks by the writes in its log.
-            logged = with_log and is_blank(backup)
-            last = repository.log(timeline).due(backup.revision) if logged else 0
-            written = evolve(backup, revision=last, unchanged_from=0)
-            ranked[written if last > backup.revision else backup] = backup
-    return ranked[newest_first(ranked)[0]] if ranked else None
+            # A backup without a write of its own ranks by the writes in its log, so a copy
+            # with the log's last revision is sorted in its place.
+            rank_by_log = with_log and is_blank(backup)
+            log_end = repository.log(timeline).expected_end(backup.revision) if rank_by_log else 0
+            extended = evolve(backup, revision=log_end, unchanged_from=0)
+            by_rank[extended if log_end > backup.revision else backup] = backup
+    return by_rank[newest_first(by_rank)[0]] if by_rank else None
 
 
 def _log_after(repository: RepositoryView, base: Manifest) -> Log:
-    """A former member's backup has writes of its own, so no log continues it."""
+    """Return the change log that continues the backup `base`.
+
+    It is empty for a former member's backup, which has writes that the cluster never had.
+    """
     if base.leftover:
         return Log(base.cluster_id, (), (), NO_SEGMENTS)
     timelines = repository.of_origin(origin_in(base.name))
-    return repository.log(next(line for line in timelines if line.cluster_id == base.cluster_id))
+    return repository.log(
+        next(timeline for timeline in timelines if timeline.cluster_id == base.cluster_id)
+    )
 
 
-def _to_end(base: Manifest, log: Log, *, lenient: bool) -> Plan:
-    last = log.due(base.revision)
-    if lenient:
+def _plan_to_log_end(base: Manifest, log: Log, *, stop_at_damage: bool) -> Plan:
+    """Plan a restore of `base` up to the end of its log.
+
+    With `stop_at_damage`, the log is read now, and the plan ends before the first damaged or
+    missing segment.
+    """
+    last = log.expected_end(base.revision)
+    if stop_at_damage:
         try:
             for _ in log.revisions(base.revision, last):
                 pass
@@ -171,105 +222,137 @@ def _to_end(base: Manifest, log: Log, *, lenient: bool) -> Plan:
             last = broken.last
     at = max((extent.until for extent, _ in log.ending_at(last)), default=base.taken_at)
     closed = log.closed_at(last)
-    if last == base.revision and not closed:  # a closed one must have the last users, too
+    if last == base.revision and not closed:
+        # The log adds nothing.  A closed cluster is excluded, as it needs its last users too.
         return Plan(base=base, log=log, at=max(at, base.taken_at))
-    users, stepped = log.users_at(Mark(last, at)), log.is_stepped(Mark(last, at))
+    users, stepped = log.users_at(Mark(last, at)), log.is_time_uncertain(Mark(last, at))
     return Plan(
         base=base, log=log, revision=last, at=at, users=users, closed=closed, stepped=stepped
     )
 
 
-# A moment
+# Restoring a time or a revision
 
 
-class _Past(NamedTuple):
-    """A timeline that a moment may be in."""
+class _SearchScope(NamedTuple):
+    """A timeline in which the requested moment may lie."""
 
     log: Log
     bases: Sequence[Manifest]
     """The backups that may be used, newest first."""
     until: float = math.inf
-    """The Unix time after which it is another cluster's history."""
+    """The Unix time after which the timeline is no longer the requested installation's history."""
 
 
-def _to_moment(repository: RepositoryView, request: Request, moment: Moment) -> Plan:
+def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment) -> Plan:
+    """Plan a restore to a time or revision.
+
+    Raises LogBroken if a lost segment prevents that.  Otherwise, if no timeline has the moment,
+    raises NoSuchBackup with the windows and backups that could be restored instead.
+    """
     if request.source.name:
-        base = _named(repository, request.source.name)
-        origins, pasts = [origin_in(base.name)], [_Past(_log_after(repository, base), [base])]
+        base = _backup_by_name(repository, request.source.name)
+        origins, scopes = (
+            [origin_in(base.name)],
+            [_SearchScope(_log_after(repository, base), [base])],
+        )
     else:
-        origins = _origins(repository, request)
-        pasts = _common_past(repository, origins, {*request.refused, *repository.failed})
-    found = _by_revision(pasts, moment) if moment.revision else _by_time(pasts, moment)
-    if found is not None:
-        return found
+        origins = _candidate_origins(repository, request)
+        scopes = _shared_scopes(repository, origins, {*request.refused, *repository.failed})
+    plan = _plan_to_revision(scopes, moment) if moment.revision else _plan_to_time(scopes, moment)
+    if plan is not None:
+        return plan
     if len(origins) > 1:  # an installation that `latest` cannot mean may have that moment, too
-        owned = (line.origin for line in repository.timelines if line.may_belong_to(request.owner))
-        raise _ambiguous(repository, request, [*origins, *owned])
-    if not pasts:
-        raise _nothing(repository, request)
-    refusal = str(not_covered(moment, [past.log for past in pasts], repository.failed))
+        owned = (
+            timeline.origin
+            for timeline in repository.timelines
+            if timeline.may_belong_to(request.owner)
+        )
+        raise _ambiguous_error(repository, request, [*origins, *owned])
+    if not scopes:
+        raise _no_backup_error(repository, request)
+    refusal = str(not_covered(moment, [scope.log for scope in scopes], repository.failed))
     if not moment.revision:
-        _require_no_gap(pasts, moment.time, refusal)
-    searched = {past.log.cluster_id for past in pasts if past.until == math.inf}
-    others = [line for line in repository.timelines if line.cluster_id not in searched]
-    if candidates := _candidates(repository, others, moment):
+        _require_no_gap(scopes, moment.time, refusal)
+    searched = {scope.log.cluster_id for scope in scopes if scope.until == math.inf}
+    others = [timeline for timeline in repository.timelines if timeline.cluster_id not in searched]
+    if candidates := _suggest_backups(repository, others, moment):
         refusal += f"; to use another timeline, name its backup: {candidates}"
     raise NoSuchBackup(refusal)
 
 
-def _common_past(repository: RepositoryView, origins: list[str], unusable: set[str]) -> list[_Past]:
-    """What all of these installations descend from, the last timeline first."""
-    lineages, pasts = [repository.lineage(origin) for origin in origins], []
+def _shared_scopes(
+    repository: RepositoryView, origins: list[str], unusable: set[str]
+) -> list[_SearchScope]:
+    """Return the timelines that all of these installations descend from, newest first.
+
+    A timeline is omitted if all of its backups are named in `unusable`.
+    """
+    lineages, scopes = [repository.lineage(origin) for origin in origins], []
     for timeline in lineages[0] if lineages else ():
         bases = [backup for backup in timeline.backups if backup.name not in unusable]
         if bases and all(timeline in lineage for lineage in lineages):
             until = min(lineage[timeline] for lineage in lineages)
-            pasts.append(_Past(repository.log(timeline), bases, until))
-    return pasts
+            scopes.append(_SearchScope(repository.log(timeline), bases, until))
+    return scopes
 
 
-def _by_time(pasts: Sequence[_Past], moment: Moment) -> Plan | None:
-    """Two timelines have one time only if a clock has jumped; then the later one is meant."""
-    for past in pasts:
-        if moment.time <= past.until and (mark := past.log.revision_at(moment.time)):
-            if past.log.is_ambiguous(moment.time, mark):
+def _plan_to_time(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | None:
+    """Plan a restore to a time, or return None if no timeline has that time.
+
+    Two timelines have the same time only if a clock has jumped, and then the newer one is used.
+    Raises NoSuchBackup if the time is ambiguous within a timeline.
+    """
+    for scope in scopes:
+        if moment.time <= scope.until and (mark := scope.log.revision_at(moment.time)):
+            if scope.log.is_ambiguous(moment.time, mark):
                 raise NoSuchBackup(
                     f"{moment} cannot be restored: the scheduler's clock was changed, so that time "
                     "is ambiguous; specify a revision from `etcd-mesos-ctl changes`"
                 )
-            found = _base_for([past], mark.revision)
-            return found and _exactly(found[1], past.log, mark, moment)
+            match = _choose_base([scope], mark.revision)
+            return match and _exact_plan(match[1], scope.log, mark, moment)
     return None
 
 
-def _by_revision(pasts: Sequence[_Past], moment: Moment) -> Plan | None:
-    found = _base_for(pasts, moment.revision)
-    if found is None:
+def _plan_to_revision(scopes: Sequence[_SearchScope], moment: Moment) -> Plan | None:
+    """Plan a restore to a revision, or return None if no timeline has that revision."""
+    match = _choose_base(scopes, moment.revision)
+    if match is None:
         return None
-    past, base = found
-    mark = Mark(moment.revision, moment.time or past.log.time_of(moment.revision))
-    ours = (mark.at or base.taken_at) <= past.until
-    return _exactly(base, past.log, mark, moment) if ours else None
+    scope, base = match
+    mark = Mark(moment.revision, moment.time or scope.log.time_of(moment.revision))
+    in_scope = (mark.at or base.taken_at) <= scope.until
+    return _exact_plan(base, scope.log, mark, moment) if in_scope else None
 
 
-def _base_for(pasts: Sequence[_Past], revision: int) -> tuple[_Past, Manifest] | None:
-    """In the last timeline that had `revision`: the nearest backup whose log leads to it; else the
-    nearest newer one, whose history may have it; else the older one, so that the gap is named."""
-    later: list[tuple[_Past, Manifest]] = []
-    for past in pasts:
-        older = next((base for base in past.bases if base.revision <= revision), None)
-        newer = (base for base in past.bases if base.revision > revision)
-        nearest = min(newer, key=lambda base: base.revision, default=None)
-        if older and past.log.reach(older.revision, revision) >= revision:
-            return past, older
-        if older and past.log.end().revision >= revision:
-            return past, nearest or older
-        if nearest:
-            later.append((past, nearest))
-    return min(later, key=lambda found: found[1].revision, default=None)
+def _choose_base(
+    scopes: Sequence[_SearchScope], revision: int
+) -> tuple[_SearchScope, Manifest] | None:
+    """Choose the timeline and the backup from which to restore `revision`, or return None.
+
+    In the newest timeline that had the revision, prefer the nearest older backup whose log leads to
+    it.  Next is the nearest newer backup, whose history may still have it.  Last is the older
+    backup despite its gap, so that the restore fails with an error that names the gap.
+
+    If no timeline qualifies, choose the nearest newer backup of any timeline.
+    """
+    fallbacks: list[tuple[_SearchScope, Manifest]] = []
+    for scope in scopes:
+        older = next((base for base in scope.bases if base.revision <= revision), None)
+        newer = (base for base in scope.bases if base.revision > revision)
+        nearest_newer = min(newer, key=lambda base: base.revision, default=None)
+        if older and scope.log.reach(older.revision, revision) >= revision:
+            return scope, older
+        if older and scope.log.end().revision >= revision:
+            return scope, nearest_newer or older
+        if nearest_newer:
+            fallbacks.append((scope, nearest_newer))
+    return min(fallbacks, key=lambda match: match[1].revision, default=None)
 
 
-def _exactly(base: Manifest, log: Log, mark: Mark, moment: Moment) -> Plan:
+def _exact_plan(base: Manifest, log: Log, mark: Mark, moment: Moment) -> Plan:
+    """Return the plan that moves the snapshot `base` forward or back to exactly `mark`."""
     return Plan(
         base=base,
         log=log,
@@ -277,7 +360,7 @@ def _exactly(base: Manifest, log: Log, mark: Mark, moment: Moment) -> Plan:
         exact=True,
         at=mark.at,
         users=log.users_at(Mark(mark.revision, moment.time or mark.at)),
-        stepped=log.is_stepped(mark),
+        stepped=log.is_time_uncertain(mark),
     )
 
 
@@ -287,66 +370,80 @@ def _exactly(base: Manifest, log: Log, mark: Mark, moment: Moment) -> Plan:
 def not_covered(
     moment: Moment, logs: Sequence[Log], unusable: Collection[str] = ()
 ) -> NoSuchBackup:
-    """The refusal of a moment that none of `logs` has; the last timeline's comes first."""
-    windows = [window for log in reversed(logs) for window in log.windows(unusable, SHOWN_BACKUPS)]
-    partial = any(len(log.backups) > SHOWN_BACKUPS for log in logs)
-    more = "; `backup list` also shows the older part" if partial else ""
+    """Return the error for a moment that none of `logs` has.  `logs` are newest first."""
+    windows = [
+        window for log in reversed(logs) for window in log.windows(unusable, MAX_BACKUPS_SHOWN)
+    ]
+    truncated = any(len(log.backups) > MAX_BACKUPS_SHOWN for log in logs)
+    hint = "; `backup list` also shows the older part" if truncated else ""
     return NoSuchBackup(
-        f"{moment} cannot be restored: {history.described(windows)}{more}{moment.unix_time_hint}"
+        f"{moment} cannot be restored: {history.described(windows)}{hint}{moment.unix_time_hint}"
     )
 
 
-def _require_no_gap(pasts: Sequence[_Past], at: float, refusal: str) -> None:
-    """Raises LogBroken if it is a missing segment that keeps a time out of every window."""
-    for log, bases, until in pasts:
+def _require_no_gap(scopes: Sequence[_SearchScope], at: float, refusal: str) -> None:
+    """Raise LogBroken if the time `at` is outside every window because a segment is missing."""
+    for log, bases, until in scopes:
         base = next((base for base in bases if base.taken_at <= at <= until), None)
         if base is not None:
             later = [extent for extent, _ in log.by_time(at, at).segments if extent.until >= at]
-            resumes = max((extent.after for extent in later), default=0)
-            if (last := log.reach(base.revision, resumes)) < resumes:
-                raise log.gap_after(last, resumes, f"is missing, so {refusal}")
+            resumes_after = max((extent.after for extent in later), default=0)
+            if (last := log.reach(base.revision, resumes_after)) < resumes_after:
+                raise log.gap_error(last, resumes_after, f"is missing, so {refusal}")
             return
 
 
-def _ambiguous(
+def _ambiguous_error(
     repository: RepositoryView, request: Request, origins: Sequence[str]
 ) -> NoSuchBackup:
-    timelines = [line for line in repository.timelines if line.origin in origins]
-    at = request.source.at
-    candidates = _candidates(repository, timelines, at) or _candidates(repository, timelines, None)
-    return NoSuchBackup(f"latest is ambiguous; {_name_one(request)}: {candidates}")
+    """Return the error for a `latest` that may mean any of `origins`, with a backup of each."""
+    timelines = [timeline for timeline in repository.timelines if timeline.origin in origins]
+    moment = request.source.at
+    candidates = _suggest_backups(repository, timelines, moment) or _suggest_backups(
+        repository, timelines, None
+    )
+    return NoSuchBackup(f"latest is ambiguous; {_naming_advice(request)}: {candidates}")
 
 
-def _nothing(repository: RepositoryView, request: Request) -> NoSuchBackup:
+def _no_backup_error(repository: RepositoryView, request: Request) -> NoSuchBackup:
+    """Return the error for a request without a usable backup, with other frameworks' backups."""
     if request.refused:
         return NoSuchBackup(f"there is no backup before {request.refused[-1]}")
-    if candidates := _candidates(repository, repository.timelines, None):
-        advice = f"to use another's, {_name_one(request)}"
+    if candidates := _suggest_backups(repository, repository.timelines, None):
+        advice = f"to use another's, {_naming_advice(request)}"
         return NoSuchBackup(f"there is no usable backup of this framework; {advice}: {candidates}")
     return NoSuchBackup("there is no backup")
 
 
-def _name_one(request: Request) -> str:
-    logged = request.with_log and request.source.at is None
-    how = ", with -at=end or -restore-at=end for its change log" if logged else ""
-    return f"name one of these backups{how}"
+def _naming_advice(request: Request) -> str:
+    """Return the advice to name a backup, and how to include its log if the request wanted that."""
+    wants_log = request.with_log and request.source.at is None
+    log_hint = ", with -at=end or -restore-at=end for its change log" if wants_log else ""
+    return f"name one of these backups{log_hint}"
 
 
-def _candidates(
-    repository: RepositoryView, timelines: Iterable[Timeline], at: Moment | None
+def _suggest_backups(
+    repository: RepositoryView, timelines: Iterable[Timeline], moment: Moment | None
 ) -> str:
-    """For each installation, the last backup before that moment."""
-    time, revision = (at and at.time) or math.inf, (at and at.revision) or math.inf
-    found: dict[str, str] = {}
+    """Suggest each installation's last backup before `moment`, as text for an error message.
+
+    Backups that failed their drill are suggested only if there is no other.
+    """
+    time, revision = (moment and moment.time) or math.inf, (moment and moment.revision) or math.inf
+    by_origin: dict[str, str] = {}
     for timeline in timelines:
-        sound_first = sorted(timeline.backups, key=lambda b: b.name in repository.failed)
-        before = (b for b in sound_first if b.taken_at <= time and b.revision <= revision)
+        failed_last = sorted(timeline.backups, key=lambda backup: backup.name in repository.failed)
+        before = (
+            backup
+            for backup in failed_last
+            if backup.taken_at <= time and backup.revision <= revision
+        )
         backup = next(before, None)
-        if backup is None or timeline.origin in found:
+        if backup is None or timeline.origin in by_origin:
             continue
-        if len(found) == SHOWN_CANDIDATES:
-            return ", ".join([*found.values(), "or another in `backup list`"])
+        if len(by_origin) == MAX_CANDIDATES_SHOWN:
+            return ", ".join([*by_origin.values(), "or another in `backup list`"])
         end = repository.log(timeline).end()
         facts = f"{timeline.summary()}, revision {end.revision} at {iso(end.at)}"
-        found[timeline.origin] = f"{backup.name} ({facts})"
-    return ", ".join(found.values())
+        by_origin[timeline.origin] = f"{backup.name} ({facts})"
+    return ", ".join(by_origin.values())

@@ -21,8 +21,11 @@ BEFORE_REPEATED_RESTORE = "before repeated restore"
 
 
 def purpose(manifest: Manifest, undo_backups: Collection[str] = ()) -> dict[str, Any]:
-    """The `reason` and `undo` of a listed backup.  `undo_backups` are the names in the record,
-    which identify the undo backups of versions that stored no reason."""
+    """Return the fields `reason` and `undo` that a list of backups shows for `manifest`.
+
+    `undo` says whether restoring the backup undoes a restore.  Earlier versions stored no reason,
+    so their undo backups are recognised by `undo_backups`, the names in the scheduler's record.
+    """
     if (manifest.leftover or manifest.survivor) and not manifest.reason:
         return {"reason": "former member" if manifest.leftover else "before reseed", "undo": False}
     if manifest.before_restore:

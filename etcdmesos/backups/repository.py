@@ -1,6 +1,6 @@
-"""A repository as one task sees it: its timelines, and their change logs.
+"""A view of a repository (one cluster name's backups): its timelines, and their change logs.
 
-It does no I/O of its own.  `plan.py` chooses what to restore from it.
+The view does no I/O of its own.  `plan.py` chooses what to restore from it.
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ from etcdmesos.backups.timelines import Timeline, timelines
 
 
 class _NoSegments:
+    """An empty change log."""
+
     def folders(self) -> Collection[str]:
         return ()
 
@@ -30,11 +32,14 @@ class _NoSegments:
 
 
 NO_SEGMENTS: Segments = _NoSegments()
-"""For decisions that are made from the catalogue alone."""
+"""Use this for decisions that need only the catalogue."""
 
 
 class RepositoryView:
-    """For one thread.  Every call may raise the errors of `segments`."""
+    """The timelines and logs of one catalogue.  It caches listings, and is not thread-safe.
+
+    Every method may raise the errors of `segments`.
+    """
 
     def __init__(
         self,
@@ -43,35 +48,42 @@ class RepositoryView:
         recent: Segment | None = None,
         suspect: Sequence[SuspectLog] = (),
     ) -> None:
-        """`recent` is the part of the change log in the scheduler's memory.  Stored segments in
-        `suspect` are skipped, like those that are marked already."""
+        """`recent` is the part of the change log in the scheduler's memory.
+
+        Stored segments that `suspect` covers are skipped, as if the target had marked them already.
+        """
         self.catalogue = catalogue
         self.timelines = timelines(catalogue)
         self.failed = {name: drill for name, drill in catalogue.drills.items() if not drill.passed}
-        """By backup, the drills that failed."""
+        """The drills that failed, by backup name."""
         self._segments = segments
         self._recent = recent
         self._suspect = suspect
         self._logs: dict[Timeline, Log] = {}
 
     def of_origin(self, origin: str) -> list[Timeline]:
-        """The timelines of one installation, the last one first."""
+        """Return the timelines of the installation `origin`, newest first."""
         return [timeline for timeline in self.timelines if timeline.origin == origin]
 
     def lineage(self, origin: str) -> dict[Timeline, float]:
-        """The timelines of an installation, and of the owner's earlier ones that it was restored
-        from, the last one first.  With each, the Unix time until which it is that one's past."""
-        found: dict[Timeline, float] = {}
-        ours, until = self.of_origin(origin), math.inf
-        owner = ours[0].owner if ours else ""
-        while ours and ours[0] not in found and ours[0].may_belong_to(owner):
-            found |= dict.fromkeys(ours, until)
-            if (branch := ours[-1].branch) is None:
+        """Return the timelines of the installation `origin` and of its ancestors, newest first.
+
+        An ancestor is an earlier installation of the same owner that it was restored from, directly
+        or not.  Each timeline maps to the Unix time until which it is part of the history of
+        `origin`, because an ancestor may have kept running after the restore.
+        """
+        valid_until: dict[Timeline, float] = {}
+        current, until = self.of_origin(origin), math.inf
+        owner = current[0].owner if current else ""
+        while current and current[0] not in valid_until and current[0].may_belong_to(owner):
+            valid_until |= dict.fromkeys(current, until)
+            if (branch := current[-1].branch) is None:
                 break
-            ours, until = self.of_origin(origin_in(branch.backup)), min(until, branch.at)
-        return found
+            current, until = self.of_origin(origin_in(branch.backup)), min(until, branch.at)
+        return valid_until
 
     def log(self, timeline: Timeline) -> Log:
+        """Return the change log of `timeline`, which is created on first use."""
         if timeline not in self._logs:
             orphans = self._orphans.get((timeline.origin, timeline.generation), ())
             self._logs[timeline] = Log(
@@ -85,30 +97,41 @@ class RepositoryView:
         return self._logs[timeline]
 
     def log_of_cluster(self, cluster_id: str) -> Log:
-        """The log of an etcd cluster, even if none of its backups is left."""
-        ours = [timeline for timeline in self.timelines if timeline.cluster_id == cluster_id]
-        if ours:
-            return self.log(max(ours, key=lambda timeline: timeline.backups[0].revision))
+        """Return the change log of an etcd cluster, even if none of its backups is left."""
+        matching = [timeline for timeline in self.timelines if timeline.cluster_id == cluster_id]
+        if matching:
+            return self.log(max(matching, key=lambda timeline: timeline.backups[0].revision))
         known = {(timeline.origin, timeline.generation) for timeline in self.timelines}
-        unknown = (folders for key, folders in self._orphans.items() if key not in known)
-        orphans = next((folders for folders in unknown if self._holds(folders, cluster_id)), [])
+        without_timeline = (folders for key, folders in self._orphans.items() if key not in known)
+        orphans = next(
+            (
+                folders
+                for folders in without_timeline
+                if self._belong_to_cluster(folders, cluster_id)
+            ),
+            [],
+        )
         return Log(cluster_id, (), orphans, self._segments, self._recent, self._suspect)
 
     def windows(self, timeline: Timeline) -> tuple[Window, ...]:
-        """All that can be restored, oldest first.  This lists the timeline's whole log."""
+        """Return the timeline's restorable windows, oldest first.  This lists its whole log."""
         return self.log(timeline).windows(self.failed)
 
     @cached_property
     def _orphans(self) -> dict[tuple[str, int], list[str]]:
-        """By origin and generation, the folders whose backups are missing or damaged."""
-        catalogue, found = self.catalogue, dict[tuple[str, int], list[str]]()
+        """Return the folders whose backups are missing or damaged, by origin and generation."""
+        catalogue, orphans = self.catalogue, dict[tuple[str, int], list[str]]()
         names = {*self._segments.folders(), *catalogue.broken, *dict(catalogue.unfinished)}
         for name in sorted(names - {backup.name for backup in catalogue.backups}):
-            found.setdefault((origin_in(name), generation_in(name)), []).append(name)
-        return found
+            orphans.setdefault((origin_in(name), generation_in(name)), []).append(name)
+        return orphans
 
-    def _holds(self, folders: Sequence[str], cluster_id: str) -> bool:
-        """Without a manifest, only a segment tells whose folders they are."""
+    def _belong_to_cluster(self, folders: Sequence[str], cluster_id: str) -> bool:
+        """Return whether these orphaned folders have the log of the cluster `cluster_id`.
+
+        Without a manifest, only a segment names the cluster.  This tries the last two segments of
+        the last folder that has any.
+        """
         for folder in reversed(folders):
             [extents] = self._segments.listings([folder])
             for extent in extents[-2:]:

@@ -1,4 +1,4 @@
-"""Does the plan for the newest moment have all that it needs, and fit the configuration?"""
+"""Check that the newest moment can be restored: its segments exist, and its keys are right."""
 
 from __future__ import annotations
 
@@ -21,26 +21,36 @@ class Fault:
 
     text: str
     backup_helps: bool = True
+    """Whether a new backup would fix the fault."""
 
 
 def key_fault(
     backup: Manifest, recipients: Collection[str], own_keys: Collection[str] | None
 ) -> Fault | None:
-    """New backups are encrypted for `recipients`.  The scheduler can decrypt for the public keys
-    `own_keys`; None if it is not meant to decrypt."""
-    used = set(backup.public_keys)
-    if recipients and not used:
+    """Return why the encryption of `backup` does not fit the configuration, or None if it does.
+
+    `recipients` are the public keys for new backups.  `own_keys` are the public keys whose private
+    keys the scheduler has, or None if it is not meant to decrypt.
+    """
+    used_keys = set(backup.public_keys)
+    if recipients and not used_keys:
         return Fault(f"{backup.name} is not encrypted, but -backup-public-key is set")
-    if used != set(recipients):
+    if used_keys != set(recipients):
         return Fault(f"{backup.name} is encrypted for other keys than those of -backup-public-key")
-    if used and own_keys is not None and used.isdisjoint(own_keys):
-        advice = f"add the private key for {' or '.join(sorted(used))} to -backup-private-key-file"
+    if used_keys and own_keys is not None and used_keys.isdisjoint(own_keys):
+        advice = (
+            f"add the private key for {' or '.join(sorted(used_keys))} to -backup-private-key-file"
+        )
         return Fault(f"this scheduler cannot decrypt {backup.name}; {advice}", backup_helps=False)
     return None
 
 
 def log_fault(plan: Plan, extents: Sequence[Extent], stored: Extent | None) -> Fault | None:
-    """`extents` are in the folder of the plan's backup, where the run `stored` was verified."""
+    """Return a Fault if the log lacks a segment that `plan` needs, or that was stored earlier.
+
+    `extents` are now in the folder of the plan's backup.  `stored` is the run of segments that was
+    verified there before.
+    """
     base = plan.base
     if plan.log.reach(base.revision) >= plan.revision and not lacks(extents, base, stored):
         return None
@@ -49,7 +59,7 @@ def log_fault(plan: Plan, extents: Sequence[Extent], stored: Extent | None) -> F
 
 
 def lacks(extents: Sequence[Extent], base: Manifest, stored: Extent | None) -> bool:
-    """Whether `extents` do not continue `base` as far as the run `stored` did."""
+    """Return whether `extents` no longer continue the backup `base` as far as `stored` did."""
     if stored is None:
         return False
     run = run_from(extents, base.revision)
@@ -57,5 +67,5 @@ def lacks(extents: Sequence[Extent], base: Manifest, stored: Extent | None) -> b
 
 
 def in_turn(items: Sequence[T], turn: int, count: int) -> list[T]:
-    """Up to `count` of the `items`, and the following ones in the next turn."""
-    return [items[(turn * count + n) % len(items)] for n in range(min(count, len(items)))]
+    """Return up to `count` of the `items`, round robin: each turn continues after the last one."""
+    return [items[(turn * count + offset) % len(items)] for offset in range(min(count, len(items)))]

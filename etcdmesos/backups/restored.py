@@ -1,7 +1,7 @@
-"""What a restore does with each part of etcd's state.  Pure.
+"""The rules for how a restore treats each part of etcd's state.
 
 A watch reports only keys, so every other part needs a rule.  `TABLE` says where each part comes
-from, and what the operator is told if it may differ from the cluster at the restored moment.
+from, and which warning the operator gets if it may differ from the cluster at the restored moment.
 Buckets that are not in the table come from the backup.
 """
 
@@ -17,13 +17,13 @@ from etcdmesos.etcd import buckets
 from etcdmesos.etcd.users import Users
 
 UNKNOWN_TTL = 60
-"""Seconds for a lease whose TTL is unknown: enough for its client to reconnect and renew it."""
-MOST_NAMED = 10
+"""The seconds that a lease with an unknown TTL gets: enough to reconnect and renew it."""
+MAX_LEASES_NAMED = 10
 """The warning is saved in the record, so it cannot name every lease."""
 
 
 class Origin(enum.Enum):
-    """Where a part comes from."""
+    """Where a part of the restored state comes from."""
 
     LOG = "the backup and its log"
     MATCHING_BACKUP = "the backup that matches the moment"
@@ -35,46 +35,61 @@ class Doubts:
     """What a restore could not reproduce for certain."""
 
     guessed_ttls: Mapping[int, int] = {}
-    """The seconds that each such lease got."""
+    """The seconds that each lease with an unknown TTL got, by lease ID."""
     corrupt_alarm: bool = False
+    """Whether the backup was taken during a CORRUPT alarm."""
     other_users: bool = False
+    """Whether users or roles changed between the backup and the restored moment."""
     unknown_users: bool = False
+    """Whether such changes could not be detected."""
     clock_stepped: bool = False
+    """Whether the scheduler's clock jumped, which makes the restored time uncertain."""
 
 
-def _leases(doubts: Doubts) -> str:
+def _lease_warning(doubts: Doubts) -> str:
+    """Return the warning about leases whose TTLs were guessed, or ""."""
     ttls = doubts.guessed_ttls
-    named = ", ".join(f"{lease_id(lease)} ({ttls[lease]} s)" for lease in sorted(ttls)[:MOST_NAMED])
-    if len(ttls) > MOST_NAMED:
-        named += f" and {len(ttls) - MOST_NAMED} more, which `backup fetch -output=json` lists"
-    return named and f"the TTLs of these leases are unknown and were guessed: {named}"
+    lease_list = ", ".join(
+        f"{lease_id(lease)} ({ttls[lease]} s)" for lease in sorted(ttls)[:MAX_LEASES_NAMED]
+    )
+    if len(ttls) > MAX_LEASES_NAMED:
+        lease_list += (
+            f" and {len(ttls) - MAX_LEASES_NAMED} more, which `backup fetch -output=json` lists"
+        )
+    return lease_list and f"the TTLs of these leases are unknown and were guessed: {lease_list}"
 
 
 def lease_id(lease: int) -> str:
-    """An unsigned ID as etcdctl prints it."""
+    """Format an unsigned lease ID as etcdctl prints it."""
     return f"{int.from_bytes(lease.to_bytes(8), signed=True):016x}"
 
 
-def _alarms(doubts: Doubts) -> str:
-    """A new cluster has one copy of the data, and etcd raises NOSPACE again if it is too large."""
+def _alarm_warning(doubts: Doubts) -> str:
+    """Return the warning about a CORRUPT alarm in the backup, or "".
+
+    No alarm is restored.  A new cluster has only one copy of the data, and etcd raises NOSPACE
+    again if that is too large.
+    """
     warning = "the backup was taken during a CORRUPT alarm, which is not restored: check the data"
     return warning if doubts.corrupt_alarm else ""
 
 
-def _users(doubts: Doubts) -> str:
+def _users_warning(doubts: Doubts) -> str:
+    """Return the warning about users and roles that may be out of date, or ""."""
     if doubts.other_users:
         return "users or roles changed after the backup, and those changes are not restored"
     warning = "users and roles are those of the backup, because later changes could not be detected"
     return warning if doubts.unknown_users else ""
 
 
-def _time(doubts: Doubts) -> str:
+def _time_warning(doubts: Doubts) -> str:
+    """Return the warning about a jump of the scheduler's clock, or ""."""
     warning = "the time of this revision is uncertain, because the scheduler's clock was changed"
     return warning if doubts.clock_stepped else ""
 
 
 class Rule(NamedTuple):
-    """One row of the table."""
+    """The buckets of one part of etcd's state, where they come from, and the part's warning."""
 
     buckets: tuple[bytes, ...]
     origin: Origin
@@ -83,28 +98,31 @@ class Rule(NamedTuple):
 
 TABLE = {
     "keys": Rule((buckets.KEYS, buckets.META), Origin.LOG, None),
-    "leases": Rule((buckets.LEASES,), Origin.LOG, _leases),
-    "alarms": Rule((buckets.ALARMS,), Origin.NOWHERE, _alarms),
-    "users": Rule(buckets.USERS, Origin.MATCHING_BACKUP, _users),
-    "time": Rule((), Origin.LOG, _time),
+    "leases": Rule((buckets.LEASES,), Origin.LOG, _lease_warning),
+    "alarms": Rule((buckets.ALARMS,), Origin.NOWHERE, _alarm_warning),
+    "users": Rule(buckets.USERS, Origin.MATCHING_BACKUP, _users_warning),
+    "time": Rule((), Origin.LOG, _time_warning),
 }
 
 
 def buckets_from(origin: Origin) -> frozenset[bytes]:
-    """The buckets of the parts that have this origin."""
+    """Return the buckets of etcd's database that a restore takes from `origin`."""
     rules = (rule for rule in TABLE.values() if rule.origin is origin)
     return frozenset(bucket for rule in rules for bucket in rule.buckets)
 
 
 def caveat(doubts: Doubts) -> str:
-    """All warnings about a restore in one line; "" if there are none."""
+    """Return all warnings about a restore in one line, or "" if there are none."""
     return "; ".join(
         filter(None, (rule.warning(doubts) for rule in TABLE.values() if rule.warning))
     )
 
 
 def access_warning(restored: Users, present: Users) -> str:
-    """What to know before the `restored` users replace the `present` ones; "" if nothing."""
+    """Return a warning if restoring the users may disable authentication or lock the scheduler out.
+
+    `restored` replaces the cluster's `present` users.  Return "" if there is no such risk.
+    """
     if restored.enabled is False:
         disabled = "warning: authentication will be disabled, so anyone can read and write"
         return disabled if present.enabled else ""

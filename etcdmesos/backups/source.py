@@ -1,6 +1,6 @@
-"""What a cluster is to be restored from, as the operator says it.
+"""The source of a restore, as the operator gives it: `latest`, a backup, a URL or a file.
 
-Pure; where backups lie, and how they are read, is not known here.
+This module only parses the source.  The adapters find and read the backup.
 """
 
 from __future__ import annotations
@@ -19,108 +19,115 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 
 LATEST = "latest"
 SNAPSHOT_ALONE = "without -at, the newest snapshot is used, and not the change log after it"
-"""For a living cluster the end of the log is the present, which would undo nothing."""
-_FILE = "file://"
-_ELSEWHERE = ("s3", "hdfs", "http", "https")
+"""The notice for a restore into a running cluster.  There the end of the log is the present, so
+restoring it would undo nothing."""
+_FILE_PREFIX = "file://"
+_REMOTE_SCHEMES = ("s3", "hdfs", "http", "https")
 
 
 @frozen(kw_only=True)
 class Source:
-    """At most one of `name` and `path` is set; none is the newest backup that counts."""
+    """What to restore from.  At most one of `name` and `path` is set; neither means `latest`."""
 
     name: str = ""
-    """Of a backup; its whole address, which may end in `latest`, where it is another cluster's or
-    lies elsewhere."""
+    """A backup's name.  For a backup of another cluster or at another target, it is the whole URL,
+    which may end in `latest`."""
     path: str = ""
     """A snapshot, or a member's data directory, on the host of the scheduler."""
     at: Moment | None = None
-    """None: the end of the change log for the newest backup, and else the snapshot as it is."""
+    """The moment to restore.  None means the end of the change log for the newest backup, and the
+    unchanged snapshot for any other source."""
     without_leased: bool = False
-    """Whether its leases and their keys are left out."""
+    """Whether the restore omits all leases and their keys."""
 
     def __str__(self) -> str:
-        what = self.name or (_FILE + self.path if self.path else LATEST)
-        return what if self.at is None else f"{what} at {self.at}"
+        text = self.name or (_FILE_PREFIX + self.path if self.path else LATEST)
+        return text if self.at is None else f"{text} at {self.at}"
 
     @property
     def folder(self) -> str:
-        """The address of a cluster's folder, "" for that of our own."""
+        """Return the URL of the folder that has the backup, or "" if `name` has no folder."""
         return self.name.rpartition("/")[0]
 
     @property
     def there(self) -> Source:
-        """The same as it is called in that folder."""
-        [last] = last_parts([self.name or self.path])
-        return Source(name="" if last == LATEST else last, at=self.at)
+        """Return this source relative to its folder: only the backup's name and the moment."""
+        [name] = last_parts([self.name or self.path])
+        return Source(name="" if name == LATEST else name, at=self.at)
 
     @property
     def newest(self) -> bool:
-        """Whether the newest backup is meant, ours or another cluster's.  A file on the scheduler's
-        host may be called `latest`, too."""
+        """Return whether the source is the newest backup, of this cluster or of another.
+
+        A path on the scheduler's host may end in `latest`, too.
+        """
         return self.path.rpartition("/")[2] == LATEST if self.path else not self.there.name
 
     @property
     def own(self) -> bool:
-        """Whether this cluster's backups are meant, and none of them by name."""
+        """Return whether the source is a plain `latest`, which means this cluster's own backups."""
         return not (self.name or self.path)
 
     @classmethod
     def parse(cls, text: str, target: str, cluster: str, *, other_s3: bool = False) -> Source:
-        """What `latest`, a backup's name, its address or `file:///path` says.
+        """Parse `latest`, a backup's name, a backup's URL, or `file:///path`.  Raises BadUsage.
 
-        `target` is where the backups of `cluster` lie, "" when there are none.  With `other_s3`, an
-        s3:// address is on another server, even if it reads the same.  Raises BadUsage.
+        `target` is the backup URL of `cluster`, or "" if it has none.  With `other_s3`, an s3://
+        URL is on another server than `target`, even if it reads the same.
         """
-        folder, _, last = text.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")
-        remote = other_s3 and folder.startswith("s3://")
-        ours = "" if remote else _without_user(f"{target}/{cluster}")
-        if is_name(last) and target and _without_user(folder) in ("", ours):
-            return cls(name=last)
-        if text.startswith(_FILE + "/"):
-            path = f"{folder}/{last}{SNAPSHOT}" if is_name(last) else text
-            return cls(path=path.removeprefix(_FILE))
-        if (is_name(last) or last == LATEST) and folder.partition("://")[0] in _ELSEWHERE:
-            return cls(name=f"{_address(folder)}/{last}")
+        folder, _, name = text.removesuffix(MANIFEST).removesuffix(SNAPSHOT).rpartition("/")
+        on_other_server = other_s3 and folder.startswith("s3://")
+        own_folder = "" if on_other_server else _without_user(f"{target}/{cluster}")
+        if is_name(name) and target and _without_user(folder) in ("", own_folder):
+            return cls(name=name)
+        if text.startswith(_FILE_PREFIX + "/"):
+            path = f"{folder}/{name}{SNAPSHOT}" if is_name(name) else text
+            return cls(path=path.removeprefix(_FILE_PREFIX))
+        if (is_name(name) or name == LATEST) and folder.partition("://")[0] in _REMOTE_SCHEMES:
+            return cls(name=f"{_checked_folder_url(folder)}/{name}")
         if not target:
             raise BadUsage("must be the address of a backup, because there is no -backup-url")
         if text == LATEST:
             return cls()
-        where = f"{target}/{cluster}"
-        raise BadUsage(f"is neither {LATEST} nor a backup in {where}, nor the address of one")
+        own_url = f"{target}/{cluster}"
+        raise BadUsage(f"is neither {LATEST} nor a backup in {own_url}, nor the address of one")
 
 
-def _address(folder: str) -> str:
-    """`folder`, if it holds no secret: it is put on record.  Raises BadUsage."""
+def _checked_folder_url(folder: str) -> str:
+    """Return the URL `folder`, or raise BadUsage if it names no cluster or contains credentials.
+
+    The URL is saved in the record, so it must not hold a secret.
+    """
     scheme, _, rest = folder.partition("://")
     if "/" not in rest:
         raise BadUsage("names no cluster: it must end in CLUSTER/BACKUP")
-    user, at, _ = rest.partition("/")[0].rpartition("@")
-    if (at and scheme != "hdfs") or ":" in user or "?" in folder:
+    user, at_sign, _ = rest.partition("/")[0].rpartition("@")
+    if (at_sign and scheme != "hdfs") or ":" in user or "?" in folder:
         raise BadUsage("contains credentials: put them into -restore-credentials-file")
     return folder
 
 
 def shown(text: str) -> str:
-    """What an operator gave as a source, without what may be a secret in it."""
-    scheme, mark, rest = text.partition("?")[0].partition("://")
+    """Return a source as the operator gave it, without its password and query, for display."""
+    scheme, separator, rest = text.partition("?")[0].partition("://")
     host, slash, path = rest.partition("/")
-    user, at, host = host.rpartition("@")
-    return f"{scheme}{mark}{'***' if ':' in user else user}{at}{host}{slash}{path}"
+    user, at_sign, host = host.rpartition("@")
+    return f"{scheme}{separator}{'***' if ':' in user else user}{at_sign}{host}{slash}{path}"
 
 
-def _without_user(address: str) -> str:
-    """As whom a place is reached makes it no other place."""
-    scheme, mark, rest = address.partition("://")
+def _without_user(url: str) -> str:
+    """Remove the user from `url`, so that two URLs of the same folder compare equal."""
+    scheme, separator, rest = url.partition("://")
     host, slash, path = rest.partition("/")
-    return scheme + mark + host.rpartition("@")[2] + slash + path
+    return scheme + separator + host.rpartition("@")[2] + slash + path
 
 
 class NoSuchBackup(EtcdMesosError):
-    """Nothing is there that could be restored."""
+    """No backup matches the request, or several may."""
 
 
 class Unsound(EtcdMesosError):
-    """The backup that would be taken cannot be restored from, and no other one was allowed."""
+    """The selected backup or its log is damaged, and the request allows no other."""
 
     def __init__(self, name: str, reason: str) -> None:
         super().__init__(f"{name} {reason}")
@@ -131,8 +138,9 @@ class Unsound(EtcdMesosError):
 NO_WHOLE = (
     "is damaged: its manifest is unreadable or from another cluster, or its snapshot is missing"
 )
+"""The reason of Unsound for a backup in `Catalogue.broken`."""
 
 
 def last_parts(refused: Iterable[str]) -> tuple[str, ...]:
-    """Refused backups and segments, which are known by their addresses, as a Request takes them."""
-    return tuple(one.rpartition("/")[2].removesuffix(SNAPSHOT) for one in refused)
+    """Reduce the addresses of backups and segments to the names that `Request.refused` takes."""
+    return tuple(address.rpartition("/")[2].removesuffix(SNAPSHOT) for address in refused)

@@ -1,4 +1,4 @@
-"""The part of a change log that may not be the cluster's history."""
+"""The part of a change log that may be wrong, because it may come from a corrupt member."""
 
 from __future__ import annotations
 
@@ -9,16 +9,22 @@ from etcdmesos.backups.changes import Extent
 
 @frozen(kw_only=True)
 class SuspectLog:
-    """What was stored of a cluster since its log was last known to be right."""
+    """All segments of a cluster that were stored since its log was last known to be correct."""
 
     cluster_id: str
     after: int
+    """The last revision that is known to be correct."""
     since: float
-    """That revision, and the Unix time at which the cluster had it."""
+    """The Unix time at which the cluster had that revision."""
     member: str = ""
-    """The member that it may have been read from; "" if a drill has found the difference."""
+    """The member that the log may have been read from; "" if a drill found the difference."""
 
     def covers(self, cluster_id: str, extent: Extent) -> bool:
-        """An empty segment is suspect, too: the member may have missed a write."""
-        idle = extent.after == self.after and extent.until > self.since
-        return cluster_id == self.cluster_id and (extent.last > self.after or idle)
+        """Return whether the segment `extent` of the cluster `cluster_id` is suspect.
+
+        An empty segment can be suspect too, because the member may have missed a write.
+        """
+        later_at_same_revision = extent.after == self.after and extent.until > self.since
+        return cluster_id == self.cluster_id and (
+            extent.last > self.after or later_at_same_revision
+        )

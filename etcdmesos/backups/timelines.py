@@ -22,8 +22,9 @@ class Ending(Enum):
     """How a timeline ended."""
 
     CLOSED = "closed"
-    """Only its change log shows this."""
+    """The cluster was closed for a move.  Only its change log shows this."""
     REPLACED = "replaced"
+    """A reseed or restore began another timeline in its place."""
     UNINSTALLED = "uninstalled"
 
 
@@ -34,12 +35,12 @@ class Timeline:
     owner: str
     """The framework's name; "" if only earlier versions have written to this installation."""
     origin: str
-    """Identifies the installation."""
+    """The hash of the framework ID, which identifies the installation."""
     cluster_id: str
     backups: tuple[Manifest, ...]
-    """Newest first, without those of former members; never empty."""
+    """Its backups, newest first, without those of former members.  There is at least one."""
     branch: Branch | None
-    """None after a bootstrap, or if it is not known."""
+    """The reseed or restore that it began with; None after a bootstrap, or if that is unknown."""
     ending: Ending | None = None
 
     @property
@@ -48,20 +49,21 @@ class Timeline:
 
     @property
     def name(self) -> str:
-        """As in the names of its backups."""
+        """Return the origin and generation, as they appear in the names of its backups."""
         return f"{self.origin}-g{self.generation}"
 
     def summary(self) -> str:
-        """Its owner and ending, for people."""
+        """Describe the timeline's owner and ending, for a message."""
         ending = self.ending.value if self.ending else "not ended"
         return f"framework {printable(self.owner) or 'unknown'}, {ending}"
 
     def described(self, windows: Sequence[Window] = ()) -> dict[str, Any]:
-        """As the API has it.  Of `windows`, it shows its own."""
-        ours = [window for window in windows if window.cluster_id == self.cluster_id]
-        closed = self.ending is None and bool(ours) and ours[-1].closed
-        line = evolve(self, ending=Ending.CLOSED) if closed else self
-        text = f"timeline {self.name}: {line.summary()}, backups: {len(self.backups)}"
+        """Return the timeline as the HTTP API shows it, with those of `windows` that are its
+        own."""
+        own_windows = [window for window in windows if window.cluster_id == self.cluster_id]
+        closed = self.ending is None and bool(own_windows) and own_windows[-1].closed
+        timeline = evolve(self, ending=Ending.CLOSED) if closed else self
+        text = f"timeline {self.name}: {timeline.summary()}, backups: {len(self.backups)}"
         if branch := self.branch:
             text += f", began from {printable(branch.backup) or 'a snapshot'}"
             text += f" at revision {branch.revision}" if branch.revision else ""
@@ -70,81 +72,102 @@ class Timeline:
             "owner": self.owner,
             "cluster_id": self.cluster_id,
             "branch": {"backup": branch.backup, "revision": branch.revision} if branch else None,
-            "ending": line.ending.value if line.ending else None,
-            "windows": [window.described() for window in ours],
+            "ending": timeline.ending.value if timeline.ending else None,
+            "windows": [window.described() for window in own_windows],
             "text": text,
         }
 
     def may_belong_to(self, owner: str) -> bool:
-        """An unknown owner may be anyone."""
+        """Return whether `owner` is the timeline's owner, or either of the two is unknown."""
         return not (owner and self.owner) or owner == self.owner
 
 
 def timelines(catalogue: Catalogue) -> tuple[Timeline, ...]:
-    """All timelines.  Those of an installation stand together, the last one first."""
+    """Return all timelines in `catalogue`, grouped by installation, and newest first in each."""
     grouped: dict[str, dict[str, list[Manifest]]] = {}
     for backup in catalogue.backups:
         if not backup.leftover:
             clusters = grouped.setdefault(origin_in(backup.name), {})
             clusters.setdefault(backup.cluster_id, []).append(backup)
-    found = [
+    all_timelines = [
         timeline
         for origin, clusters in grouped.items()
-        for timeline in _of_installation(origin, clusters.values())
+        for timeline in _installation_timelines(origin, clusters.values())
     ]
-    return tuple(evolve(line, ending=_ending(line, found, catalogue)) for line in found)
+    return tuple(
+        evolve(timeline, ending=_ending(timeline, all_timelines, catalogue))
+        for timeline in all_timelines
+    )
 
 
 def never_ended(catalogue: Catalogue, owner: str) -> tuple[Timeline, ...]:
-    """The timelines of `owner` that were neither replaced nor uninstalled."""
-    ours = (timeline for timeline in timelines(catalogue) if timeline.may_belong_to(owner))
-    return tuple(timeline for timeline in ours if timeline.ending is None)
+    """Return the timelines of `owner` that were neither replaced nor uninstalled."""
+    owned = (timeline for timeline in timelines(catalogue) if timeline.may_belong_to(owner))
+    return tuple(timeline for timeline in owned if timeline.ending is None)
 
 
-def _of_installation(origin: str, clusters: Iterable[list[Manifest]]) -> list[Timeline]:
-    in_order = sorted(clusters, key=lambda backups: -backups[0].generation)
-    names = (backup.framework for backups in in_order for backup in backups)
-    owner = next(filter(None, names), "")
+def _installation_timelines(origin: str, clusters: Iterable[list[Manifest]]) -> list[Timeline]:
+    """Build one installation's timelines, newest first, from the backups of each of its
+    clusters."""
+    newest_first = sorted(clusters, key=lambda backups: -backups[0].generation)
+    framework_names = (backup.framework for backups in newest_first for backup in backups)
+    owner = next(filter(None, framework_names), "")
     return [
         Timeline(
             owner=owner,
             origin=origin,
             cluster_id=backups[0].cluster_id,
             backups=tuple(backups),
-            branch=_branch(backups, first=backups is in_order[-1]),
+            branch=_branch(backups, oldest=backups is newest_first[-1]),
         )
-        for backups in in_order
+        for backups in newest_first
     ]
 
 
-def _branch(backups: Sequence[Manifest], *, first: bool) -> Branch | None:
-    """The `first` timeline that is left of an installation tells where that came from."""
+def _branch(backups: Sequence[Manifest], *, oldest: bool) -> Branch | None:
+    """Return the reseed or restore that the timeline with these backups began with, if any.
+
+    The `oldest` remaining timeline of an installation reports the backup that the installation was
+    restored from, even if the timeline that began with that restore has been deleted.
+    """
     branch = next((backup.branch for backup in backups if backup.branch), None)
     source = next((backup.restored_from for backup in backups if backup.restored_from), "")
-    if first and source and (branch is None or branch.backup != source):
+    if oldest and source and (branch is None or branch.backup != source):
         return Branch(backup=source, at=backups[-1].taken_at)
     return branch
 
 
-def _successors(timeline: Timeline, among: Iterable[Timeline]) -> list[tuple[Timeline, Branch]]:
-    """The owner's other installations that were restored from that of `timeline`."""
+def _successors(
+    timeline: Timeline, all_timelines: Iterable[Timeline]
+) -> list[tuple[Timeline, Branch]]:
+    """Return the timelines that the owner's other installations restored from this installation.
+
+    Each comes with the branch that describes its restore.
+    """
     return [
         (other, other.branch)
-        for other in among
+        for other in all_timelines
         if other.branch is not None
         and origin_in(other.branch.backup) == timeline.origin != other.origin
         and other.may_belong_to(timeline.owner)
     ]
 
 
-def _ending(timeline: Timeline, among: Sequence[Timeline], catalogue: Catalogue) -> Ending | None:
-    if timeline is not next(other for other in among if other.origin == timeline.origin):
+def _ending(
+    timeline: Timeline, all_timelines: Sequence[Timeline], catalogue: Catalogue
+) -> Ending | None:
+    """Return how `timeline` ended, or None if its cluster may still be running."""
+    # Only the newest timeline of an installation, which is listed first, can still be running.
+    if timeline is not next(other for other in all_timelines if other.origin == timeline.origin):
         return Ending.REPLACED
     if timeline.origin in catalogue.uninstalled:
         return Ending.UNINSTALLED
-    last = timeline.backups[0]
+    last_backup = timeline.backups[0]
     # A cluster that took backups afterwards was only copied, as in a rehearsal.
-    branches = (branch for _, branch in _successors(timeline, among))
-    if any(branch.backup == last.name or last.taken_at <= branch.at for branch in branches):
+    branches = (branch for _, branch in _successors(timeline, all_timelines))
+    if any(
+        branch.backup == last_backup.name or last_backup.taken_at <= branch.at
+        for branch in branches
+    ):
         return Ending.REPLACED
     return None

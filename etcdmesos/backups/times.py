@@ -1,4 +1,7 @@
-"""Which times in the change log are uncertain, because a scheduler's clock was stepped?  Pure."""
+"""Find the times in the change log that are uncertain, because a scheduler's clock jumped.
+
+Such a jump is called a step; see `ClockStep`.
+"""
 
 from __future__ import annotations
 
@@ -6,22 +9,28 @@ from collections.abc import Collection, Iterable
 
 from etcdmesos.backups.changes import Extent, Segment
 
-SKEW = 5.0
-"""Seconds by which the segments of two schedulers may contradict each other."""
+MAX_SKEW_SECONDS = 5.0
+"""The times in the segments of two schedulers may contradict each other by this many seconds."""
 
 
 def final_extents(extents: Collection[Extent]) -> set[Extent]:
-    """The segments that no other continues by the same clock.  A step that one of these reports was
-    never undone, so it is not known which clock was right."""
+    """Return the segments that no other segment continues by the same clock.
+
+    If such a segment reports a clock step, that step was never undone, so it is unknown which clock
+    was right.
+    """
     starts = {(extent.after, extent.since) for extent in extents if extent.since < extent.until}
     return {extent for extent in extents if (extent.last, extent.until) not in starts}
 
 
-def during_step(final: Iterable[Segment], *times: float) -> bool:
-    """Whether one of `times` is in a step that was never undone, by either clock."""
+def during_step(final_segments: Iterable[Segment], *times: float) -> bool:
+    """Return whether any of `times` falls into a clock step that was never undone.
+
+    Each time is tried both as the log's time and as the system clock's time.
+    """
     return any(
-        step.since - SKEW <= at - shift <= segment.extent.until
-        for segment in final
+        step.since - MAX_SKEW_SECONDS <= at - shift <= segment.extent.until
+        for segment in final_segments
         if (step := segment.clock_step) is not None
         for shift in (0.0, step.seconds)
         for at in times
@@ -29,7 +38,10 @@ def during_step(final: Iterable[Segment], *times: float) -> bool:
 
 
 def occurs_twice(extents: Collection[Extent], at: float, revision: int) -> bool:
-    """Whether the log, which has `revision` at `at`, also covers that time at an older revision."""
+    """Return whether the time `at`, which maps to `revision`, also maps to an older revision.
+
+    That happens if a clock was set back.  An overlap within the tolerated skew does not count.
+    """
     older = [extent for extent in extents if extent.last < revision]
     covered = any(extent.since <= at <= extent.until for extent in older)
-    return covered and any(extent.until > at + SKEW for extent in older)
+    return covered and any(extent.until > at + MAX_SKEW_SECONDS for extent in older)

@@ -1,7 +1,7 @@
-"""The marker file that says that an operator has removed a framework, or has given it up.
+"""The marker file that says that an operator has uninstalled or abandoned a framework.
 
-It is named after the framework's last backup, so a listing is enough to read it.  A framework that
-was given up may still be running.  Its next backup cancels the marker, and nothing is deleted.
+It is named after the framework's last backup, so a listing is enough to read it.  An abandoned
+framework may still be running.  Its next backup then cancels the marker, and no file is deleted.
 """
 
 from __future__ import annotations
@@ -16,21 +16,22 @@ CONTENT = b"The framework that took this backup was uninstalled or given up afte
 
 
 def marker(files: Iterable[str], origin: str) -> str:
-    """The name of the file that marks `origin`; "" if it has no backup among `files`."""
-    last = _last(files, MANIFEST, origin)
-    return last and last + SUFFIX
+    """Return the name of the marker file for `origin`, or "" if it has no backup among `files`."""
+    last_backup = _newest_name(files, MANIFEST, origin)
+    return last_backup and last_backup + SUFFIX
 
 
 def marked(files: Collection[str]) -> frozenset[str]:
-    """The origins that have a marker among `files`, and no later backup."""
+    """Return the origins that have a marker file among `files`, and no later backup."""
     origins = {origin_in(stem(file, SUFFIX)) for file in files} - {""}
     return frozenset(
         origin
         for origin in origins
-        if not is_newer(_last(files, MANIFEST, origin), _last(files, SUFFIX, origin))
+        if not is_newer(_newest_name(files, MANIFEST, origin), _newest_name(files, SUFFIX, origin))
     )
 
 
-def _last(files: Iterable[str], suffix: str, origin: str) -> str:
+def _newest_name(files: Iterable[str], suffix: str, origin: str) -> str:
+    """Return the newest backup name of `origin` that has a file with `suffix`, or ""."""
     names = filter(None, (stem(file, suffix) for file in files if f"-{origin}-" in file))
-    return reduce(lambda last, name: name if is_newer(name, last) else last, names, "")
+    return reduce(lambda newest, name: name if is_newer(name, newest) else newest, names, "")

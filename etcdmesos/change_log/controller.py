@@ -1,4 +1,10 @@
-"""The conditions and actions of `statecharts/follower.yaml`."""
+"""The conditions and actions of the follower's chart, `statecharts/follower.yaml`.
+
+The newest backup and its log must restore every write, and a gap must never go unnoticed.  So the
+follower stores each revision within the configured interval, and requests a new backup whenever the
+log cannot continue.  The base is the backup whose folder receives the segments.  The tail is the
+part of the log in the scheduler's memory.
+"""
 
 from __future__ import annotations
 
@@ -30,22 +36,28 @@ from etcdmesos.statemachine.definition import read
 
 Context = StepContext[Follower]
 
-READ_EVERY = 1.0
-STORE_AFTER = 0.6
-"""The part of the interval that a revision waits; the rest is for noticing it and the upload."""
-STORE_AGAIN = 2.0
+READ_INTERVAL_SECONDS = 1.0
+"""The follower asks this often how far the watch has got."""
+STORE_DELAY_SHARE = 0.6
+"""A revision waits for this share of the interval.  The rest is for noticing and uploading it."""
+STORE_RETRY_SECONDS = 2.0
+"""A failed request to the backup target is repeated this long after it was sent."""
 IDLE_EVERY = 600.0
 """Seconds between the empty segments that say that nothing was written."""
 BACKLOG = 10_000
-"""The most revisions that a watch catches up on: etcd's work grows with their square."""
+"""A watch catches up on at most this many revisions, as etcd's work grows with their square."""
 MOST_SEGMENTS = 2000
-"""Per backup, which bounds a listing and the time to restore."""
-REQUEST_FIRST, REQUEST_MOST = 5.0, 300.0
-"""Seconds between requests for a backup; the wait doubles while there is always a new reason."""
+"""The most segments per backup.  This limits the size of a listing and the time to restore."""
+MIN_REQUEST_DELAY_SECONDS, MAX_REQUEST_DELAY_SECONDS = 5.0, 300.0
+"""The delay between requests for a backup doubles within these bounds while requests recur."""
 
 
 def why_backup(follower: Follower, *, closing: bool = False) -> str:
-    """Why the log needs a new backup, or "" if it does not."""
+    """Return why the log needs a new backup, or "" if it does not.
+
+    With `closing`, answer as if the cluster were closed.  A closed cluster needs a backup whose
+    users are known, and the length of its log does not matter.
+    """
     tail = follower.tail
     if tail is None or follower.base is None:
         return ""
@@ -53,33 +65,39 @@ def why_backup(follower: Follower, *, closing: bool = False) -> str:
         return "a part of it is suspect"
     if tail.stored > follower.end:
         return f"the revisions after {follower.end} could not be stored"
-    saved, users = follower.base_users, tail.users
-    if saved is not None and users is not None and users.differs_from(saved):
+    base_users, users = follower.base_users, tail.users
+    if base_users is not None and users is not None and users.differs_from(base_users):
         return "users or roles have changed"
     closing = closing or bool(follower.situation.closed_at)
-    now_known = saved is not None and users is not None and users.known and not saved.known
-    if now_known or (closing and follower.base.users is None):
+    users_became_known = (
+        base_users is not None and users is not None and users.known and not base_users.known
+    )
+    if users_became_known or (closing and follower.base.users is None):
         return "the users in the last backup are not known"
     return "the log is too long" if follower.segments >= MOST_SEGMENTS and not closing else ""
 
 
 def marked(follower: Follower, revision: int) -> bool:
-    """Whether the newest backup and its log restore the cluster that was closed at `revision`, with
-    its users, and say so."""
+    """Return whether the log at the target is complete, and marked as closed at `revision`.
+
+    The newest backup and its log then restore the closed cluster exactly, including its users.
+    """
     run, tail = follower.run, follower.tail
     if run is None or tail is None or follower.base != follower.situation.base:
         return False
-    stored = follower.marked is True and run.closed and run.last == revision
-    return stored and follower.read_closed_at == revision and _closes(follower, tail)
+    mark_stored = follower.marked is True and run.closed and run.last == revision
+    return (
+        mark_stored and follower.read_closed_at == revision and _should_mark_closed(follower, tail)
+    )
 
 
 def expire_reads(follower: Follower) -> Follower:
-    """Only a read that begins from now on shows the closed cluster's users."""
+    """Forget earlier reads, so that only a new read confirms the closed cluster's users."""
     return changed(follower, {"reading_closed_at": 0, "read_closed_at": 0})
 
 
 def unmarked(follower: Follower) -> bool:
-    """Whether the newest segment at the target has no closed mark, and none is on its way."""
+    """Return whether the newest stored segment has no closed mark, and no mark can still arrive."""
     base, situation = follower.base, follower.situation
     if base is None or base != situation.base or situation.closed_at:
         return False
@@ -87,9 +105,12 @@ def unmarked(follower: Follower) -> bool:
     return follower.marked is False and bool(runs) and not runs[-1].closed
 
 
-def _closes(model: Follower, tail: TailState) -> bool:
-    """Whether the next segment is marked as closed.  The mark of an earlier scheduler stays, even
-    if no member answers this one."""
+def _should_mark_closed(model: Follower, tail: TailState) -> bool:
+    """Return whether the next segment must be marked as closed.
+
+    The tail must end at the closed cluster's last revision, and its users and TTLs must have been
+    read.  A mark that an earlier scheduler stored is kept, even if no member answers this one.
+    """
     closed_at, run = model.situation.closed_at, model.run
     if not closed_at or tail.last != closed_at or why_backup(model):
         return False
@@ -101,74 +122,85 @@ def _closes(model: Follower, tail: TailState) -> bool:
 
 
 def cluster_known(context: Context) -> bool:
-    """The scheduler has a cluster."""
+    """Return whether the scheduler has a cluster to follow."""
     return bool(context.model.situation.cluster_id)
 
 
 def other_cluster(context: Context) -> bool:
-    """A reseed or restore has replaced the cluster."""
+    """Return whether a reseed or restore has replaced the cluster that is being followed."""
     return context.model.situation.cluster_id != context.model.cluster_id
 
 
 def finished(context: Context) -> bool:
-    """The old cluster's revisions are stored, or cannot be."""
+    """Return whether the former cluster's remaining revisions are stored, or cannot be stored."""
     model = context.model
-    hopeless = model.base is None or bool(model.store_failure)
-    return not model.under_way(StoreSegment) and (hopeless or not _unstored(model))
+    cannot_store = model.base is None or bool(model.store_failure)
+    return not model.under_way(StoreSegment) and (cannot_store or not _has_unstored_changes(model))
 
 
 def suspect(context: Context) -> bool:
-    """The revisions in memory may be from a corrupt member."""
+    """Return whether the revisions in memory may be from a corrupt member.
+
+    That is so if the scheduler reports a suspect part of the log that has not been discarded yet.
+    """
     return not set(context.model.situation.suspect) <= set(context.model.discarded)
 
 
 def emptied(context: Context) -> bool:
-    """The revisions in memory are gone, and none is on its way to the target."""
+    """Return whether the revisions in memory are dropped, and none is being sent to the target."""
     return context.model.emptied and not context.model.under_way(OpenLog, StoreSegment)
 
 
 def newer_backup(context: Context) -> bool:
-    """There is another backup than the one whose folder is open."""
+    """Return whether the newest backup is another than the one whose folder is open."""
     model = context.model
     return model.situation.base not in (None, model.base)
 
 
 def backup_gone(context: Context) -> bool:
-    """The target has lost the backup whose folder was open."""
+    """Return whether the target has lost the backup whose folder was open."""
     return context.model.base is None
 
 
 def opened(context: Context) -> bool:
-    """The newest backup's folder is open."""
+    """Return whether the newest backup's folder is open for segments."""
     return context.model.base is not None and not newer_backup(context)
 
 
 def needs_backup(context: Context) -> bool:
-    """The log has a gap or a suspect part, the users have changed, or the log is long.  False while
-    a store is in progress: a read may report that segment first, which looks like a gap."""
+    """Return whether the log needs a new backup, for any of the reasons in `why_backup`.
+
+    The result is False while a segment is being stored.  A read may report that segment before the
+    store does, which looks like a gap.
+    """
     return bool(why_backup(context.model)) and not context.model.under_way(StoreSegment)
 
 
 def needs_no_backup(context: Context) -> bool:
-    """The log can go on from its backup."""
+    """Return whether the log can continue from its current backup."""
     return not why_backup(context.model)
 
 
 def stale(context: Context) -> bool:
-    """The event is about a former cluster."""
-    about = getattr(context.event, "command", context.event)
-    return getattr(about, "cluster_id", "") != context.model.cluster_id
+    """Return whether the event, or the command that it answers, is about a former cluster."""
+    subject = getattr(context.event, "command", context.event)
+    return getattr(subject, "cluster_id", "") != context.model.cluster_id
 
 
-def _unstored(model: Follower) -> bool:
+def _has_unstored_changes(model: Follower) -> bool:
+    """Return whether revisions or TTLs in memory are waiting to be stored."""
     return model.tail is not None and model.tail.unstored
 
 
-# What is heard
+# Actions that apply an event to the model
 
 
 def begin(context: Context) -> Context:
-    """Follow the scheduler's cluster, with nothing but the old logs from the one before."""
+    """Reset the follower to follow the scheduler's current cluster.
+
+    The listings of earlier logs are kept, unless a part of the log is suspect.  In that case the
+    log also needs a new backup.
+    """
     old = context.model
     fresh = Follower(
         phase=old.phase,
@@ -184,7 +216,7 @@ def begin(context: Context) -> Context:
 
 
 def take_tail(context: Context) -> Context:
-    """Note how far the watch is."""
+    """Record how far the watch has got, and clear any earlier read failure."""
     context = _with_tail(context, event_of(context, ChangesRead).tail)
     closed_at = context.model.reading_closed_at
     return context.update(
@@ -193,18 +225,18 @@ def take_tail(context: Context) -> Context:
 
 
 def take_discarded(context: Context) -> Context:
-    """Note that nothing is in memory."""
+    """Record that no revisions are left in memory."""
     return context.update(emptied=True, tail=None)
 
 
 def take_miss(context: Context) -> Context:
-    """Note that the watch must skip revisions."""
+    """Record that the member has compacted the next revision, so the watch must skip ahead."""
     context = _with_tail(context, event_of(context, ChangesMissed).tail)
     return context.update(read_at=context.now, missed=True)
 
 
 def take_read_failure(context: Context) -> Context:
-    """Note why no changes are read."""
+    """Record why the changes could not be read."""
     event = context.event
     if isinstance(event, ReadingFailed):
         context = _with_tail(context, event.tail)
@@ -212,11 +244,15 @@ def take_read_failure(context: Context) -> Context:
 
 
 def _with_tail(context: Context, tail: TailState) -> Context:
+    """Record the new state of the tail, and since when it has had unstored changes.
+
+    If the stored log has all of the tail's revisions, also record that it is complete as of now.
+    """
     model = context.model
-    since = context.now if model.unstored_since is None else model.unstored_since
+    unstored_since = context.now if model.unstored_since is None else model.unstored_since
     context = context.update(
         tail=tail,
-        unstored_since=since if tail.unstored else None,
+        unstored_since=unstored_since if tail.unstored else None,
         base_users=model.base_users or tail.users,
     )
     if model.base is not None and tail.last <= model.end and tail.until > model.complete_until:
@@ -225,7 +261,7 @@ def _with_tail(context: Context, tail: TailState) -> Context:
 
 
 def take_folder(context: Context) -> Context:
-    """Store segments beside this backup from now on."""
+    """Make the backup whose folder was just opened the base, so that new segments go there."""
     event, model = event_of(context, LogOpened), context.model
     assert isinstance(context.ended, OpenLog)
     base, older = context.ended.base, {**model.logs, **event.logs}
@@ -236,50 +272,57 @@ def take_folder(context: Context) -> Context:
         older=older,
         segments=event.segments,
         base_users=base.users or (model.tail.users if model.tail is not None else None),
-        refilled=False,
+        refill_tried=False,
         needs_new_base=model.needs_new_base and model.base is None,
         store_failure="",
     )
 
 
 def take_segment(context: Context) -> Context:
-    """Note that a segment is stored."""
+    """Add the stored segment to the known runs, and record how far the log is complete."""
     event, model = event_of(context, SegmentStored), context.model
     context = context.update(
         runs=merged((*model.runs, event.extent)),
         segments=model.segments + 1,
         store_failure="",
-        unstored_since=model.store_asked_at,
+        unstored_since=model.store_requested_at,
         stored_users=event.tail.users,
         stored_until=event.extent.until,
         marked=event.extent.closed,
     )
     if event.extent.last <= context.model.end and event.tail.unstored_bytes < SEGMENT_BYTES:
         context = context.update(
-            complete_at=model.store_asked_at, complete_until=event.extent.until
+            complete_at=model.store_requested_at, complete_until=event.extent.until
         )
     return _with_tail(context, event.tail)
 
 
 def take_store_failure(context: Context) -> Context:
-    """Note why nothing is stored."""
+    """Record why the backup target failed to open the log or to store a segment."""
     return context.update(store_failure=getattr(context.event, "reason", ""))
 
 
-# What is asked for
+# Actions that send commands
 
 
 def read_changes(context: Context) -> Context:
-    """Keep a watch on the member that the scheduler has chosen."""
+    """Keep a watch on the member that the scheduler has chosen, and poll how far it has got.
+
+    The watch restarts at the end of the stored log to fill a gap, or at the member's newest
+    revision if it cannot continue.
+    """
     model, member = context.model, context.model.situation.member
     if member is None or model.under_way(ReadChanges):
         return context
-    if context.now < model.read_at + READ_EVERY:
-        return context.wake_by(model.read_at + READ_EVERY)
-    restart_at, refill = _restart_at(model, member.revision), _refill(model, member.revision)
+    if context.now < model.read_at + READ_INTERVAL_SECONDS:
+        return context.wake_by(model.read_at + READ_INTERVAL_SECONDS)
+    restart_at, refill = (
+        _restart_revision(model, member.revision),
+        _should_refill_gap(model, member.revision),
+    )
     if refill and model.under_way(StoreSegment):
         return context
-    reading = ReadChanges(
+    command = ReadChanges(
         cluster_id=model.cluster_id,
         client_url=member.client_url,
         outside=member.outside,
@@ -287,39 +330,48 @@ def read_changes(context: Context) -> Context:
     )
     context = context.update(
         reading_closed_at=model.situation.closed_at,
-        began_at=member.revision if model.tail is None else model.began_at,
+        first_watched_revision=member.revision
+        if model.tail is None
+        else model.first_watched_revision,
         sources={
             **model.sources,
             member.name: max(member.revision, model.tail.last if model.tail else 0),
         },
     )
-    return context.update(refilled=model.refilled or refill).ask(reading)
+    return context.update(refill_tried=model.refill_tried or refill).ask(command)
 
 
-def _restart_at(model: Follower, revision: int) -> int:
-    """Where the watch begins if it cannot go on; else 0."""
+def _restart_revision(model: Follower, member_revision: int) -> int:
+    """Return the revision at which the watch must restart, or 0 if it can continue.
+
+    It restarts at the member's newest revision if there is no watch yet, if it is too far behind,
+    or if the next revision has been compacted.
+    """
     if model.tail is None:
-        return revision
-    behind = revision - model.tail.last
-    return revision if behind > BACKLOG or (model.missed and behind > 0) else 0
+        return member_revision
+    behind = member_revision - model.tail.last
+    return member_revision if behind > BACKLOG or (model.missed and behind > 0) else 0
 
 
-def _refill(model: Follower, revision: int) -> bool:
-    """Whether to go back for the revisions that are missing, as after a failover.  Without a quorum
-    a reseed may need those in memory."""
+def _should_refill_gap(model: Follower, member_revision: int) -> bool:
+    """Return whether to restart the watch at the end of the stored log, to fill a gap.
+
+    Such a gap is normal after a failover.  A restart drops the revisions in memory, which a reseed
+    may need.  So it requires that the cluster serves, or that no revisions are in memory.
+    """
     tail = model.tail
     if model.base is None or tail is None or tail.stored <= model.end:
         return False
     harmless = model.situation.serving or tail.after == tail.last
-    possible = not (model.store_failure or model.missed or model.refilled)
-    return harmless and possible and revision - model.end <= BACKLOG
+    possible = not (model.store_failure or model.missed or model.refill_tried)
+    return harmless and possible and member_revision - model.end <= BACKLOG
 
 
-def _restarting(model: Follower) -> bool:
-    """Whether the revisions in memory are about to be replaced."""
-    member, reading = model.situation.member, model.under_way(ReadChanges)
-    begun = reading is not None and bool(reading.restart_at)
-    return begun or (member is not None and _refill(model, member.revision))
+def _watch_is_restarting(model: Follower) -> bool:
+    """Return whether the watch is about to restart, which replaces the revisions in memory."""
+    member, read_in_progress = model.situation.member, model.under_way(ReadChanges)
+    restart_sent = read_in_progress is not None and bool(read_in_progress.restart_at)
+    return restart_sent or (member is not None and _should_refill_gap(model, member.revision))
 
 
 def discard_changes(context: Context) -> Context:
@@ -331,76 +383,90 @@ def discard_changes(context: Context) -> Context:
 
 
 def open_log(context: Context) -> Context:
-    """Open the folder of the newest backup."""
+    """Open the folder of the newest backup for segments.  After a failure, wait before retrying."""
     model, situation = context.model, context.model.situation
     if situation.base is None or model.under_way(OpenLog, StoreSegment):
         return context
-    due_at = model.store_asked_at + STORE_AGAIN
+    due_at = model.store_requested_at + STORE_RETRY_SECONDS
     if model.store_failure and context.now < due_at:
         return context.wake_by(due_at)
-    opening = OpenLog(
+    command = OpenLog(
         cluster_id=model.cluster_id,
         base=situation.base,
         previous=situation.previous,
         # The log of an encrypted backup is never stored in plaintext.
         public_keys=situation.public_keys or situation.base.public_keys,
     )
-    return context.update(store_asked_at=context.now).ask(opening)
+    return context.update(store_requested_at=context.now).ask(command)
 
 
 def store_segment(context: Context) -> Context:
-    """Store the next segment when it is due."""
+    """Store the next segment if it is due, or else set a timer for when it will be."""
     model, tail = context.model, context.model.tail
     if tail is None or model.base is None or model.under_way(OpenLog, StoreSegment):
         return context
-    if model.phase != "finishing" and _restarting(model):
+    if model.phase != "finishing" and _watch_is_restarting(model):
         return context
-    closed = _closes(model, tail)
-    due_at = _store_at(model, tail, closed, context.now)
+    closed = _should_mark_closed(model, tail)
+    due_at = _segment_due_at(model, tail, closed, context.now)
     if due_at is None:
         return context
     if model.store_failure:
-        due_at = max(due_at, model.store_asked_at + STORE_AGAIN)
+        due_at = max(due_at, model.store_requested_at + STORE_RETRY_SECONDS)
     if context.now < due_at:
         return context.wake_by(due_at)
-    storing = StoreSegment(cluster_id=model.cluster_id, backup=model.base.name, closed=closed)
-    certain = closed if model.marked is closed else None  # a store that fails may still arrive
-    return context.update(store_asked_at=context.now, marked=certain).ask(storing)
+    command = StoreSegment(cluster_id=model.cluster_id, backup=model.base.name, closed=closed)
+    # A store that fails may still reach the target.  So if this one changes the closed mark, the
+    # mark is unknown until a store succeeds.
+    marked_meanwhile = closed if model.marked is closed else None
+    return context.update(store_requested_at=context.now, marked=marked_meanwhile).ask(command)
 
 
-def _store_at(model: Follower, tail: TailState, closed: bool, now: float) -> float | None:
-    """None while there is nothing to store."""
+def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) -> float | None:
+    """Return when the next segment is due, or None if there is nothing to store.
+
+    `closed` says whether that segment would be marked as closed.
+    """
     situation, runs = model.situation, model.runs
-    catching_up = tail.last < model.began_at < math.inf and not tail.unstored
+    catching_up = tail.last < model.first_watched_revision < math.inf and not tail.unstored
     if catching_up and not (runs and runs[-1].closed):
         # An empty segment would say that the cluster is still at this revision.
         return None
     if not runs or tail.users != model.stored_users or tail.unstored_step:
         return now
+    # Add or remove the closed mark immediately, also if it is unknown whether the target has it.
     if tail.last >= runs[-1].last and {runs[-1].closed, model.marked} != {closed}:
         return now
-    cut_off = situation.member is None or bool(model.read_failure) or model.phase == "finishing"
+    not_reading = situation.member is None or bool(model.read_failure) or model.phase == "finishing"
     if model.unstored_since is not None:
-        urgent = cut_off or tail.unstored_bytes >= SEGMENT_BYTES
-        return now if urgent else model.unstored_since + STORE_AFTER * situation.interval
+        urgent = not_reading or tail.unstored_bytes >= SEGMENT_BYTES
+        return now if urgent else model.unstored_since + STORE_DELAY_SHARE * situation.interval
     if closed:
         return None
-    idle = tail.until - (model.stored_until or runs[-1].until)
-    return now if idle >= (situation.interval if cut_off else IDLE_EVERY) else None
+    # An empty segment extends the restorable window of an idle cluster.
+    idle_seconds = tail.until - (model.stored_until or runs[-1].until)
+    return now if idle_seconds >= (situation.interval if not_reading else IDLE_EVERY) else None
 
 
 def request_backup(context: Context) -> Context:
-    """Ask for a backup, unless one is under way, the gap may still be filled, or the log could not
-    go on from it anyway.  Until the cluster is seen to serve, the gap is not even tried."""
+    """Request a backup from which the log can continue, with a growing delay between requests.
+
+    Nothing is requested while a backup is in progress, while the target is failing, or while the
+    gap may still be filled.  The cluster must also serve, because until then the follower has not
+    tried to fill the gap.
+    """
     model = context.model
     if model.situation.member is None or not model.situation.serving or model.situation.backing_up:
         return context
-    if model.store_failure or _restarting(model):
+    if model.store_failure or _watch_is_restarting(model):
         return context
-    lately = context.now < model.requested_at + 2 * REQUEST_MOST
-    requests = model.requests if lately else 0
-    most = REQUEST_FIRST if model.situation.closed_at else REQUEST_MOST  # clients are waiting
-    due_at = model.requested_at + doubling(REQUEST_FIRST, most, requests)
+    requested_recently = context.now < model.requested_at + 2 * MAX_REQUEST_DELAY_SECONDS
+    requests = model.requests if requested_recently else 0
+    # The delay does not grow for a closed cluster, because its clients are waiting.
+    max_delay = (
+        MIN_REQUEST_DELAY_SECONDS if model.situation.closed_at else MAX_REQUEST_DELAY_SECONDS
+    )
+    due_at = model.requested_at + doubling(MIN_REQUEST_DELAY_SECONDS, max_delay, requests)
     if context.now < due_at:
         return context.wake_by(due_at)
     return context.update(requests=requests + 1, requested_at=context.now).ask(RequestBackup())
@@ -408,6 +474,6 @@ def request_backup(context: Context) -> Context:
 
 @cache
 def controller() -> Controller[Context, Follower, Any]:
-    """The follower's chart with these functions."""
+    """Return the follower's chart, bound to the conditions and actions in this module."""
     events = FollowerEvent.__subclasses__()
     return Controller(read("follower"), functions=globals(), events=events)

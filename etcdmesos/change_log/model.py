@@ -1,4 +1,4 @@
-"""What the follower knows, hears and asks for."""
+"""The model, commands and events of the follower, which writes the change log."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from etcdmesos.statemachine.context import Stateful, changed
 from etcdmesos.statemachine.step import Command, Event, Paced
 
 SEGMENT_BYTES = 8 * 1024 * 1024
-"""A segment ends with the revision that takes it above this."""
+"""A segment ends with the revision that takes it above this size."""
 
 
 @frozen(kw_only=True)
@@ -25,40 +25,43 @@ class Watched:
     name: str
     client_url: str
     outside: bool = False
+    """Whether it is an external member, which runs outside Mesos."""
     revision: int
-    """The newest that it has reported."""
+    """The newest revision that the member has reported."""
 
 
 @frozen(kw_only=True)
 class Situation:
-    """What the scheduler tells the follower."""
+    """The facts about the cluster that the scheduler passes to the follower."""
 
     interval: float = 10.0
-    """A write is stored within so many seconds."""
+    """Each write must be stored within this many seconds."""
     cluster_id: str = ""
     member: Watched | None = None
-    """None if no member answers."""
+    """The member to watch; None if no member answers."""
     serving: bool = False
     base: Manifest | None = None
-    """The newest backup of this cluster; new segments follow it.  None while any is suspect."""
+    """This cluster's newest backup, which new segments follow; None while the log is suspect."""
     previous: Manifest | None = None
     """This cluster's backup before `base`."""
     suspect: tuple[SuspectLog, ...] = ()
-    """Parts of this cluster's log that have yet to be marked at the target."""
+    """The suspect parts of this cluster's log that have yet to be marked at the target."""
     public_keys: tuple[str, ...] = ()
     backing_up: bool = False
+    """Whether a backup is requested, is in progress, or has failed and will be retried."""
     closed_at: int = 0
-    """The cluster's last revision, if it was stopped for good; else 0."""
+    """The cluster's last revision if it is closed, or else 0."""
 
 
 @frozen(kw_only=True)
 class TailState:
-    """The revisions in the scheduler's memory: those above `after`, up to `last`."""
+    """The state of the tail: the revisions in the scheduler's memory, above `after` up to
+    `last`."""
 
     after: int
     last: int
     stored: int
-    """The next segment begins above this one."""
+    """The next segment begins after this revision."""
     unstored_bytes: int
     until: float
     """The last Unix time at which `last` was known to be the cluster's revision."""
@@ -74,7 +77,7 @@ class TailState:
 
     @property
     def unstored(self) -> bool:
-        """Whether revisions or TTLs wait to be stored."""
+        """Return whether revisions or TTLs are waiting to be stored."""
         return self.last > self.stored or self.unstored_ttls
 
 
@@ -90,24 +93,29 @@ class FollowerCommand(Command):
 
 @frozen(kw_only=True)
 class ReadChanges(FollowerCommand, Paced):
-    """Keep a watch on this member, and say how far it is.  Ends in ChangesRead, ChangesMissed or a
-    failure."""
+    """Keep a watch on this member, and report how far it has got.
+
+    The result is ChangesRead, ChangesMissed or a failure.
+    """
 
     client_url: str
     outside: bool
     restart_at: int = 0
-    """Drop what is in memory, and begin above this revision; 0 to go on."""
+    """Unless this is 0, drop the revisions in memory, and restart the watch after this one."""
 
 
 @frozen(kw_only=True)
 class DiscardChanges(FollowerCommand):
-    """Stop the watch, and drop what is in memory.  Ends in ChangesDiscarded."""
+    """Stop the watch, and drop the revisions in memory.  The result is ChangesDiscarded."""
 
 
 @frozen(kw_only=True)
 class OpenLog(FollowerCommand, Paced):
-    """List the folder of `base`, and copy into it the segments that went to that of `previous`
-    while it was taken.  Ends in LogOpened or a failure."""
+    """Prepare the folder of the backup `base` for new segments.
+
+    List that folder, and copy into it the segments that went to the folder of `previous` while
+    `base` was being taken.  The result is LogOpened or a failure.
+    """
 
     base: Manifest
     previous: Manifest | None
@@ -117,7 +125,7 @@ class OpenLog(FollowerCommand, Paced):
 
 @frozen(kw_only=True)
 class StoreSegment(FollowerCommand, Paced):
-    """Store and verify the next segment.  Ends in SegmentStored or a failure."""
+    """Store and verify the next segment.  The result is SegmentStored or a failure."""
 
     backup: str
     closed: bool = False
@@ -125,7 +133,7 @@ class StoreSegment(FollowerCommand, Paced):
 
 @frozen(kw_only=True)
 class RequestBackup(Command):
-    """Have the scheduler take a backup soon."""
+    """Ask the scheduler to take a backup soon."""
 
 
 # Events
@@ -133,14 +141,14 @@ class RequestBackup(Command):
 
 @frozen(kw_only=True)
 class FollowerEvent(Event):
-    """Base of what the change log's port says."""
+    """Base of the events that the change log's port reports."""
 
     cluster_id: str
 
 
 @frozen(kw_only=True)
 class ChangesRead(FollowerEvent):
-    """The watch runs."""
+    """The watch is running."""
 
     ends = ReadChanges
     tail: TailState
@@ -148,7 +156,7 @@ class ChangesRead(FollowerEvent):
 
 @frozen(kw_only=True)
 class ChangesMissed(FollowerEvent):
-    """The member cannot send the next revision."""
+    """The member cannot send the next revision, because it has compacted it."""
 
     ends = ReadChanges
     tail: TailState
@@ -156,7 +164,7 @@ class ChangesMissed(FollowerEvent):
 
 @frozen(kw_only=True)
 class ReadingFailed(FollowerEvent):
-    """The watch has ended, or the member does not answer."""
+    """The watch has stopped, or the member does not answer."""
 
     ends = ReadChanges
     tail: TailState
@@ -172,19 +180,19 @@ class ChangesDiscarded(FollowerEvent):
 
 @frozen(kw_only=True)
 class LogOpened(FollowerEvent):
-    """The folder of `backup` takes segments."""
+    """The folder of `backup` is ready for segments."""
 
     ends = OpenLog
     backup: str
     logs: Mapping[str, tuple[Extent, ...]]
-    """For that backup and the previous one: the runs of its segments."""
+    """The runs of segments in the folders of that backup and the previous one, by backup name."""
     segments: int
-    """How many `backup` has."""
+    """The number of segments in the folder of `backup`."""
 
 
 @frozen(kw_only=True)
 class SegmentStored(FollowerEvent):
-    """A segment was read back, and is sound."""
+    """A segment was stored, read back and found intact."""
 
     ends = StoreSegment
     backup: str
@@ -194,7 +202,10 @@ class SegmentStored(FollowerEvent):
 
 @frozen(kw_only=True, slots=False)
 class Follower(Stateful):
-    """Nothing of it is saved: the next scheduler finds all it needs at the target."""
+    """The follower's state.  It is not saved: the next scheduler finds all it needs at the target.
+
+    A run is a series of stored segments without a gap, described by one Extent.
+    """
 
     phase: str = "waiting"
     situation: Situation = Situation()
@@ -204,94 +215,101 @@ class Follower(Stateful):
     tail: TailState | None = None
     read_at: float = -math.inf
     missed: bool = False
-    """The watch cannot go on from the tail's last revision."""
+    """Whether the watch cannot continue from the tail's last revision, due to a compaction."""
     read_failure: str = ""
 
-    began_at: float = math.inf
-    """Up to this revision, the stored log may have been read from any member."""
+    first_watched_revision: float = math.inf
+    """The revision at which this follower began.  Older segments may be from any member."""
     sources: Mapping[str, int] = {}
-    """By member, the revision at which it was last watched."""
+    """The revision at which each member was last watched, by member name."""
     discarded: tuple[SuspectLog, ...] = ()
-    """The suspect parts of which nothing is in memory or on its way to the target."""
+    """The suspect parts whose revisions are no longer in memory or being sent to the target."""
     emptied: bool = False
-    """Whether DiscardChanges has ended."""
+    """Whether DiscardChanges has completed."""
     needs_new_base: bool = False
     """Whether no backup was taken since a part of the log became suspect."""
 
     base: Manifest | None = None
     """The backup whose folder is open."""
     runs: tuple[Extent, ...] = ()
-    """Of the segments in that folder."""
+    """The runs of segments in that folder, oldest first."""
     older: Mapping[str, tuple[Extent, ...]] = {}
-    """The same by backup, for the other folders that have been listed.  It changes rarely."""
+    """The runs in the other folders that have been listed, by backup name.  They change rarely."""
     segments: int = 0
+    """The number of segments in the open folder."""
     base_users: Users | None = None
-    refilled: bool = False
-    """Whether it was tried to read the revisions that are missing after `base`."""
+    """The state of etcd's users in `base`, or else the first state that the watch reported."""
+    refill_tried: bool = False
+    """Whether the follower has tried to read the revisions that are missing after `base`."""
 
     unstored_since: float | None = None
-    store_asked_at: float = -math.inf
+    store_requested_at: float = -math.inf
     stored_users: Users | None = None
     stored_until: float = 0.0
-    """The Unix time at which the last segment that it stored ends."""
+    """The Unix time at which the last segment that this follower stored ends."""
     store_failure: str = ""
     complete_at: float = 0.0
     """When every revision was last known to be restorable, or following began."""
     complete_until: float = 0.0
-    """The same in Unix time."""
+    """The Unix time up to which every revision is known to be restorable."""
 
     marked: bool | None = None
-    """Whether the last segment that it stored is marked as closed; None if that is not certain."""
+    """Whether the last segment that this follower stored is marked as closed; None if unknown."""
     reading_closed_at: int = 0
+    """The value of `situation.closed_at` when the last read began."""
     read_closed_at: int = 0
-    """`closed_at` when the last read began, and the last successful one: only such a read shows the
-    closed cluster's users."""
+    """The same for the last successful read.  Only a read that began after the cluster was closed
+    shows its final users."""
 
     requests: int = 0
-    """How many backups it has requested in quick succession."""
+    """How many backups the follower has requested in quick succession."""
     requested_at: float = -math.inf
 
     def may_have_read(self, member: str, after: int) -> bool:
-        """Whether any of the log that follows revision `after` may be from that member."""
-        return self.began_at > after or self.sources.get(member, -1) >= after
+        """Return whether any of the log after revision `after` may have been read from `member`."""
+        return self.first_watched_revision > after or self.sources.get(member, -1) >= after
 
     @property
     def logs(self) -> Mapping[str, tuple[Extent, ...]]:
-        """`older` and `runs` together."""
+        """Return the runs in every listed folder, including the open one, by backup name."""
         return self.older if self.base is None else {**self.older, self.base.name: self.runs}
 
     def with_older(self, logs: Mapping[str, tuple[Extent, ...]]) -> Follower:
-        """With these listings, except for one of the open folder."""
+        """Return a follower that has these listings too, ignoring one of the open folder."""
         older = {**self.older, **logs}
         older.pop(self.base.name if self.base else "", None)
         return self if older == self.older else changed(self, {"older": older})
 
     def without_older(self, backups: Collection[str]) -> Follower:
-        """Without the listings of these backups' folders."""
+        """Return a follower without the listings of these backups' folders."""
         older = {name: runs for name, runs in self.older.items() if name not in backups}
         return changed(self, {"older": older}) if backups else self
 
     def without_base(self) -> Follower:
-        """The backup whose folder is open is gone."""
+        """Return a follower without an open folder, for when the target has lost its backup."""
         return changed(self, {"base": None, "runs": (), "complete_until": 0.0})
 
     def with_remains(self, stored: Extent, remains: tuple[Extent, ...]) -> Follower:
-        """Only `remains` are left of the run `stored`.  What was stored since then still counts."""
-        since = [
+        """Return a follower that knows that segments were lost from the open folder.
+
+        A check found only `remains` of the run `stored`.  Segments that were stored after that run
+        still count.
+        """
+        stored_later = [
             run if run.after > stored.last else evolve(run, after=stored.last, since=stored.until)
             for run in self.runs
             if (run.last, run.until) > (stored.last, stored.until)
         ]
-        return changed(self, {"runs": merged((*remains, *since)), "complete_until": 0.0})
+        return changed(self, {"runs": merged((*remains, *stored_later)), "complete_until": 0.0})
 
     @property
     def run(self) -> Extent | None:
-        """The stored segments that continue `base` without a gap."""
+        """Return the stored segments that continue `base` without a gap, or None."""
         base = self.base
         return None if base is None else run_from(self.runs, base.revision)
 
     @property
     def end(self) -> int:
-        """The newest revision that `base` and the stored segments can restore; 0 without one."""
+        """Return the newest revision that `base` and its segments can restore; 0 without a base."""
         run, base = self.run, self.base
         return run.last if run is not None else base.revision if base is not None else 0
