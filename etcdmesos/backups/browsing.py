@@ -97,7 +97,8 @@ def excerpts(repository: RepositoryView, origin: str, period: Period) -> list[Ex
 
 def _listing_for(log: Log, period: Period) -> LogListing:
     """List the backups and segments that `period` needs, by revision or else by time."""
-    since, until = period.since, period.until or END
+    since = period.since
+    until = period.until or END
     if (since or until).revision:
         return log.by_revision(since.revision - 1 if since else 0, until.revision or math.inf)
     start_time = -math.inf if since is None else since.time or math.inf
@@ -112,7 +113,8 @@ def browse(excerpt: Excerpt, period: Period, *, first: bool) -> Iterator[Revisio
     """
     if period.has(excerpt.start.revision, excerpt.start.at):
         yield Start(mark=excerpt.start, first=first)
-    read_up_to, damage = excerpt.start, ""
+    read_up_to = excerpt.start
+    damage = ""
     for ref in sorted(excerpt.segments, key=lambda ref: extent_order(ref.extent)):
         extent = ref.extent
         start = Mark(revision=extent.after, at=extent.since)

@@ -34,7 +34,8 @@ def encode_stream(cluster_id: str, revisions: Iterable[Revision]) -> Iterator[by
         size += revision.size
         if size >= _SEGMENT_BYTES:
             yield _encode_block(cluster_id, batch)
-            batch, size = [], 0
+            batch = []
+            size = 0
     if batch:
         yield _encode_block(cluster_id, batch)
 

@@ -261,7 +261,9 @@ class _LazyRevisions(Sequence[Revision]):
     """
 
     def __init__(self, data: bytes, numbers: range, offsets: list[int]) -> None:
-        self._data, self._numbers, self._offsets = data, numbers, offsets
+        self._data = data
+        self._numbers = numbers
+        self._offsets = offsets
 
     def __len__(self) -> int:
         return len(self._numbers)
@@ -284,9 +286,12 @@ class _LazyRevisions(Sequence[Revision]):
 
     def __iter__(self) -> Iterator[Revision]:
         """Decode the revisions one at a time.  A restore runs this loop for every change."""
-        data, new_tuple = self._data, tuple.__new__  # a NamedTuple's own constructor is much slower
-        unpack_revision, unpack_change = _REVISION.unpack_from, _CHANGE.unpack_from
-        revision_size, change_size = _REVISION.size, _CHANGE.size
+        data = self._data
+        new_tuple = tuple.__new__  # a NamedTuple's own constructor is much slower
+        unpack_revision = _REVISION.unpack_from
+        unpack_change = _CHANGE.unpack_from
+        revision_size = _REVISION.size
+        change_size = _CHANGE.size
         for number, offset in zip(self._numbers, self._offsets, strict=True):
             time, change_count, lease_count = unpack_revision(data, offset)
             offset += revision_size

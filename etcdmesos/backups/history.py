@@ -35,10 +35,8 @@ def _join_run(run: Sequence[Extent]) -> Extent:
     """Return one extent that covers all segments of `run`, which is sorted."""
     if len(run) == 1:
         return run[0]
-    last_segment, since = (
-        max(run, key=attrgetter("last", "until")),
-        min(extent.since for extent in run),
-    )
+    last_segment = max(run, key=attrgetter("last", "until"))
+    since = min(extent.since for extent in run)
     return evolve(last_segment, after=run[0].after, since=since, resumed=run[0].resumed)
 
 

@@ -107,8 +107,10 @@ def pairs(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Differe
 
     `cluster` is read no further than the next pair requires.
     """
-    backup_entries, cluster_entries = iter(backup), iter(cluster)
-    wanted, present = next(backup_entries, None), next(cluster_entries, None)
+    backup_entries = iter(backup)
+    cluster_entries = iter(cluster)
+    wanted = next(backup_entries, None)
+    present = next(cluster_entries, None)
     while wanted is not None or present is not None:
         if present is None or (wanted is not None and wanted.key < present.key):
             yield Difference(wanted=wanted, present=None)
@@ -118,7 +120,8 @@ def pairs(backup: Iterable[Entry], cluster: Iterable[Entry]) -> Iterator[Differe
             present = next(cluster_entries, None)
         else:
             yield Difference(wanted=wanted, present=present)
-            wanted, present = next(backup_entries, None), next(cluster_entries, None)
+            wanted = next(backup_entries, None)
+            present = next(cluster_entries, None)
 
 
 BATCH_KEYS = 100
@@ -246,7 +249,8 @@ def batches(keys: Iterable[Difference]) -> Iterator[list[Difference]]:
         )
         if batch and (len(batch) == BATCH_KEYS or batch_bytes + value_bytes > BATCH_BYTES):
             yield batch
-            batch, batch_bytes = [], 0
+            batch = []
+            batch_bytes = 0
         batch.append(difference)
         batch_bytes += value_bytes
     if batch:

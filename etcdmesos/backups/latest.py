@@ -59,8 +59,10 @@ def contenders(repository: RepositoryView, origins: Sequence[str]) -> list[str]:
 def _make_candidate(repository: RepositoryView, origin: str) -> _Candidate:
     """Collect the facts about the installation `origin` that the rules need."""
     timelines = repository.of_origin(origin)
-    log, branch = repository.log(timelines[0]), timelines[-1].branch
-    end, first_revision = log.end(), branch.first_revision if branch else 1
+    log = repository.log(timelines[0])
+    branch = timelines[-1].branch
+    end = log.end()
+    first_revision = branch.first_revision if branch else 1
     return _Candidate(
         last_timeline=timelines[0],
         branch=branch,

@@ -204,7 +204,8 @@ class Log:
         next_segment = min(later, key=lambda ref: ref.extent, default=None)
         backup = self._backup_before(after)
         folder = (next_segment and next_segment.folder) or (backup.name if backup else "*")
-        name = f"{folder}{LOG}/{after}-{next_segment.extent.after if next_segment else until}-*{SEGMENT}"
+        gap_end = next_segment.extent.after if next_segment else until
+        name = f"{folder}{LOG}/{after}-{gap_end}-*{SEGMENT}"
         return LogBroken(name, fault, after, self._last_seen_at(after))
 
     def _backup_before(self, revision: int) -> Manifest | None:

@@ -305,10 +305,12 @@ def _data_order(generations: set[int], manifest: Manifest) -> tuple[int, int, bo
     A reseeded cluster that no client wrote to has only the data of its seed.  Its backup therefore
     ranks in the preceding one of `generations`, at the seed's revision.
     """
-    generation, revision = manifest.generation, manifest.revision
+    generation = manifest.generation
+    revision = manifest.revision
     if manifest.unchanged_from:
         earlier = (other for other in generations if other < manifest.generation)
-        generation, revision = max(earlier, default=generation), manifest.unchanged_from
+        generation = max(earlier, default=generation)
+        revision = manifest.unchanged_from
         if generation == manifest.generation:
             revision = manifest.revision
     # At the same revision, a backup that was taken with a quorum ranks higher.
@@ -325,7 +327,8 @@ def is_newer(name: str, than: str) -> bool:
     A name has no revision, but each scheduler has a higher epoch than the one before.  Backups of
     different frameworks are compared by date.
     """
-    parts, other_parts = parts_of(name), parts_of(than)
+    parts = parts_of(name)
+    other_parts = parts_of(than)
     if parts.origin != other_parts.origin:
         return parts.stamp > other_parts.stamp
     return sequence_of(name) > sequence_of(than)

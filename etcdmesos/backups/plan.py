@@ -69,7 +69,7 @@ class Plan:
     users: Users | None = None
     """The users at that time; None if they are not known."""
     closed: bool = False
-    """Whether the cluster was stopped for good at that revision."""
+    """Whether the cluster was closed at that revision, so that it had no later writes."""
     stepped: bool = False
     """Whether `at` is uncertain, because the scheduler's clock jumped."""
 
@@ -80,27 +80,30 @@ def plan_restore(repository: RepositoryView, request: Request) -> Plan:
     Raises NoSuchBackup if there is no such backup or the request is ambiguous, and Unsound if the
     backup or its log is known to be damaged.
     """
-    name, moment = request.source.name, request.source.at
+    name = request.source.name
+    moment = request.source.at
     if moment is not None and moment != END:
         return _plan_to_moment(repository, request, moment)
     with_log = moment == END or (request.with_log and not name)
-    base = (
-        _backup_by_name(repository, name) if name else _newest_backup(repository, request, with_log)
-    )
+    if name:
+        base = _backup_by_name(repository, name)
+    else:
+        base = _newest_backup(repository, request, with_log)
     log = _log_after(repository, base)
     if not with_log:
         return Plan(base=base, log=log, at=base.taken_at)
-    return _plan_to_log_end(
-        base, log, stop_at_damage=any(file.endswith(SEGMENT) for file in request.refused)
-    )
+    segment_refused = any(file.endswith(SEGMENT) for file in request.refused)
+    return _plan_to_log_end(base, log, stop_at_damage=segment_refused)
 
 
 # Choosing the installation
 
 
 def latest_origin(repository: RepositoryView, request: Request) -> str:
-    """Return the installation that `latest` means, or "".  Raises NoSuchBackup if it is
-    ambiguous."""
+    """Return the origin of the installation that `latest` means, or "" if there is none.
+
+    Raises NoSuchBackup if `latest` is ambiguous.
+    """
     origins = _candidate_origins(repository, request)
     if len(origins) > 1:
         raise _ambiguous_error(repository, request, origins)
@@ -147,17 +150,12 @@ def _newest_backup(repository: RepositoryView, request: Request, with_log: bool)
     origin = latest_origin(repository, request)
     base = _newest_of_installation(repository, request, origin, with_log)
     if base is None and not request.origin:
-        ancestors = (timeline.origin for timeline in repository.lineage(origin))
-        base = next(
-            filter(
-                None,
-                (
-                    _newest_of_installation(repository, request, ancestor, with_log)
-                    for ancestor in ancestors
-                ),
-            ),
-            None,
+        # Fall back on the installations that this one was restored from.
+        fallbacks = (
+            _newest_of_installation(repository, request, timeline.origin, with_log)
+            for timeline in repository.lineage(origin)
         )
+        base = next(filter(None, fallbacks), None)
     other_origins = {timeline.origin for timeline in repository.timelines} - {origin}
     for name in sorted(repository.catalogue.broken, reverse=True):
         relevant = (
@@ -225,7 +223,8 @@ def _plan_to_log_end(base: Manifest, log: Log, *, stop_at_damage: bool) -> Plan:
     if last == base.revision and not closed:
         # The log adds nothing.  A closed cluster is excluded, as it needs its last users too.
         return Plan(base=base, log=log, at=max(at, base.taken_at))
-    users, stepped = log.users_at(Mark(last, at)), log.is_time_uncertain(Mark(last, at))
+    users = log.users_at(Mark(last, at))
+    stepped = log.is_time_uncertain(Mark(last, at))
     return Plan(
         base=base, log=log, revision=last, at=at, users=users, closed=closed, stepped=stepped
     )
@@ -252,10 +251,8 @@ def _plan_to_moment(repository: RepositoryView, request: Request, moment: Moment
     """
     if request.source.name:
         base = _backup_by_name(repository, request.source.name)
-        origins, scopes = (
-            [origin_in(base.name)],
-            [_SearchScope(_log_after(repository, base), [base])],
-        )
+        origins = [origin_in(base.name)]
+        scopes = [_SearchScope(_log_after(repository, base), [base])]
     else:
         origins = _candidate_origins(repository, request)
         scopes = _shared_scopes(repository, origins, {*request.refused, *repository.failed})
@@ -288,7 +285,8 @@ def _shared_scopes(
 
     A timeline is omitted if all of its backups are named in `unusable`.
     """
-    lineages, scopes = [repository.lineage(origin) for origin in origins], []
+    lineages = [repository.lineage(origin) for origin in origins]
+    scopes: list[_SearchScope] = []
     for timeline in lineages[0] if lineages else ():
         bases = [backup for backup in timeline.backups if backup.name not in unusable]
         if bases and all(timeline in lineage for lineage in lineages):
@@ -429,7 +427,8 @@ def _suggest_backups(
 
     Backups that failed their drill are suggested only if there is no other.
     """
-    time, revision = (moment and moment.time) or math.inf, (moment and moment.revision) or math.inf
+    time = (moment and moment.time) or math.inf
+    revision = (moment and moment.revision) or math.inf
     by_origin: dict[str, str] = {}
     for timeline in timelines:
         failed_last = sorted(timeline.backups, key=lambda backup: backup.name in repository.failed)

@@ -73,13 +73,15 @@ class RepositoryView:
         `origin`, because an ancestor may have kept running after the restore.
         """
         valid_until: dict[Timeline, float] = {}
-        current, until = self.of_origin(origin), math.inf
+        current = self.of_origin(origin)
+        until = math.inf
         owner = current[0].owner if current else ""
         while current and current[0] not in valid_until and current[0].may_belong_to(owner):
             valid_until |= dict.fromkeys(current, until)
             if (branch := current[-1].branch) is None:
                 break
-            current, until = self.of_origin(origin_in(branch.backup)), min(until, branch.at)
+            current = self.of_origin(origin_in(branch.backup))
+            until = min(until, branch.at)
         return valid_until
 
     def log(self, timeline: Timeline) -> Log:
@@ -120,7 +122,8 @@ class RepositoryView:
     @cached_property
     def _orphans(self) -> dict[tuple[str, int], list[str]]:
         """Return the folders whose backups are missing or damaged, by origin and generation."""
-        catalogue, orphans = self.catalogue, dict[tuple[str, int], list[str]]()
+        catalogue = self.catalogue
+        orphans = dict[tuple[str, int], list[str]]()
         names = {*self._segments.folders(), *catalogue.broken, *dict(catalogue.unfinished)}
         for name in sorted(names - {backup.name for backup in catalogue.backups}):
             orphans.setdefault((origin_in(name), generation_in(name)), []).append(name)

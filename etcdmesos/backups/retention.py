@@ -76,7 +76,8 @@ class Keep:
     def __str__(self) -> str:
         """Format the rules as `parse` reads them."""
         rules = {name: value for name, value in asdict(self).items() if value}
-        count, seconds = rules.pop("count", ""), rules.pop("seconds", 0)
+        count = rules.pop("count", "")
+        seconds = rules.pop("seconds", 0)
         tiers = (f"{tier}={number}" for tier, number in rules.items())
         return ",".join(
             filter(None, (str(count), seconds and units.exact_duration(seconds), *tiers))
@@ -194,12 +195,15 @@ def _needed_for_period(
         )
     )
     ages = _ages(backups, catalogue.read_at, max_gap)
-    intervals_covered, previous_age = 0.0, -math.inf
+    intervals_covered = 0.0
+    previous_age = -math.inf
     for index, backup in enumerate(backups):
-        age, drill = ages[backup.name], catalogue.drills.get(backup.name)
+        age = ages[backup.name]
+        drill = catalogue.drills.get(backup.name)
         if age < 0 or backup.survivor or backup.before_restore:
             continue
-        gap, previous_age = age - previous_age, age
+        gap = age - previous_age
+        previous_age = age
         intervals_covered += gap / interval if gap < interval else 1
         covers_age = keep.seconds is None or age >= keep.seconds + _SNAPSHOT_DELAY_SECONDS
         if (
@@ -280,16 +284,20 @@ def _ages(backups: tuple[Manifest, ...], read_at: float, max_gap: float) -> dict
     precedes it, and a gap between two backups counts as at most `max_gap`.  The age is negative if
     the backup's date is in the future.
     """
-    dates, latest_date = {}, -math.inf
+    dates = {}
+    latest_date = -math.inf
     for manifest in reversed(backups):
         if manifest.taken_at <= read_at:
             latest_date = max(latest_date, manifest.taken_at)
         dates[manifest.name] = max(latest_date, manifest.taken_at)
-    ages, age, next_date = {}, 0.0, read_at
+    ages = {}
+    age = 0.0
+    next_date = read_at
     for manifest in backups:
         date = dates[manifest.name]
         if date <= read_at:
-            age, next_date = age + min(next_date - date, max_gap), date
+            age = age + min(next_date - date, max_gap)
+            next_date = date
         ages[manifest.name] = age if date <= read_at else read_at - date
     return ages
 

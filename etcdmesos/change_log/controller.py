@@ -65,7 +65,8 @@ def why_backup(follower: Follower, *, closing: bool = False) -> str:
         return "a part of it is suspect"
     if tail.stored > follower.end:
         return f"the revisions after {follower.end} could not be stored"
-    base_users, users = follower.base_users, tail.users
+    base_users = follower.base_users
+    users = tail.users
     if base_users is not None and users is not None and users.differs_from(base_users):
         return "users or roles have changed"
     closing = closing or bool(follower.situation.closed_at)
@@ -82,7 +83,8 @@ def marked(follower: Follower, revision: int) -> bool:
 
     The newest backup and its log then restore the closed cluster exactly, including its users.
     """
-    run, tail = follower.run, follower.tail
+    run = follower.run
+    tail = follower.tail
     if run is None or tail is None or follower.base != follower.situation.base:
         return False
     mark_stored = follower.marked is True and run.closed and run.last == revision
@@ -98,7 +100,8 @@ def expire_reads(follower: Follower) -> Follower:
 
 def unmarked(follower: Follower) -> bool:
     """Return whether the newest stored segment has no closed mark, and no mark can still arrive."""
-    base, situation = follower.base, follower.situation
+    base = follower.base
+    situation = follower.situation
     if base is None or base != situation.base or situation.closed_at:
         return False
     runs = follower.runs
@@ -111,7 +114,8 @@ def _should_mark_closed(model: Follower, tail: TailState) -> bool:
     The tail must end at the closed cluster's last revision, and its users and TTLs must have been
     read.  A mark that an earlier scheduler stored is kept, even if no member answers this one.
     """
-    closed_at, run = model.situation.closed_at, model.run
+    closed_at = model.situation.closed_at
+    run = model.run
     if not closed_at or tail.last != closed_at or why_backup(model):
         return False
     complete = model.read_closed_at == closed_at and not tail.awaits_ttls
@@ -262,9 +266,11 @@ def _with_tail(context: Context, tail: TailState) -> Context:
 
 def take_folder(context: Context) -> Context:
     """Make the backup whose folder was just opened the base, so that new segments go there."""
-    event, model = event_of(context, LogOpened), context.model
+    event = event_of(context, LogOpened)
+    model = context.model
     assert isinstance(context.ended, OpenLog)
-    base, older = context.ended.base, {**model.logs, **event.logs}
+    base = context.ended.base
+    older = {**model.logs, **event.logs}
     runs = older.pop(base.name, ())
     return context.update(
         base=base,
@@ -280,7 +286,8 @@ def take_folder(context: Context) -> Context:
 
 def take_segment(context: Context) -> Context:
     """Add the stored segment to the known runs, and record how far the log is complete."""
-    event, model = event_of(context, SegmentStored), context.model
+    event = event_of(context, SegmentStored)
+    model = context.model
     context = context.update(
         runs=merged((*model.runs, event.extent)),
         segments=model.segments + 1,
@@ -311,15 +318,14 @@ def read_changes(context: Context) -> Context:
     The watch restarts at the end of the stored log to fill a gap, or at the member's newest
     revision if it cannot continue.
     """
-    model, member = context.model, context.model.situation.member
+    model = context.model
+    member = context.model.situation.member
     if member is None or model.under_way(ReadChanges):
         return context
     if context.now < model.read_at + READ_INTERVAL_SECONDS:
         return context.wake_by(model.read_at + READ_INTERVAL_SECONDS)
-    restart_at, refill = (
-        _restart_revision(model, member.revision),
-        _should_refill_gap(model, member.revision),
-    )
+    restart_at = _restart_revision(model, member.revision)
+    refill = _should_refill_gap(model, member.revision)
     if refill and model.under_way(StoreSegment):
         return context
     command = ReadChanges(
@@ -362,14 +368,15 @@ def _should_refill_gap(model: Follower, member_revision: int) -> bool:
     tail = model.tail
     if model.base is None or tail is None or tail.stored <= model.end:
         return False
-    harmless = model.situation.serving or tail.after == tail.last
-    possible = not (model.store_failure or model.missed or model.refill_tried)
-    return harmless and possible and member_revision - model.end <= BACKLOG
+    safe_to_drop_tail = model.situation.serving or tail.after == tail.last
+    worth_trying = not (model.store_failure or model.missed or model.refill_tried)
+    return safe_to_drop_tail and worth_trying and member_revision - model.end <= BACKLOG
 
 
 def _watch_is_restarting(model: Follower) -> bool:
     """Return whether the watch is about to restart, which replaces the revisions in memory."""
-    member, read_in_progress = model.situation.member, model.under_way(ReadChanges)
+    member = model.situation.member
+    read_in_progress = model.under_way(ReadChanges)
     restart_sent = read_in_progress is not None and bool(read_in_progress.restart_at)
     return restart_sent or (member is not None and _should_refill_gap(model, member.revision))
 
@@ -384,7 +391,8 @@ def discard_changes(context: Context) -> Context:
 
 def open_log(context: Context) -> Context:
     """Open the folder of the newest backup for segments.  After a failure, wait before retrying."""
-    model, situation = context.model, context.model.situation
+    model = context.model
+    situation = context.model.situation
     if situation.base is None or model.under_way(OpenLog, StoreSegment):
         return context
     due_at = model.store_requested_at + STORE_RETRY_SECONDS
@@ -402,7 +410,8 @@ def open_log(context: Context) -> Context:
 
 def store_segment(context: Context) -> Context:
     """Store the next segment if it is due, or else set a timer for when it will be."""
-    model, tail = context.model, context.model.tail
+    model = context.model
+    tail = context.model.tail
     if tail is None or model.base is None or model.under_way(OpenLog, StoreSegment):
         return context
     if model.phase != "finishing" and _watch_is_restarting(model):
@@ -427,7 +436,8 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
 
     `closed` says whether that segment would be marked as closed.
     """
-    situation, runs = model.situation, model.runs
+    situation = model.situation
+    runs = model.runs
     catching_up = tail.last < model.first_watched_revision < math.inf and not tail.unstored
     if catching_up and not (runs and runs[-1].closed):
         # An empty segment would say that the cluster is still at this revision.

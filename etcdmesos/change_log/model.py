@@ -311,5 +311,6 @@ class Follower(Stateful):
     @property
     def end(self) -> int:
         """Return the newest revision that `base` and its segments can restore; 0 without a base."""
-        run, base = self.run, self.base
+        run = self.run
+        base = self.base
         return run.last if run is not None else base.revision if base is not None else 0
