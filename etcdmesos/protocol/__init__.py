@@ -1,1 +1,1 @@
-"""What scheduler and executors tell each other: a member's task data, orders and reports."""
+"""The data that the scheduler and executors exchange: task data, commands and reports."""

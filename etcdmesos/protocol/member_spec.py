@@ -1,7 +1,9 @@
-"""What an executor is told about the member it runs: the TaskInfo's data, as a value and as JSON.
+"""The description of a member in its task's data, and other conventions of scheduler and executor.
 
-Given by the cluster's side, kept by the executor's; what they say to each other later is in
-`orders.py`.  Pure; holds no secret.
+The scheduler puts a `MemberSpec` into the TaskInfo as JSON, and the executor starts etcd from it.
+The spec contains no secrets.  This module also defines the keys in the data of a status update, how
+a drain is recognized, and which files from earlier reseeds are old.  The messages that follow the
+launch are in `orders.py`.
 """
 
 from __future__ import annotations
@@ -19,74 +21,75 @@ from attrs import asdict, field, frozen, validators
 
 from etcdmesos.errors import EtcdMesosError
 
-_text = validators.instance_of(str)
+_is_text = validators.instance_of(str)
 
 
-def _texts(values: Iterable[str]) -> tuple[str, ...]:
+def _to_tuple(values: Iterable[str]) -> tuple[str, ...]:
     return tuple(values)
 
 
-_port = [validators.instance_of(int), validators.ge(1), validators.le(65535)]
+_is_port = [validators.instance_of(int), validators.ge(1), validators.le(65535)]
 
 
 class BadMemberSpec(EtcdMesosError):
-    """The task's data is no member description this executor understands."""
+    """The task's data is not a member description that this executor understands."""
 
 
 @frozen(kw_only=True)
 class MemberSpec:
-    """One member as its executor starts it."""
+    """Everything that an executor needs to start one etcd member."""
 
-    name: str = field(validator=_text)
-    """etcd's member name; never used by another member."""
+    name: str = field(validator=_is_text)
+    """etcd's member name.  No other member ever uses it."""
     generation: int = field(validator=validators.instance_of(int))
+    """The cluster's generation.  Each attempt to reseed or restore has a higher one."""
     epoch: int = field(validator=validators.instance_of(int))
-    """The scheduler's epoch at launch; commands of a lower one are refused."""
-    token: str = field(validator=_text)
+    """The scheduler's epoch at launch.  The executor rejects commands with a lower epoch."""
+    token: str = field(validator=_is_text)
     """`--initial-cluster-token`."""
-    initial_cluster: str = field(validator=_text)
-    """`--initial-cluster`: name=peer URL, comma-separated, this member included."""
+    initial_cluster: str = field(validator=_is_text)
+    """`--initial-cluster`: comma-separated name=peer URL pairs, including this member."""
     initial_cluster_state: str = field(validator=validators.in_(("new", "existing")))
     scheme: str = field(validator=validators.in_(("http", "https")))
-    host: str = field(validator=_text)
-    """The agent's address, as others reach it."""
-    peer_port: int = field(validator=_port)
-    client_port: int = field(validator=_port)
+    host: str = field(validator=_is_text)
+    """The address at which other machines reach the agent."""
+    peer_port: int = field(validator=_is_port)
+    client_port: int = field(validator=_is_port)
     quota_bytes: int = field(validator=[validators.instance_of(int), validators.ge(1)])
     """`--quota-backend-bytes`."""
-    options: tuple[str, ...] = field(default=(), converter=_texts)
+    options: tuple[str, ...] = field(default=(), converter=_to_tuple)
     """The operator's own etcd options, each `--name=value`."""
     grace_seconds: float = field(default=15.0, converter=float)
     """How long a graceful stop may take."""
     restores: bool = field(default=False, validator=validators.instance_of(bool))
-    """etcd is not started before an order has restored a backup here."""
-    data_from: str = field(default="", validator=_text)
-    """The sandbox of an earlier task of this member, on this agent, or its path below the agent's
-    work directory: etcd goes on from its data; "" for a member that begins without any."""
-    member_id: str = field(default="", validator=_text)
-    """With `data_from`: etcd's id of the member, as its data has it; "" if it was never known."""
+    """If true, etcd does not start until a command has restored a backup here."""
+    data_from: str = field(default="", validator=_is_text)
+    """The sandbox of this member's earlier task on this agent, from which etcd takes over its data.
+    The path may be relative to the agent's work directory.  Empty for a member without data."""
+    member_id: str = field(default="", validator=_is_text)
+    """etcd's member id in the data at `data_from`.  Empty if it was never known."""
 
-    members_name: str = field(default="", validator=_text)
-    """With TLS: what the certificates of all members, and no others, are for."""
+    members_name: str = field(default="", validator=_is_text)
+    """The name that is in the TLS certificates of all members, and in no others."""
 
     any_peer: bool = field(default=False, validator=validators.instance_of(bool))
-    """With TLS: some members run outside, so any certificate of the authority will do for peers."""
+    """Whether a TLS peer may use any certificate from the CA.  External members need this."""
 
     certified: bool = field(default=False, validator=validators.instance_of(bool))
-    """With http: it has a certificate all the same, and takes clients with TLS, too."""
+    """Whether a member with the scheme http also has a certificate and accepts TLS clients."""
 
-    listens_on: str = field(default="", validator=_text)
-    """The agent's own address, where `host` is that of a NAT before it; "" elsewhere.  Its executor
-    finds that out, and no scheduler says it."""
+    listens_on: str = field(default="", validator=_is_text)
+    """The agent's local address if `host` is the address of a NAT, and otherwise empty.  The
+    executor detects it; the scheduler never sets it."""
 
     @property
     def own_host(self) -> str:
-        """Where it listens."""
+        """Return the address on which etcd listens."""
         return self.listens_on or self.host
 
     @property
     def secure(self) -> bool:
-        """Whether it needs a certificate."""
+        """Return whether the member needs a certificate."""
         return self.scheme == "https" or self.certified
 
     @property
@@ -95,26 +98,36 @@ class MemberSpec:
 
     @property
     def client_url(self) -> str:
-        """Where its executor asks it."""
+        """Return the URL at which the executor reaches its own etcd."""
         scheme = "https" if self.secure else "http"
         return f"{scheme}://{self.own_host}:{self.client_port}"
 
     @property
     def advertised_url(self) -> str:
-        """Where every client can ask it."""
+        """Return the URL at which every client can reach the member."""
         return f"{self.scheme}://{self.host}:{self.client_port}"
 
     def to_json(self) -> bytes:
+        """Serialize the spec.  Newer fields are omitted while empty: older executors reject
+        them."""
         fields = asdict(self)
-        added = ("restores", "data_from", "member_id", "members_name", "any_peer", "certified")
-        for name in (*added, "listens_on"):
+        newer_fields = (
+            "restores",
+            "data_from",
+            "member_id",
+            "members_name",
+            "any_peer",
+            "certified",
+            "listens_on",
+        )
+        for name in newer_fields:
             if not fields[name]:
-                del fields[name]  # unknown to executors of before
+                del fields[name]
         return json.dumps(fields, sort_keys=True).encode()
 
     @classmethod
     def from_json(cls, data: bytes) -> MemberSpec:
-        """Raises BadMemberSpec with what is wrong."""
+        """Parse a task's data.  Raises BadMemberSpec if it is invalid."""
         try:
             fields: dict[str, Any] = json.loads(data)
             return cls(**fields)
@@ -122,23 +135,21 @@ class MemberSpec:
             raise BadMemberSpec(f"the task's data does not describe a member: {error}") from error
 
 
-# How a member outlives DRAIN_AGENT until another one has taken its place.
-#
-# An agent that is drained sends KILL to all executors at once, and enforces nothing.  Its KILL has
-# no kill policy, or a shorter one than the task's own; the scheduler's has never less than that.
+# Drains and status updates
 
 
 SERVE_WHEN_DRAINED = ("ETCD_MESOS_SERVE_WHEN_DRAINED", "true")
-"""In an executor's environment: it may tell the two apart.  Those of before take no notice of it;
-an unknown flag would end them."""
+"""The environment variable and value that let a member keep serving while its agent is drained,
+until another member has replaced it.  Older executors ignore an unknown variable, but would exit on
+an unknown flag."""
 
 DRAINING = "draining"
-"""What an executor then says with every status update."""
+"""A key in the data of every status update after the executor has noticed a drain."""
 LOADING = "loading"
-"""What an executor says with an update while its etcd, which has served, is started again and has
-not answered yet: it may be reading its data."""
+"""A key in the data of a status update while an etcd that has served is restarting and has not
+responded yet.  It may be loading its data."""
 DOWN = "down"
-"""In a status update: the value of `Down`, if there is one.  The update's message has details."""
+"""A key in the data of a status update, with a value of `Down`.  The message has the details."""
 
 
 class Down(enum.StrEnum):
@@ -160,37 +171,48 @@ class Down(enum.StrEnum):
 
 @lru_cache(maxsize=64)  # every step reads each member's last update
 def said_with(update: str) -> Mapping[str, str]:
-    """The texts an executor attached to a status update, as Mesos has them; whatever else it may
-    hold is not ours to trust."""
+    """Return the strings that an executor attached to a status update.
+
+    `update` is the update's data as Mesos delivers it: a JSON object in base64.  It is not trusted,
+    so invalid data and values that are not strings are ignored.
+    """
     try:
         data = json.loads(base64.b64decode(update or "e30="))
     except (binascii.Error, ValueError):
         return {}
-    return {k: v for k, v in data.items() if isinstance(v, str)} if isinstance(data, dict) else {}
+    if not isinstance(data, dict):
+        return {}
+    return {key: value for key, value in data.items() if isinstance(value, str)}
 
 
-def of_a_drain(grace_seconds: float | None, own_seconds: float) -> bool:
-    """Whether a KILL with that kill policy comes of DRAIN_AGENT; `own_seconds` is the task's."""
-    return grace_seconds is None or grace_seconds < own_seconds
+def of_a_drain(grace_seconds: float | None, task_grace_seconds: float) -> bool:
+    """Return whether a KILL with this grace period comes from DRAIN_AGENT, not from the scheduler.
+
+    A draining agent sends KILL to all executors at once, and does not enforce it.  That KILL has no
+    kill policy, or a shorter one than the task's own.  The scheduler's KILL is never shorter.
+    """
+    return grace_seconds is None or grace_seconds < task_grace_seconds
 
 
-# What reseeding leaves in a sandbox, by its paths below it, and which of that is old.
-#
-# Each belongs to the generation of an attempt, the last number in its path.  Pure, and of both
-# sides: executors keep it, schedulers say when it may go.
+# Files that reseeds leave in a sandbox.  The executor keeps them, and the scheduler decides when
+# they may be deleted.
 
 
 GENERATIONS_KEPT = 2
-"""The newest so many are never removed."""
+"""The files of this many of the newest generations never count as old."""
 
 
 def generation_of(path: str) -> int:
-    """Of `aside/etcd-3-2`, `aside/failed-2` and `reseed/2/snapshot.db`: 2; 0 for none of these."""
+    """Return the generation of a path that a reseed left in a sandbox, or 0 if it has none.
+
+    The generation is the last number in the path: 2 for `aside/etcd-3-2`, `aside/failed-2` and
+    `reseed/2/snapshot.db`.
+    """
     numbers = re.findall(r"\d+", path)
     return int(numbers[-1]) if numbers else 0
 
 
 def oldest_to_keep(paths: Iterable[str]) -> int:
-    """What belongs to a generation below this one is old; 0 when nothing is."""
+    """Return the oldest generation whose files must be kept, or 0 if none of `paths` is old."""
     generations = sorted({generation_of(path) for path in paths} - {0})
     return generations[-GENERATIONS_KEPT] if len(generations) > GENERATIONS_KEPT else 0

@@ -1,10 +1,11 @@
-"""What scheduler and executors tell each other by framework messages: orders, and reports on them.
+"""The commands (`Order`) that the scheduler sends to executors, and the executors' reports.
 
-Mesos carries such a message at most once and acknowledges nothing, so an order is repeated until a
-report shows that it was carried out, and carrying one out twice is the same as once.  An executor
-obeys none of a lower epoch than the highest it has seen.  Pure; Mesos authenticates who sends.
+Both are sent as framework messages.  Mesos delivers such a message at most once and does not
+acknowledge it.  The scheduler therefore repeats a command until a report shows that it was carried
+out, and every command is idempotent.  An executor rejects a command whose epoch is lower than the
+highest that it has seen.  Mesos authenticates the sender.
 
-Nothing in here may be a secret unless it is used up within minutes: agents may log messages.
+Agents may log messages, so a message may contain a secret only if that is used up within minutes.
 """
 
 from __future__ import annotations
@@ -25,83 +26,93 @@ from etcdmesos.statemachine.plain_values import plain, structured
 from etcdmesos.untrusted_text import cut
 
 COPIED = 10 * 1024 * 1024
-"""Bytes of a database that disks and networks copy in a second, at least: both sides allow a large
-one so much longer."""
+"""The lowest expected speed of disks and networks, in bytes per second.  The scheduler and the
+executor use it to extend their timeouts for a large database."""
 
 
 class BadMessage(EtcdMesosError):
-    """The message is none that this version understands."""
+    """This version does not understand the message."""
 
 
 @frozen(kw_only=True)
 class Order:
-    """What a scheduler wants of an executor."""
+    """A command from the scheduler to an executor."""
 
     task_id: str
-    """The one it is meant for; the executor of another task refuses it."""
+    """The task that the command is for.  The executor of another task ignores it."""
     epoch: int
-    """Of the scheduler that gives it."""
+    """The epoch of the scheduler that sent the command.  Each newly elected one has a higher
+    epoch."""
 
 
 @frozen(kw_only=True)
 class ReseedOrder(Order):
-    """One that belongs to an attempt to reseed, or to restore."""
+    """A command that belongs to an attempt to reseed or restore the cluster."""
 
     generation: int
-    """Of the attempt; a lower one than the last is of an attempt that is over."""
+    """Identifies the attempt.  A generation below the latest one belongs to a finished attempt."""
 
 
 @frozen(kw_only=True)
 class TakeSnapshot(ReseedOrder):
-    """Save a snapshot of the running etcd in the sandbox; change nothing."""
+    """Save a snapshot of the running etcd in the sandbox.  The member's data is not changed."""
 
     user_token: str = field(default="", repr=False)
-    """Of an etcd user who may take snapshots; "" while etcd's users are off."""
+    """The token of an etcd user who may take snapshots.  Empty while authentication is off."""
 
 
 @frozen(kw_only=True)
 class Hold(ReseedOrder):
-    """Stop etcd, restart nothing, keep task and data.  What the seeding of an attempt later than
-    `in_force` made is set aside, and the member's own data put back where it was."""
+    """Stop etcd and do not restart it, but keep the task and the data.  The member is then "held".
+
+    If an attempt later than `in_force` has seeded this member, the seed's data is set aside and the
+    member's original data is moved back.
+    """
 
     in_force: int
-    """The generation of the cluster in force.  What was seeded for it is the member's own data."""
+    """The current cluster's generation.  Data that was seeded for it is the member's own data."""
     at_once: bool = False
-    """Without grace: etcd is killed, as no copy of its data is needed."""
+    """Whether to kill etcd without a grace period, because no copy of its data is needed."""
 
 
 @frozen(kw_only=True)
 class MeasureCopy(ReseedOrder):
-    """Held: run a copy of the data with `--force-new-cluster` on unpublished loopback ports, and
-    save a snapshot of what it shows.  The data itself is not changed."""
+    """Save a snapshot of a held member's data, without changing that data.
+
+    The executor runs etcd on a copy, with `--force-new-cluster` on unpublished loopback ports.
+    """
 
 
 @frozen(kw_only=True)
 class FetchBackup(ReseedOrder):
-    """Held: fetch the snapshot of a backup into the sandbox and check it, for the `Seed` that
-    follows.  Another address ends the fetching under way.  Executors of earlier versions do so only
-    if they were launched to restore."""
+    """Download a backup's snapshot into a held member's sandbox and verify it, for a later `Seed`.
+
+    A command with another URL cancels the download in progress.  Executors of earlier versions obey
+    this only if they were launched to restore.
+    """
 
     url: str = field(repr=False)
-    """Of the scheduler, over HTTP; good for this once.  Never logged: it is a key."""
+    """A single-use HTTP URL on the scheduler.  It is a secret, and is never logged."""
     size: int
     sha256: str
-    """Of the whole snapshot, in hex."""
+    """The hash of the whole snapshot, in hex."""
     revision: int
     seconds: float
-    """How long all of it may take."""
+    """The timeout for the whole download."""
     idle_seconds: float
-    """How long nothing may come."""
+    """The longest time without receiving data."""
 
 
 @frozen(kw_only=True)
 class ExtendSnapshot(ReseedOrder):
-    """Held: fetch revisions of the change log, and write the member's snapshot plus those as a new
-    snapshot.  The first snapshot and the data are not changed.  Another address ends the extension
-    in progress.  Executors of earlier versions do not answer."""
+    """Write a new snapshot from a held member's snapshot plus revisions of the change log.
+
+    The first snapshot and the data are not changed.  A command with another URL cancels the
+    extension in progress.  Executors of earlier versions do not answer.
+    """
 
     url: str = field(repr=False)
-    """As in FetchBackup."""
+    """A single-use HTTP URL on the scheduler.  It is a secret, and is never logged."""
     cluster_id: str
     """The cluster that the revisions must be from."""
     revision: int
@@ -112,7 +123,7 @@ class ExtendSnapshot(ReseedOrder):
     """The new snapshot keeps no history if it would have more bytes than this."""
     seconds: float
     idle_seconds: float
-    """As in FetchBackup."""
+    """The timeouts for the whole extension, and for a period without receiving data."""
 
 
 @frozen(kw_only=True)
@@ -121,7 +132,7 @@ class Tool:
 
     name: str
     url: str
-    """Where to fetch it, over HTTP."""
+    """The HTTP URL from which to download the program."""
     sha256: str
 
     def __str__(self) -> str:
@@ -129,74 +140,80 @@ class Tool:
 
     @classmethod
     def of(cls, text: str) -> Tool | None:
-        """What `str` has made; None if it is anything else."""
+        """Parse the result of `str(tool)`.  Return None if `text` has another format."""
         parts = text.split()
         return cls(name=parts[0], sha256=parts[1], url=parts[2]) if len(parts) == 3 else None
 
 
 TOOL_VARIABLE = "ETCD_MESOS_RESTORE_TOOL"
-"""In an executor's environment: the tool that it fetches once its member serves, so that no rescue
-waits for that.  Executors of earlier versions take no notice of it."""
+"""The environment variable that names the restore tool.  The executor downloads it once its member
+serves, so that a recovery does not have to wait for it.  Older executors ignore the variable."""
 
 
 @frozen(kw_only=True)
 class Seed(ReseedOrder):
-    """Held: set the data aside, restore the attempt's snapshot under `token`, start etcd on it.
+    """Set a held member's data aside, restore the chosen snapshot, and start a new cluster on it.
 
-    Carried out once in a generation, whatever comes of it, as one token must never make two
-    clusters; after a failure the member's own data is put back, and it is held.
+    This runs at most once per generation, even if it fails, because one token must never create two
+    clusters.  After a failure, the member's original data is moved back and the member stays held.
     """
 
     token: str
     """`--initial-cluster-token` of the new cluster."""
     tool: Tool
     snapshot_sha256: str
-    """Of the snapshot that was chosen; another one is not restored."""
+    """The hash of the chosen snapshot.  No other snapshot is restored."""
     bump_revision: int = 0
-    """By how much revisions go up, so that clients never see one again; 0 where the tool can't."""
+    """How much to add to the revision, so that clients never see a revision twice.  0 if the tool
+    does not support that."""
 
 
 @frozen(kw_only=True)
 class Release(ReseedOrder):
-    """Undo the hold: start etcd on the member's own data again, as `Hold` puts it back.  The last
-    order of its generation: what comes of the same after it is late, and only answered."""
+    """End the hold, and restart etcd on the member's own data, which is moved back as for `Hold`.
+
+    This is the last command of its generation.  Any command of that generation that arrives after
+    it was delayed, and only gets a report.
+    """
 
     in_force: int
-    """As in `Hold`."""
+    """The current cluster's generation.  A seed of a later generation is undone."""
 
 
 @frozen(kw_only=True)
 class Discard(Order):
-    """Report what is kept, and remove of it what belongs to generations below `before`; 0: nothing.
+    """Report the files that reseeds left, and delete those of generations below `before`.
 
-    Not obeyed while the member does not serve, nor what could still be put back.
+    Nothing is deleted if `before` is 0, or while the member does not serve.  Data that may still
+    have to be moved back is never deleted.
     """
 
     before: int
     in_force: int
-    """As in `Hold`."""
+    """The current cluster's generation.  Nothing is deleted if a later one has seeded the
+    member."""
 
 
 @frozen(kw_only=True)
 class NewCertificate(Order):
-    """The answer to a CertificateRequest; etcd takes it up without a restart."""
+    """The answer to a CertificateRequest.  etcd loads the certificate without a restart."""
 
     certificate: str
-    """PEM, for the key that was asked for."""
+    """The certificate for the requested key, in PEM."""
     authorities: str
-    """PEM; whom to trust."""
+    """The CA certificates to trust, in PEM."""
     renew_after: float
-    """Seconds until another one is to be asked for."""
+    """Seconds until the executor should request the next certificate."""
 
 
 @frozen(kw_only=True)
 class CheckLog(Order):
-    """Say in a LogReport whether etcd 3.7 could go on from the log of this one."""
+    """Send a LogReport that says whether etcd 3.7 could start from this member's log."""
 
 
 @frozen(kw_only=True)
 class CheckV2Store(CheckLog):
-    """Say in a LogReport whether the data has v2 keys or requests that etcd 3.6 refuses."""
+    """Send a LogReport that says whether the data has v2 keys or requests that etcd 3.6 refuses."""
 
 
 @frozen(kw_only=True)
@@ -205,13 +222,16 @@ class LogReport:
 
     task_id: str
     obstacle: str = field(default="", converter=cut)
-    """Why it could not, in one line; "" when it could."""
+    """Why the newer etcd could not start on this data, in one line.  Empty if it could."""
 
 
 @frozen(kw_only=True)
 class DescribeCopy(Order):
-    """Say in a CopyReport which data is here.  It changes nothing, so an executor answers it
-    whatever its epoch, and does not adopt that epoch."""
+    """Send a CopyReport that describes the executor's copy of the data.
+
+    This changes nothing, so an executor answers it whatever its epoch, and does not adopt that
+    epoch.
+    """
 
     with_members: bool = False
     """Also report the stored member list.  Executors of earlier versions then do not answer."""
@@ -223,15 +243,17 @@ class CopyReport:
 
     task_id: str
     epoch: int
-    """The highest it has seen."""
+    """The highest scheduler epoch that the executor has seen."""
     generation: int
-    """The highest it has seen, in its task or in an order."""
+    """The highest generation that the executor has seen, in its task or in a command."""
     seeded: int = 0
-    """The generation in which its data became a seed; 0 if it did not, or once that is settled."""
+    """The generation in which the data became a seed.  0 if it did not, or once the seed has been
+    confirmed or undone."""
     cluster_id: str = ""
-    """Of the data in the member's data directory; "" if there is none, or it is unreadable."""
+    """The cluster id in the data directory.  Empty if the data is missing or unreadable."""
     revision: int = 0
-    """Of that data's database file; 0 if it is unreadable.  The log may have newer writes."""
+    """The revision of the database file, or 0 if it is unreadable.  The log may have newer
+    writes."""
     sandbox: str = ""
     """The sandbox's path on the agent."""
     down: str = ""
@@ -243,24 +265,24 @@ class CopyReport:
 
     @property
     def disk_full(self) -> bool:
-        """etcd is down for lack of disk space, and is restarted when there is some."""
+        """Return whether etcd is down for lack of disk space.  It restarts once there is space."""
         return self.down == Down.DISK_FULL
 
 
 @frozen(kw_only=True)
 class CertificateRequest:
-    """An executor asks for a certificate of its member.  What stands in it is the scheduler's."""
+    """An executor's request for its member's certificate.  The scheduler decides the contents."""
 
     task_id: str
     epoch: int
-    """The highest it has seen."""
+    """The highest scheduler epoch that the executor has seen."""
     public_key: str
-    """PEM; its private half stays where it was made."""
+    """The public key in PEM.  The private key never leaves the agent."""
 
 
 @frozen(kw_only=True)
 class DescribeCertificates(Order):
-    """Asks for a CertificateReport.  Executors of earlier versions ignore it."""
+    """Send a CertificateReport.  Executors of earlier versions ignore this command."""
 
     renew: bool = False
     """The executor also requests a new certificate now."""
@@ -284,7 +306,7 @@ class Means(enum.Enum):
     PUT = "put"
     """HTTP PUT of each part to its URL."""
     FILE = "file"
-    """Written to the one path, in a folder that scheduler and agents share."""
+    """The snapshot is written to a single file, in a folder that the scheduler and agents share."""
 
 
 @frozen(kw_only=True)
@@ -293,7 +315,8 @@ class UploadTarget:
 
     means: Means
     parts: tuple[str, ...] = field(repr=False)
-    """The URL of each part, or the path of the one file.  Never logged: a URL may be a key."""
+    """The URL of each part, or the path of the file.  Never logged, because a URL may be a
+    secret."""
     part_bytes: int
     """The size of every part but the last.  A small snapshot uses only the first parts."""
     headers: Mapping[str, str] = field(default={}, repr=False)
@@ -302,171 +325,186 @@ class UploadTarget:
 
 @frozen(kw_only=True)
 class Backup(Order):
-    """Stream a live snapshot to the way in; change nothing.  One at a time: another name ends the
-    one under way."""
+    """Stream a snapshot of the running etcd to the upload target.  The data is not changed.
+
+    Only one backup runs at a time.  A command with another name cancels the one in progress.
+    """
 
     name: str
     way: UploadTarget
+    """Where to upload the snapshot."""
     seconds: float
-    """How long all of it may take."""
+    """The timeout for the whole upload."""
     idle_seconds: float
-    """How long nothing may move."""
+    """The longest time without progress."""
     user_token: str = field(default="", repr=False)
-    """As in TakeSnapshot."""
+    """The token of an etcd user who may take snapshots.  Empty while authentication is off."""
 
 
 @frozen(kw_only=True)
 class Kept:
-    """A snapshot that was saved in the sandbox before."""
+    """A snapshot that was saved in the sandbox earlier."""
 
     path: str
-    """Below the sandbox, as its report had it."""
+    """The path relative to the sandbox, as the executor reported it."""
     sha256: str
-    """Of the whole file, in hex; what is found otherwise is not sent to its end."""
+    """The hash of the whole file, in hex.  If the file differs, its upload is not completed."""
     revision: int
     term: int
-    """raft's; 0 when not known."""
+    """The raft term, or 0 if it is unknown."""
 
 
 @frozen(kw_only=True)
 class BackupKept(Backup):
-    """As Backup, of a snapshot that was saved for a reseed; etcd need not run."""
+    """Like Backup, but upload a snapshot that was saved for a reseed.  etcd need not run."""
 
     kept: Kept
 
 
 @frozen(kw_only=True)
 class CancelBackup(Order):
-    """Stop sending the backup of that name, if it is under way."""
+    """Stop uploading the named backup, if it is in progress."""
 
     name: str
 
 
 class Sending(enum.Enum):
-    """How far a backup has come on the executor's side."""
+    """The state of a backup's upload on the executor."""
 
     UNDER_WAY = "under_way"
     SENT = "sent"
-    """The target took the last byte, and the snapshot's own hash was right."""
+    """The target accepted the last byte, and the snapshot's embedded hash was correct."""
     FAILED = "failed"
 
 
 @frozen(kw_only=True)
 class BackupReport:
-    """How an executor's last backup stands.  Sent after every order, at its end, and now and
-    then."""
+    """The state of an executor's last backup.
+
+    It is sent after every backup command, periodically during the upload, and when the upload ends.
+    """
 
     task_id: str
     epoch: int
-    """The highest it has seen."""
+    """The highest scheduler epoch that the executor has seen."""
     name: str
     sending: Sending
     sent: int = 0
-    """Bytes so far."""
+    """The number of bytes uploaded so far."""
     size: int = 0
-    """Of the whole snapshot in bytes; 0 until it is known."""
+    """The size of the whole snapshot in bytes, or 0 until it is known."""
     sha256: str = ""
-    """Of the whole snapshot, once it is sent."""
+    """The hash of the whole snapshot, once it has been uploaded."""
     revision: int = 0
-    """etcd's, right before: at least that is in it."""
+    """etcd's revision just before the snapshot, which contains at least this revision."""
     term: int = 0
     tags: tuple[str, ...] = ()
-    """What the target answered to each part."""
+    """The tag that the target returned for each part."""
     reason: str = field(default="", converter=cut)
-    """Why it failed, in one line."""
+    """Why the upload failed, in one line."""
 
 
 class ExecutorState(enum.Enum):
-    """What an executor does with its member, as far as orders are concerned."""
+    """The state of an executor's member with regard to reseed commands."""
 
     UNHELD = "unheld"
-    """etcd runs, or is started and restarted as it needs."""
+    """etcd runs, or is started and restarted as needed.  This includes taking a live snapshot."""
     HOLDING = "holding"
-    """etcd is being stopped, or a failed seed's data put back."""
+    """etcd is being stopped, or the original data is being moved back after a failed seed."""
     HELD = "held"
     """No etcd runs on the member's data and none will be started."""
     MEASURING = "measuring"
-    """As HELD, and a copy of the data is being run, a backup fetched, or a snapshot extended.
-    A snapshot of a running etcd is no standing of its own: UNHELD."""
+    """Like HELD, while the executor runs a copy, downloads a backup, or extends a snapshot."""
     SEEDING = "seeding"
-    """As HELD, until etcd is started on the restored data."""
+    """Like HELD, until etcd has started on the restored data."""
     SEEDED = "seeded"
     """etcd runs as the seed of `generation`."""
 
 
 @frozen(kw_only=True)
 class SavedSnapshot:
-    """A snapshot in the sandbox, checked against the hash it ends in."""
+    """A snapshot in the sandbox that was verified against the hash at its end."""
 
     sha256: str
-    """Of the whole file, in hex."""
+    """The hash of the whole file, in hex."""
     size: int
-    """In bytes."""
+    """The size in bytes."""
     revision: int
-    """The key space's revision in it."""
+    """The revision of the key space in the snapshot."""
     applied_index: int
-    """raft's, of the member it was taken from, right before; of a copy, the last index of the
-    member's own log (a copy's own index goes on beyond it).  0 when not known."""
+    """The member's applied raft index just before the snapshot, or 0 if it is unknown.  For a
+    snapshot of a copy, it is the last index of the member's own log, as the copy's index runs past
+    that."""
     path: str
-    """Below the sandbox."""
+    """The path relative to the sandbox."""
     tail: Tail | None = None
+    """The log entries in the snapshot that are not known to be committed, if there are any."""
 
     @property
     def committed(self) -> int:
-        """Its newest revision that is known to be committed."""
+        """Return the snapshot's newest revision that is known to be committed."""
         return committed_revision(self.revision, self.tail)
 
     def reaches(self, index: int) -> bool:
-        """Whether it has the log up to `index`.  One without a known index is used as it is: there
-        may be no other."""
+        """Return whether the snapshot contains the log up to `index`.
+
+        A snapshot whose index is unknown is accepted, because there may be no other.
+        """
         return not 0 < self.applied_index < index
 
 
 @frozen(kw_only=True)
 class Report:
-    """How an executor stands.  Sent after every order, and whenever the answer to one changes."""
+    """An executor's state in a reseed.  It is sent after every reseed command, and on a change."""
 
     task_id: str
     epoch: int
-    """The highest it has seen."""
+    """The highest scheduler epoch that the executor has seen."""
     generation: int = 0
-    """Of the last reseed order it took; 0 before any."""
+    """The generation of the last accepted reseed command, or 0 if there was none."""
     standing: ExecutorState = ExecutorState.UNHELD
     cluster_id: str = ""
     member_id: str = ""
     term: int = 0
-    """raft's, as the stopped member's log has it; 0 unless held."""
+    """The raft term in the stopped member's log.  0 unless the member is held."""
     commit_index: int = 0
-    """raft's, as the stopped member's log has it; 0 unless held."""
+    """The commit index in the stopped member's log.  0 unless the member is held."""
     last_index: int = 0
     last_term: int = 0
-    """Of the last entry in the stopped member's log; 0 unless held."""
+    """The index and term of the last entry in the stopped member's log.  0 unless it is held."""
     snapshot: SavedSnapshot | None = None
-    """The last one taken in this generation, or in an earlier one if the member's data has not
-    been run since (a hold that is renewed keeps it)."""
+    """The last snapshot of this generation, or of an earlier one if etcd has not run on the
+    member's data since.  A renewed hold therefore keeps the snapshot."""
     extended: SavedSnapshot | None = None
     """`snapshot` plus revisions of the change log, if that was written in this generation."""
     failed: str = ""
-    """The kind of the order of this generation that last failed, such as `seed`; "" for none."""
+    """The type of the last command that failed in this generation, such as `seed`, or empty."""
     reason: str = field(default="", converter=cut)
-    """Why it failed, in one line."""
+    """Why that command failed, in one line."""
     kept: tuple[str, ...] = ()
-    """Data directories and snapshots set aside, below the sandbox, oldest first."""
+    """The data directories and snapshots that reseeds left, relative to the sandbox, oldest
+    first."""
 
     @property
     def position(self) -> LogPosition:
-        """The end of the member's log.  Its snapshot may show more, as the file lags behind."""
-        commit, taken = self.commit_index, self.snapshot
-        if taken is not None:
-            commit = max(commit, taken.tail.after_index if taken.tail else taken.applied_index)
+        """Return the end of the member's log.
+
+        The log file lags behind, so the member's snapshot may prove a higher commit index.
+        """
+        commit = self.commit_index
+        snapshot = self.snapshot
+        if snapshot is not None:
+            proven = snapshot.tail.after_index if snapshot.tail else snapshot.applied_index
+            commit = max(commit, proven)
         last = max(commit, self.last_index)
         return LogPosition(commit_index=commit, last_index=last, last_term=self.last_term)
 
     @property
     def complete_snapshot(self) -> SavedSnapshot | None:
-        """`snapshot`, if it has all of the member's log."""
-        taken = self.snapshot
-        return taken if taken is not None and taken.reaches(self.position.last_index) else None
+        """Return the member's snapshot if it contains the whole log, and otherwise None."""
+        if self.snapshot is not None and self.snapshot.reaches(self.position.last_index):
+            return self.snapshot
+        return None
 
 
 Message = (
@@ -497,14 +535,14 @@ KINDS: Mapping[str, type[Message]] = {
     "describe_certificates": DescribeCertificates,
     "certificate_report": CertificateReport,
 }
-"""The `type` of each message."""
+"""The message class for each value of the JSON field `type`."""
 
-_NAMES = {kind: name for name, kind in KINDS.items()}
+_TYPE_NAMES = {kind: name for name, kind in KINDS.items()}
 
 
 def name_of(kind: type[Order]) -> str:
-    """What `type` and `failed` call orders of this kind."""
-    return _NAMES[kind]
+    """Return the name of a command class in the JSON field `type` and in `Report.failed`."""
+    return _TYPE_NAMES[kind]
 
 
 _LEFT_OUT_WHILE_EMPTY = (
@@ -517,29 +555,30 @@ _LEFT_OUT_WHILE_EMPTY = (
     "with_members",
     "members",
 )
-"""Fields that came later: earlier versions refuse messages with a field that they do not know."""
+"""Fields that were added later.  Earlier versions reject a message that has an unknown field."""
 
 
 def encode(message: Message) -> bytes:
-    """`message` as it travels."""
-    body = {"type": _NAMES[type(message)], **_without_empty(plain(message))}
+    """Serialize `message` as JSON for a framework message."""
+    body = {"type": _TYPE_NAMES[type(message)], **_omit_empty_newer_fields(plain(message))}
     return json.dumps(body, sort_keys=True).encode()
 
 
-def _without_empty(fields: dict[str, Any]) -> dict[str, Any]:
+def _omit_empty_newer_fields(fields: dict[str, Any]) -> dict[str, Any]:
+    """Return `fields` without the empty ones that earlier versions would reject, recursively."""
     return {
-        name: _without_empty(value) if isinstance(value, dict) else value
+        name: _omit_empty_newer_fields(value) if isinstance(value, dict) else value
         for name, value in fields.items()
         if value or name not in _LEFT_OUT_WHILE_EMPTY
     }
 
 
 def decode(data: bytes) -> Message:
-    """The message in `data`.  Raises BadMessage with what is wrong."""
+    """Parse a framework message.  Raises BadMessage if it is invalid."""
     try:
         body: dict[str, Any] = json.loads(data)
         message: Message = structured(KINDS[body.pop("type")], body)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
-        said = str(error) if isinstance(error, ValueError) else repr(error)
-        raise BadMessage(f"invalid message: {' '.join(said.split())}") from error
+        detail = str(error) if isinstance(error, ValueError) else repr(error)
+        raise BadMessage(f"invalid message: {' '.join(detail.split())}") from error
     return message
